@@ -66,6 +66,8 @@ def resume(run: Run) -> None:
     if act is not None:
         words = act_words(run.text, act)
         run.agree([run.text("guard.gives-up", action=words, host=act.host, time=time_words(act.at))])
+    elif run.flags.on("dry-run"):
+        run.agree([run.text("guard.would-resume", name=run.connection.title)])
     _write(log, Entry(event=RESUME, at=time.time(), by=socket.gethostname(), act=act))
     run.say("guard.resumed", name=run.connection.title)
 

@@ -279,6 +279,8 @@ def print_hosts(run: Run, path: str) -> None:
     members = [one for one in known.members if one.name in wanted]
     if os.path.exists(folder) and os.listdir(folder):
         raise Problem("folder-not-empty", code=USAGE, path=folder)
+    if run.flags.on("dry-run"):  # a new folder needs no consent
+        run.agree([run.text("step.print-data", member=one.name, path=folder) for one in members])
     os.makedirs(folder, mode=0o700, exist_ok=True)
     hosts = [noted_host(one.name, one.peer_urls, run.connection.host_settings(one.name)) for one in members]
     stamp = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")

@@ -49,6 +49,8 @@ def _to_dir(run: Run, path: str) -> None:
         raise Problem("name-not-in-members", code=USAGE, name=name, known=", ".join(members))
     if os.path.isdir(data_dir) and os.listdir(data_dir):
         raise Problem("folder-not-empty", code=USAGE, path=data_dir)
+    if run.flags.on("dry-run"):  # a new folder needs no consent
+        run.agree([run.text("step.to-dir", member=name, path=data_dir)])
     options = RestoreOptions(
         snapshot_path=path,
         name=name,

@@ -105,6 +105,7 @@ TEXTS: Final[dict[str, str]] = {
     "guard.paused": "No guard of {name} begins an action before {time}. Sooner: balsadm guard resume",
     "guard.still-acts": "The guard on {host} has been at work since {time}, and goes on: {action}",
     "guard.gives-up": "give up an action of the guard on {host}, begun at {time}: {action}. It must not run there any more",
+    "guard.would-resume": "let the guards of {name} act again, after a pause or an action that failed",
     "guard.resumed": "Guards of {name} may act again.",
     "finding.guard-failed": "The guard could not {action}, and does not try it again.",
     "finding.guard-stopped": "The guard began to {action}, and the cluster was not as it should be afterwards. It does nothing more until somebody has looked.",

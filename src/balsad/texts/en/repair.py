@@ -126,6 +126,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.add-member": "add {member} to the cluster, as a learner",
     "step.promote": "make {member} a voter",
     "step.print-data": "write the script and the archive for the host of {member} to {path}",
+    "step.to-dir": "write a data dir for {member} to {path}",
     "member.new": "{name} is new. It gets the keys of the leader.",
     "member.printed": "{name} is a member again, and its host has to learn of it: copy the files in {path} there. Then, as root: `sh {script} stop`, `sh {script} start`. Old data is moved aside, not deleted.",
     "problem.print-without-source": "With --print no host is asked. Say with --from where the keys are: a backup, a snapshot file, or a data dir that was copied here from a member that has stopped.",

@@ -105,6 +105,7 @@ TEXTS: Final[dict[str, str]] = {
     "guard.paused": "在 {time} 之前，{name} 的 guard 不会开始任何操作。提前恢复：balsadm guard resume",
     "guard.still-acts": "{host} 上的 guard 自 {time} 起正在操作，会继续完成：{action}",
     "guard.gives-up": "放弃 {host} 上的 guard 在 {time} 开始的操作：{action}。请确认它已不在那里运行",
+    "guard.would-resume": "允许 {name} 的 guard 在暂停或操作失败之后重新执行操作",
     "guard.resumed": "{name} 的 guard 可以重新执行操作。",
     "finding.guard-failed": "guard 未能{action}，不会自动重试。",
     "finding.guard-stopped": "guard 开始{action}，之后集群状态不正常。有人检查之前，它不再执行任何操作。",

@@ -126,6 +126,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.add-member": "将 {member} 作为 learner 加入集群",
     "step.promote": "将 {member} 提升为投票成员",
     "step.print-data": "把 {member} 主机的脚本和归档写到 {path}",
+    "step.to-dir": "把 {member} 的数据目录写到 {path}",
     "member.new": "{name} 是新成员。它将得到 leader 的键。",
     "member.printed": "{name} 已重新成为成员，还需要处理它的主机：把 {path} 中的文件复制过去，然后以 root 运行 `sh {script} stop`、`sh {script} start`。旧数据会移开，不会删除。",
     "problem.print-without-source": "使用 --print 时不会连接主机。请用 --from 指明键的来源：备份、快照文件，或从已停止的成员复制来的数据目录。",
