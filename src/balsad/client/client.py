@@ -99,7 +99,8 @@ class Client:
         if not endpoints:
             raise ValueError("etcdclient: no available endpoints")
         if isinstance(endpoints, str):
-            endpoints = endpoints.split(",")  # a str is a sequence, too: of letters, each taken for a host
+            # A str is a sequence, too: of letters, each taken for a host.
+            endpoints = [one.strip() for one in endpoints.split(",")]
         if loop is None:
             import asyncio
 
@@ -250,7 +251,8 @@ class Client:
             found.update((one.key, one.value) for one in page.kvs)
             if not page.more:
                 return found
-            start, revision = page.kvs[-1].key + b"\0", page.header.revision
+            # A header has the store's newest revision, not the one that was read.
+            start, revision = page.kvs[-1].key + b"\0", revision or page.header.revision
 
     async def put(self, key: Key, value: Key, *, ttl: int = 0, timeout: float | None = None) -> None:
         """Set a key; with `ttl` it goes after so many seconds, unless it is put again."""

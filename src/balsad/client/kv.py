@@ -158,6 +158,9 @@ def delete_request(
     key: Key, range_end: Key = b"", *, prefix: bool = False, from_key: bool = False, prev_kv: bool = False
 ) -> DeleteRangeRequest:
     """What `KV.delete` sends; also an operation of a transaction."""
+    if key is None:
+        # As the empty prefix, a setting that is missing would delete all keys.
+        raise TypeError("the key or prefix to delete is None: it has to be bytes or str")
     first, end = key_range(key, range_end, prefix=prefix, from_key=from_key)
     return DeleteRangeRequest(key=first, range_end=end, prev_kv=prev_kv)
 

@@ -69,6 +69,39 @@ def test_a_prefix_of_many_keys_is_one_moment(client: sync.Client) -> None:
     assert len(client.get_prefix("many/")) == 2100
 
 
+def test_all_pages_of_a_prefix_are_of_one_moment(member: Member, client: sync.Client) -> None:
+    put = [sync_put(f"many/{number:04}") for number in range(2100)]
+    for begin in range(0, len(put), 100):
+        client.kv.txn([], put[begin : begin + 100])
+
+    async def read() -> dict[bytes, bytes]:
+        async with AsyncClient([member.endpoint], timeout=30) as reader:
+            get = reader.kv.get
+
+            async def get_and_write(*args, **options):
+                page = await get(*args, **options)
+                await reader.put("many/2099", "later")
+                return page
+
+            reader.kv.get = get_and_write
+            return await reader.get_prefix("many/")
+
+    assert set(asyncio.run(read()).values()) == {b"1"}
+
+
+def test_a_prefix_that_is_none_deletes_nothing(client: sync.Client) -> None:
+    client.put("a", "1")
+
+    with pytest.raises(TypeError, match="prefix to delete is None"):
+        client.delete_prefix(None)
+    assert client.get("a") == b"1"
+
+
+def test_endpoints_in_one_text_may_have_blanks(member: Member) -> None:
+    with sync.Client(f"{member.endpoint}, {member.url}") as client:
+        assert client.endpoints == [member.endpoint, member.url]
+
+
 def sync_put(key: str):
     from balsad.client import put_request
 
