@@ -10,14 +10,14 @@ Source: etcd client/v3/internal/endpoint.
 
 from __future__ import annotations
 
-from balsad.go_strings import is_decimal
+from balsad.go.strings import is_decimal
 
 
 class Endpoint:
     """One endpoint: an address, the name its certificate is checked for, and whether TLS is wanted.
 
     `secure` is None when the text leaves it to the client. An address without a
-    port, or with a scheme of another kind, has port 0; nothing can connect to it.
+    valid port, or with a scheme of another kind, has port 0; nothing can connect to it.
     """
 
     __slots__ = ("authority", "host", "path", "port", "secure", "server_name", "text")
@@ -80,4 +80,9 @@ def _split_host_port(address: str) -> tuple[str, int]:
         host, _, port = address.partition(":")
     else:
         host, port = address, ""
-    return host, int(port) if is_decimal(port) else 0
+    return host, port_number(port)
+
+
+def port_number(text: str) -> int:
+    """The number of a port, 0 if there is no such port: the C library would take 67915 modulo 65536, for 2379."""
+    return int(text) if is_decimal(text) and int(text) <= 0xFFFF else 0

@@ -193,7 +193,7 @@ class Link:
         if endpoint.path:
             _, wire = await self._loop.create_unix_connection(make, endpoint.path, ssl=context, server_hostname=name)
         elif not endpoint.port:
-            raise OSError(f"address {endpoint.authority}: missing port in address")
+            raise OSError(f"address {endpoint.authority}: missing port in address, or it is not 1 to 65535")
         else:
             _, wire = await self._loop.create_connection(make, host, endpoint.port, ssl=context, server_hostname=name)
         return wire

@@ -12,12 +12,13 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NoReturn
 from urllib.parse import unquote, urlsplit
 
+from balsad.client.endpoints import port_number
 from balsad.ctl.command import Command
 from balsad.ctl.console import EXIT_ERROR, Console, Exit
 from balsad.ctl.etcd_command import GATEWAY, run
 from balsad.ctl.flags import FlagSet
 from balsad.go.quote import quote_go
-from balsad.go.strings import is_decimal, trim_space
+from balsad.go.strings import trim_space
 from balsad.observe import get_logger, logs
 
 if TYPE_CHECKING:
@@ -116,7 +117,7 @@ def _named(endpoints: list[str], console: Console) -> list[Remote]:
         if where is None:
             _fail(console, f"error parsing endpoint {quote_go(bare)}", end="")
         host, port = where
-        remotes.append(Remote(host=host, port=int(port) if is_decimal(port) else 0))
+        remotes.append(Remote(host=host, port=port_number(port)))
     return remotes
 
 

@@ -27,6 +27,8 @@ from balsad.testing import Member
         (":2379", "localhost", 2379, None, "localhost"),
         ("https://:2379", "localhost", 2379, True, "localhost"),
         ("foo", "foo", 0, None, "foo"),
+        ("127.0.0.1:65535", "127.0.0.1", 65535, None, "127.0.0.1"),
+        ("127.0.0.1:67915", "127.0.0.1", 0, None, "127.0.0.1"),
         ("", "", 0, None, ""),
         ("ftp://127.0.0.1:2379", "", 0, None, "ftp://127.0.0.1:2379"),
     ],

@@ -23,6 +23,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from balsad.go.errors import reason as reason_of
 from balsad.go.quote import quote_go
+from balsad.go.strings import is_decimal
 from balsad.transport.tls.handshake_errors import dial_error
 
 _PATH_SAFE: Final = "/$&+,:;=@-_.~"
@@ -245,6 +246,10 @@ def _left(url: str, deadline: float | None, header_deadline: float | None, *, ov
 
 def _open(scheme: str, host: str, tls: Callable[[], ssl.SSLContext], server_name: str) -> http.client.HTTPConnection:
     """Open a connection. Raises EndpointError for an invalid address."""
+    port = host.rpartition("]")[2].partition(":")[2]
+    if is_decimal(port) and int(port) > 0xFFFF:
+        # The C library would take it modulo 65536.
+        raise EndpointError(f"dial tcp: address {port}: invalid port", is_connection=True)
     try:
         if scheme == "https":
             return _TlsConnection(host, tls(), server_name)
