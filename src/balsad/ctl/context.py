@@ -128,6 +128,11 @@ class Context:
         """Start the time of --command-timeout."""
         self._deadline = self.loop.time() + self.flags.seconds("command-timeout")
 
+    def extend_timeout(self, seconds: float) -> None:
+        """Do not count time in which a person typed: a write without any time left is sent, and reported as failed."""
+        if self._deadline is not None:
+            self._deadline += seconds
+
     @property
     def left(self) -> float:
         """Seconds left of --command-timeout."""
@@ -377,4 +382,7 @@ def split_user(context: Context, user: str, password: str, prompt: str) -> tuple
         return name, inline
     from balsad.ctl.password import ask
 
-    return user, ask(context.console, prompt)
+    asked_at = context.loop.time()
+    typed = ask(context.console, prompt)
+    context.extend_timeout(context.loop.time() - asked_at)
+    return user, typed

@@ -3,30 +3,56 @@
 from __future__ import annotations
 
 import os
+import signal
+import termios
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from typing import Final
 
 from balsad.ctl.console import EXIT_BAD_ARGS, Console, Failure
 from balsad.ctl.typed_lines import read_password_line
 from balsad.go.strings import trim_space
 
+_LOCAL_MODES: Final = 3
+"""Index of the flags for echo in a terminal's attributes."""
+
 
 def ask(console: Console, prompt: str) -> str:
     """A line from standard input, not echoed if that is a terminal."""
-    console.write(prompt.encode("utf-8", "surrogateescape"))
-    console.flush()
-    _stty("-echo")
-    try:
+    with _without_echo() if os.isatty(0) else nullcontext():
+        console.write(prompt.encode("utf-8", "surrogateescape"))
+        console.flush()
         line = read_password_line()
-    finally:
-        _stty("echo")
     console.print("")
     return trim_space(line)
 
 
-def _stty(mode: str) -> None:
+@contextmanager
+def _without_echo() -> Iterator[None]:
+    """Switch the terminal's echo off; it is on again afterwards, also if a signal ends the process."""
+    before = termios.tcgetattr(0)
+    quiet = list(before)
+    quiet[_LOCAL_MODES] &= ~termios.ECHO
+    numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
+    fatal = [one for one in numbers if signal.getsignal(one) is signal.SIG_DFL]
+
+    def restore() -> None:
+        termios.tcsetattr(0, termios.TCSANOW, before)
+        for number in fatal:
+            signal.signal(number, signal.SIG_DFL)
+
+    def end(number: int, _frame: object) -> None:
+        restore()
+        signal.raise_signal(number)
+
+    for number in fatal:
+        signal.signal(number, end)
+    termios.tcsetattr(0, termios.TCSANOW, quiet)
     try:
-        os.waitpid(os.posix_spawnp("stty", ["stty", mode], os.environ), 0)
-    except FileNotFoundError:
-        return
+        yield
+    finally:
+        restore()
 
 
 def ask_twice(console: Console, name: str) -> str:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from balsad.ctl.console import EXIT_BAD_ARGS, Failure, expect
 from balsad.ctl.context import Context
-from balsad.ctl.password import ask_twice, read_phrase
 
 
 def add(context: Context, args: list[str]) -> None:
@@ -27,6 +26,8 @@ def add(context: Context, args: list[str]) -> None:
 
 
 def _new_password(context: Context, user: str) -> str:
+    from balsad.ctl.password import ask_twice, read_phrase
+
     if context.flags.on("interactive"):
         return ask_twice(context.console, user)
     return read_phrase()
