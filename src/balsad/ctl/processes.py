@@ -46,7 +46,7 @@ async def run_process(loop: SmallLoop, args: list[str], env: Mapping[str, str]) 
         os.close(null)
     code = os.waitstatus_to_exitcode(await _wait(loop, pid))
     if code < 0:
-        raise ProcessError(f"signal: {_signal_text(-code)}", -1)
+        raise ProcessError(f"signal: {signal.strsignal(-code)}".lower(), -1)
     if code:
         raise ProcessError(f"exit status {code}", code)
 
@@ -82,11 +82,6 @@ def _look_up(name: str) -> str:
         if os.path.isfile(path) and os.access(path, os.X_OK):
             return path
     raise ProcessError(f"exec: {quote_go(name)}: executable file not found in $PATH", 1)
-
-
-def _signal_text(number: int) -> str:
-    known = {1: "hangup", 2: "interrupt", 3: "quit", 6: "aborted", 9: "killed", 11: "segmentation fault"}
-    return known.get(number) or {13: "broken pipe", 14: "alarm clock", 15: "terminated"}.get(number, f"signal {number}")
 
 
 def stop_at_signal(loop: SmallLoop, task: Any) -> Any:

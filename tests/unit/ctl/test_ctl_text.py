@@ -8,7 +8,7 @@ import pytest
 
 from balsad.ctl.go_text import back_quote, bytes_of, humanize_bytes, text_of, unquote
 from balsad.ctl.logs import reason
-from balsad.ctl.printers.table import table_text
+from balsad.ctl.printers.table import boxed_table_text, table_text
 from balsad.ctl.tabwriter import align
 from balsad.ctl.versions import API_VERSION, VERSION
 from balsad.go.numbers import parse_int, parse_uint
@@ -133,3 +133,11 @@ def test_an_error_of_tls_is_told_in_its_own_words() -> None:
 
     assert reason(error).endswith("x509: certificate signed by unknown authority")
     assert reason(ConnectionRefusedError(111, "connect: ECONNREFUSED")) == "connection refused"
+
+
+def test_a_chinese_character_takes_two_columns_of_a_table() -> None:
+    """Source: `member list -w table` of etcdctl 3.5.36 and 3.7.4."""
+    rows = [["节点一"], ["m2"]]
+
+    assert table_text(["name"], rows).splitlines()[1:5] == ["|  NAME  |", "+--------+", "| 节点一 |", "|     m2 |"]
+    assert boxed_table_text(["name"], rows).splitlines()[3:5] == ["│ 节点一 │", "│     m2 │"]

@@ -14,13 +14,13 @@ _TOO_LONG_PENALTY: Final = 100_000
 def boxed_table_text(header: list[str], rows: list[list[str]]) -> str:
     """The same as etcdctl 3.7 draws it, in one line a row."""
     titles = [title.replace("_", " ").strip().upper() for title in header]
-    widths = [max(len(line[column]) for line in (titles, *rows)) for column in range(len(header))]
+    widths = [max(_width(line[column]) for line in (titles, *rows)) for column in range(len(header))]
 
     def rule(left: str, middle: str, right: str) -> str:
         return left + middle.join("\u2500" * (width + 2) for width in widths) + right
 
     def line(cells: list[str], side: str) -> str:
-        padded = [f"{cell:{side}{width}}" for cell, width in zip(cells, widths, strict=True)]
+        padded = [_padded(cell, side, width) for cell, width in zip(cells, widths, strict=True)]
         return "\u2502 " + " \u2502 ".join(padded) + " \u2502"
 
     head = [rule("\u250c", "\u252c", "\u2510"), line(titles, "^"), rule("\u251c", "\u253c", "\u2524")]
@@ -35,32 +35,45 @@ def table_text(header: list[str], rows: list[list[str]]) -> str:
     widths = [
         max(
             *(_room(text) for text in (titles[column], *(row[column] for row in rows))),
-            *(len(line) for lines in (heads[column], *(row[column] for row in cells)) for line in lines),
+            *(_width(line) for lines in (heads[column], *(row[column] for row in cells)) for line in lines),
         )
         for column in range(len(header))
     ]
     border = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
     out = [border]
-    out += _lines(heads, [f"{{:^{width}}}" for width in widths])
+    out += _lines(heads, "^", widths)
     out.append(border)
     for row in cells:
-        out += _lines(row, [f"{{:>{width}}}" for width in widths])
+        out += _lines(row, ">", widths)
     out.append(border)
     return "\n".join(out)
 
 
-def _lines(cells: list[list[str]], formats: list[str]) -> list[str]:
+def _lines(cells: list[list[str]], side: str, widths: list[int]) -> list[str]:
     height = max(len(lines) for lines in cells)
     padded = [lines + ["  "] * (height - len(lines)) for lines in cells]
     return [
-        "| " + " | ".join(form.format(lines[number]) for form, lines in zip(formats, padded, strict=True)) + " |"
-        for number in range(height)
+        "| " + " | ".join(_padded(cell, side, width) for cell, width in zip(line, widths, strict=True)) + " |"
+        for line in zip(*padded, strict=True)
     ]
+
+
+def _width(text: str) -> int:
+    """Columns on a terminal: a Chinese character takes two."""
+    if text.isascii():
+        return len(text)
+    from unicodedata import east_asian_width
+
+    return sum(2 if east_asian_width(char) in "WF" else 1 for char in text)
+
+
+def _padded(text: str, side: str, width: int) -> str:
+    return f"{text:{side}{width - _width(text) + len(text)}}"
 
 
 def _room(text: str) -> int:
     """The smallest width of a cell whose lines may be wrapped."""
-    return min(max(len(line) for line in text.split("\n")), _WRAP_WIDTH)
+    return min(max(_width(line) for line in text.split("\n")), _WRAP_WIDTH)
 
 
 def _wrap(text: str) -> list[str]:
