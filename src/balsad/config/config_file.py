@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import difflib
 import math
+import re
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -92,6 +93,7 @@ _COMPLAINT_NAMES: Final = {
 }
 _SIDES: Final = {"client_tls": "client-transport-security", "peer_tls": "peer-transport-security"}
 _READ_AS_FLAGS: Final = (URLS, ORIGINS, HOSTS, PROXY, FALLBACK, LEVEL)
+_VARIABLE: Final = re.compile(r"^(export )?ETCD_[A-Z0-9_]+=", re.MULTILINE)
 
 
 def read_config(data: bytes) -> ConfigFile:
@@ -104,6 +106,8 @@ def read_config(data: bytes) -> ConfigFile:
     except NotTextError as problem:
         raise ConfigError(f"error converting YAML to JSON: yaml: {problem}") from None
     hints = lookalikes(text)
+    if _VARIABLE.search(text):
+        hints.append("variables such as ETCD_NAME= belong in systemd's EnvironmentFile: --config-file takes YAML")
     try:
         found = read_yaml(text)
         file = ConfigFile(passed_over=found.passed_over)

@@ -140,3 +140,9 @@ def test_a_file_can_name_revocation_lists(tmp_path: Path) -> None:
 
 def test_a_number_beyond_all_bounds(tmp_path: Path) -> None:
     assert "cannot unmarshal number inf" in load_file(tmp_path, b"snapshot-count: 1e999").problem
+
+
+@pytest.mark.parametrize("text", ['#[Member]\nETCD_NAME="a"\nETCD_DATA_DIR="/data"\n', "export ETCD_NAME=a\n"])
+def test_a_file_of_variables_is_named_as_one(tmp_path: Path, text: str) -> None:
+    """Packages of etcd call theirs /etc/etcd/etcd.conf."""
+    assert "belong in systemd's EnvironmentFile" in load_file(tmp_path, text.encode()).problem
