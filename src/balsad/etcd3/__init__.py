@@ -1,6 +1,7 @@
 """The interface of python-etcd3 0.12 on balsad's client: `import balsad.etcd3 as etcd3` is all that changes.
 
     client.py        `client()`, `Etcd3Client`
+    answers.py       answers of writes, as protobuf's messages behave
     exceptions.py    what calls raise, and the translation from etcd's errors
     watch.py         callbacks of watches, each in a thread of its own
     locks.py         locks that programs with python-etcd3 respect, and the other way round

@@ -9,10 +9,11 @@ from typing import IO, Any, Final
 
 from balsad.client import messages as m
 from balsad.client import sync
-from balsad.client.kv import Key, to_bytes
+from balsad.client.kv import Key, Operation, delete_request, operation, put_request, to_bytes
 from balsad.client.tls import client_context
 from balsad.errors import LeaseNotFoundError
 from balsad.etcd3 import etcdrpc, exceptions, transactions
+from balsad.etcd3.answers import Answer
 from balsad.etcd3.events import Event
 from balsad.etcd3.exceptions import translating
 from balsad.etcd3.leases import Lease
@@ -96,7 +97,7 @@ class Etcd3Client:
             raise ValueError("user and password must be given together")
         self.uses_secure_channel = ca_cert is not None
         tls = client_context(cacert=ca_cert, cert=cert_cert or "", key=cert_key or "") if ca_cert is not None else None
-        address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+        address = f"[{host}]:{port}" if ":" in host and not host.startswith("[") else f"{host}:{port}"
         self.timeout = timeout
         self._client = sync.Client([address], tls=tls, timeout=timeout, user=user or "", password=password or "")
         self.kvstub: Any = etcdrpc.KVStub(self._client)
@@ -104,11 +105,13 @@ class Etcd3Client:
         self.watcher: Any = Watcher(self._client, timeout)
         self.transactions = transactions.Transactions()
         self.call_credentials: EtcdTokenCallCredentials | None = None
+        self.metadata: tuple[tuple[str, str], ...] | None = None
         if user is not None and password is not None:
             with translating():
                 request = m.AuthenticateRequest(name=user, password=password)
                 token = etcdrpc.AuthStub(self._client).Authenticate(request, timeout).token
             self.call_credentials = EtcdTokenCallCredentials(token)
+            self.metadata = (("token", token),)
 
     def close(self) -> None:
         """End all watches and disconnect."""
@@ -189,15 +192,20 @@ class Etcd3Client:
         """Values and metadata of all keys that begin so."""
         return iter(_pairs(self.get_prefix_response(key_prefix, **options)))
 
-    def get_range_response(self, range_start: Key, range_end: Key, **options: Any) -> m.RangeResponse:
+    def get_range_response(
+        self, range_start: Key, range_end: Key, sort_order: str | None = None, sort_target: str = "key", **options: Any
+    ) -> m.RangeResponse:
+        options.update(sort_order=sort_order, sort_target=sort_target)
         return self._range(self._build_get_range_request(range_start, range_end, **options))
 
     def get_range(self, range_start: Key, range_end: Key, **options: Any) -> Iterator[tuple[bytes, KVMetadata]]:
         """The same of all keys from `range_start` to `range_end`, without that."""
         return iter(_pairs(self.get_range_response(range_start, range_end, **options)))
 
-    def get_all_response(self, **options: Any) -> m.RangeResponse:
-        return self._range(self._build_get_range_request(b"\0", b"\0", **options))
+    def get_all_response(
+        self, sort_order: str | None = None, sort_target: str = "key", keys_only: bool = False, **options: Any
+    ) -> m.RangeResponse:
+        return self.get_range_response(b"\0", b"\0", sort_order, sort_target, keys_only=keys_only, **options)
 
     def get_all(self, **options: Any) -> Iterator[tuple[bytes, KVMetadata]]:
         """The same of all keys."""
@@ -205,14 +213,11 @@ class Etcd3Client:
 
     # ---- writing
 
-    def put(self, key: Key, value: Key, lease: Any = None, prev_kv: bool = False) -> m.PutResponse:
+    def put(self, key: Key, value: Key, lease: Any = None, prev_kv: bool = False) -> Answer:
         """Set a key. `lease` is a Lease or its id."""
         with translating():
-            request = m.PutRequest(
-                key=to_bytes(key), value=to_bytes(value), lease=lease_to_id(lease), prev_kv=bool(prev_kv)
-            )
-            answer: m.PutResponse = self.kvstub.Put(request, self.timeout)
-            return answer
+            request = put_request(key, value, lease=lease_to_id(lease), prev_kv=bool(prev_kv))
+            return Answer(self.kvstub.Put(request, self.timeout))
 
     def put_if_not_exists(self, key: Key, value: Key, lease: Any = None) -> bool:
         """Whether the key was set, because it did not exist."""
@@ -222,42 +227,32 @@ class Etcd3Client:
         """Whether the key was set, because it had `initial_value`."""
         return self.transaction([transactions.Value(key) == initial_value], [transactions.Put(key, new_value)])[0]
 
-    def _delete(self, key: Key, range_end: Key, prev_kv: bool) -> m.DeleteRangeResponse:
+    def _delete(self, request: m.DeleteRangeRequest) -> m.DeleteRangeResponse:
         with translating():
-            request = m.DeleteRangeRequest(key=to_bytes(key), range_end=to_bytes(range_end), prev_kv=bool(prev_kv))
             answer: m.DeleteRangeResponse = self.kvstub.DeleteRange(request, self.timeout)
             return answer
 
     def delete(self, key: Key, prev_kv: bool = False, return_response: bool = False) -> bool | m.DeleteRangeResponse:
         """Whether the key existed, or with `return_response` the whole answer."""
-        answer = self._delete(key, b"", prev_kv)
+        answer = self._delete(delete_request(key, prev_kv=bool(prev_kv)))
         return answer if return_response else answer.deleted >= 1
 
     def delete_prefix(self, prefix: Key) -> m.DeleteRangeResponse:
         """Delete all keys that begin so; the answer's `deleted` is their number."""
-        return self._delete(prefix or b"\0", increment_last_byte(prefix), False)
+        return self._delete(delete_request(prefix, prefix=True))
 
     def _ops_to_requests(self, ops: Sequence[Any] | None) -> list[m.RequestOp]:
-        return [self._operation(one) for one in (() if ops is None else ops)]
+        return [operation(self._request_of(one)) for one in (() if ops is None else ops)]
 
-    def _operation(self, one: Any) -> m.RequestOp:
+    def _request_of(self, one: Any) -> Operation:
         if isinstance(one, transactions.Put):
-            put = m.PutRequest(
-                key=to_bytes(one.key),
-                value=to_bytes(one.value),
-                lease=lease_to_id(one.lease),
-                prev_kv=bool(one.prev_kv),
-            )
-            return m.RequestOp(request_put=put)
+            return put_request(one.key, one.value, lease=lease_to_id(one.lease), prev_kv=bool(one.prev_kv))
         if isinstance(one, transactions.Get):
-            return m.RequestOp(request_range=self._build_get_range_request(one.key, one.range_end))
+            return self._build_get_range_request(one.key, one.range_end)
         if isinstance(one, transactions.Delete):
-            delete = m.DeleteRangeRequest(
-                key=to_bytes(one.key), range_end=to_bytes(one.range_end or b""), prev_kv=bool(one.prev_kv)
-            )
-            return m.RequestOp(request_delete_range=delete)
+            return delete_request(one.key, one.range_end or b"", prev_kv=bool(one.prev_kv))
         if isinstance(one, transactions.Txn):
-            return m.RequestOp(request_txn=self._txn_request(one.compare, one.success, one.failure))
+            return self._txn_request(one.compare, one.success, one.failure)
         raise TypeError(f"an operation comes from client.transactions, not {one!r}")
 
     def _txn_request(
@@ -281,18 +276,20 @@ class Etcd3Client:
         """Whether all conditions held, and the answers: for a `get` its pairs of value and metadata."""
         with translating():
             answer = self.kvstub.Txn(self._txn_request(compare, success, failure), self.timeout)
-        found = [_pairs(one.response_range, answer.header) if one.response_range else one for one in answer.responses]
+        found = [
+            _pairs(one.response_range, answer.header) if one.response_range else Answer(one) for one in answer.responses
+        ]
         return bool(answer.succeeded), found
 
     # ---- watches
 
-    def add_watch_callback(self, key: Key, callback: Callable[[Any], object], **options: Any) -> int:
+    def add_watch_callback(self, key: Key, callback: Callable[[Any], object], *args: Any, **options: Any) -> int:
         """Call `callback` with each WatchResponse, or with the exception that ends the watch; gives its number.
 
         Raises WatchTimedOut if the server does not watch within the client's `timeout`.
         """
         with translating():
-            number: int = self.watcher.add_callback(key, callback, **options)
+            number: int = self.watcher.add_callback(key, callback, *args, **options)
             return number
 
     def add_watch_prefix_callback(self, key_prefix: Key, callback: Callable[[Any], object], **options: Any) -> int:
@@ -415,7 +412,8 @@ class Etcd3Client:
     @property
     def members(self) -> Iterator[Member]:
         with translating():
-            found = self._ready().cluster.members().members
+            # As python-etcd3 asks: also a cluster without a quorum answers.
+            found = self._ready().cluster.members(linearizable=False).members
         return (self._member(one) for one in found)
 
     # ---- maintenance

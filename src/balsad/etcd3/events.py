@@ -13,7 +13,9 @@ class Event:
         self._event = event
 
     def __getattr__(self, name: str) -> Any:
-        event = self.__dict__["_event"]
+        if name.startswith("_"):
+            raise AttributeError(name)  # `copy` and `pickle` ask before there is an `_event`
+        event = self._event
         if name.startswith("prev_"):
             return getattr(event.prev_kv or messages.KeyValue(), name.removeprefix("prev_"))
         return getattr(event.kv, name)

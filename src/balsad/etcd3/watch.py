@@ -58,6 +58,7 @@ class Watcher:
             progress_notify=progress_notify,
             filters=filters or (),
             prev_kv=prev_kv,
+            require_leader=False,  # as python-etcd3's watches, they outlast a time without a leader
         )
         try:
             watcher.wait_created(timeout=self._timeout)

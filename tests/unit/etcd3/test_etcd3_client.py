@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import io
 import socket
 import threading
@@ -10,7 +11,8 @@ from collections.abc import Iterator
 import pytest
 
 import balsad.etcd3 as etcd3
-from balsad.testing import Member
+from balsad.errors import NoLeaderError
+from balsad.testing import Cluster, Member
 
 pytestmark = pytest.mark.slow
 
@@ -155,3 +157,72 @@ def test_wrong_arguments_are_named() -> None:
         etcd3.client(ca_cert="ca.pem", cert_key="key.pem")
     with pytest.raises(ValueError, match="user and password must be given together"):
         etcd3.client(user="ann")
+
+
+def test_a_part_that_an_answer_lacks_is_empty(client: etcd3.Etcd3Client) -> None:
+    first, second = (client.put("a", value, prev_kv=True) for value in "12")
+    _, (put,) = client.transaction([], [client.transactions.put("b", "1", prev_kv=True)])
+
+    assert (first.prev_kv.value, first.HasField("prev_kv")) == (b"", False)
+    assert (second.prev_kv.value, second.HasField("prev_kv")) == (b"1", True)
+    assert (put.WhichOneof("response"), put.response_put.prev_kv.version) == ("response_put", 0)
+
+
+def test_arguments_by_position(client: etcd3.Etcd3Client) -> None:
+    called = threading.Event()
+    client.add_watch_callback("a", lambda _: called.set(), "c")
+    client.put("0", "1")
+    client.put("b", "2")
+
+    assert called.wait(60)
+    assert [one.key for one in client.get_range_response("0", "c", "descend").kvs] == [b"b", b"0"]
+    assert [one.value for one in client.get_all_response(None, "key", True).kvs] == [b"", b""]
+
+
+def test_a_stub_is_called_as_python_etcd3_calls_it(client: etcd3.Etcd3Client) -> None:
+    request = etcd3.etcdrpc.RangeRequest(key=b"a")
+
+    assert client.kvstub.Range(request, 30, credentials=client.call_credentials, metadata=client.metadata).count == 0
+
+
+def test_an_event_can_be_copied(client: etcd3.Etcd3Client) -> None:
+    event = client.watch_once("a", start_revision=client.put("a", "1").header.revision)
+
+    assert copy.deepcopy(event).value == b"1"
+
+
+def test_a_prefix_that_is_none_deletes_nothing(client: etcd3.Etcd3Client) -> None:
+    client.put("a", "1")
+
+    with pytest.raises(TypeError):
+        client.delete_prefix(None)
+    assert client.get("a")[0] == b"1"
+
+
+def test_an_ipv6_address_may_be_in_brackets(member: Member) -> None:
+    if not has_ipv6():
+        pytest.skip("this machine has no IPv6")
+    with etcd3.client(host="[::ffff:127.0.0.1]", port=member.port, timeout=30) as client:
+        assert client.get("nothing") == (None, None)
+
+
+def has_ipv6() -> bool:
+    try:
+        socket.socket(socket.AF_INET6).close()
+    except OSError:
+        return False
+    return True
+
+
+def test_status_and_watches_need_no_leader() -> None:
+    with Cluster(2, "--heartbeat-interval=20", "--election-timeout=100") as cluster, connect(cluster[0]) as client:
+        events, _ = client.watch("a")
+        cluster[1].kill()
+        # Members end the watches that require a leader, some election timeouts after they lost it.
+        with pytest.raises(NoLeaderError):
+            cluster[0].call(lambda other: anext(other.watch.watch("a")))
+
+        assert client.status().leader is None
+        cluster[1].start()
+        client.put("a", "1")
+        assert next(events).value == b"1"
