@@ -116,6 +116,8 @@ class Source:
     async def _save(self, chosen: Seen, file: Any) -> str:
         digest, tail = hashlib.sha256(), b""
         async with alone(self._client, chosen.endpoint) as one:
+            # The stream has no time limit, so it would wait for ever for a member that has gone since it was chosen.
+            await one.maintenance.status(timeout=self._timeout_s)
             # The last 32 bytes are the hash of all before them: they are held back until something follows.
             async for response in one.maintenance.snapshot():
                 file.write(response.blob)

@@ -19,7 +19,7 @@ from dataclasses import asdict
 from typing import Any, Final, Self
 
 from balsad.backup.manifest import FileFacts
-from balsad.ops.problem import Problem, reason
+from balsad.ops.problem import Problem, os_errors_as, reason
 from balsad.ops.state_dir import STALE_S
 
 _FILES: Final = ("run.json", "parts.jsonl", "snapshot.db")
@@ -91,9 +91,9 @@ class Spool:
             return None
 
     def begin(self, facts: dict[str, Any]) -> None:
-        """The snapshot is whole. Raises OSError."""
+        """The snapshot is whole. Raises Problem."""
         aside = f"{self._run}.new"
-        with open(aside, "w") as file:
+        with os_errors_as("spool", path=self.folder), open(aside, "w") as file:
             json.dump(facts, file)
         os.rename(aside, self._run)
 
@@ -108,8 +108,8 @@ class Spool:
         return found
 
     def note_part(self, number: int, part: FileFacts) -> None:
-        """Called before the part is sent."""
-        with open(self._parts, "a") as file:
+        """Called before the part is sent. Raises Problem."""
+        with os_errors_as("spool", path=self.folder), open(self._parts, "a") as file:
             file.write(json.dumps({"number": number, **asdict(part)}) + "\n")
 
     def clear(self) -> None:

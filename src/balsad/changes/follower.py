@@ -109,6 +109,8 @@ class Follower:
         """The last revision that the target has from it."""
         self.looks_on = False
         """Whether another follower of this cluster works."""
+        self.has_unsent = False
+        """Whether its last turn left changes on this disk that the target does not have."""
 
     # ---- from outside, by any thread
 
@@ -137,38 +139,39 @@ class Follower:
 
     def run(self) -> None:
         """Follow until `stop`. Errors are reported, and the work is tried again."""
-        os.makedirs(self._options.folder, mode=0o700, exist_ok=True)
-        pause_s = _RETRY_S
-        lock = os.open(os.path.join(self._options.folder, LOCK), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        pause_s, lock = _RETRY_S, None
         try:
             while not self._stop.is_set():
-                is_ours = _is_ours(lock)
-                self.looks_on = not is_ours
-                if is_ours:
-                    self._runner = self._runner or runner_of(lock)
-                    pause_s = _RETRY_S if self._follow() else min(_RETRY_S_MAX, 2 * pause_s)
+                try:
+                    lock = self._open_lock() if lock is None else lock
+                    self.looks_on = not _is_ours(lock)
+                    if not self.looks_on:
+                        self._runner = self._runner or runner_of(lock)
+                        self._follow()
+                    self._trouble, pause_s = "", _RETRY_S
+                except (RequestError, Problem, OSError, SegmentError, OpsError, StorageError) as error:
+                    self._say(error)
+                    pause_s = min(_RETRY_S_MAX, 2 * pause_s)
                 self._stop.wait(pause_s)
         finally:
-            os.close(lock)
+            if lock is not None:
+                os.close(lock)
 
-    def _follow(self) -> bool:
-        """One turn, from waiting to its end; returns False after an error, which needs a pause."""
+    def _open_lock(self) -> int:
+        os.makedirs(self._options.folder, mode=0o700, exist_ok=True)
+        return os.open(os.path.join(self._options.folder, LOCK), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+
+    def _follow(self) -> None:
+        """One turn, from waiting to its end."""
         loop = SmallLoop()
-        client: Client | None = None
+        client = self._connect(loop)
         try:
-            client = self._connect(loop)
             number = loop.run(self._wait_for_turn(client, loop))
             if number:
                 self._work(client, loop, number)
-            self._trouble = ""
-            return True
-        except (RequestError, Problem, OSError, SegmentError, OpsError, StorageError) as error:
-            self._say(error)
-            return False
         finally:
             self.looks_on = False
-            if client is not None:
-                loop.run(client.close())
+            loop.run(client.close())
 
     def _say(self, error: Exception) -> None:
         """Report an error, but not the same one again."""
@@ -259,7 +262,7 @@ class Follower:
             outbox.wait_empty(_LAST_WORDS_S)
             outbox.close()
             threads[0].join()
-            self.stored = outbox.stored or self.stored
+            self.stored, self.has_unsent = outbox.stored or self.stored, outbox.waiting_bytes > 0
         if replaced.is_set():
             self._tell("replaced")
         else:

@@ -47,6 +47,15 @@ def extra_package(package: str, extra: str, purpose: str) -> Any:
 
 
 @contextmanager
+def os_errors_as(id: str, *, code: int = FAILED, **facts: object) -> Iterator[None]:
+    """Raise an OSError of the block as this Problem, with its `reason`."""
+    try:
+        yield
+    except OSError as error:
+        raise Problem(id, code=code, **facts, reason=reason(error)) from error
+
+
+@contextmanager
 def ignored(*ids: str) -> Iterator[None]:
     """Go on behind the block where it ends with one of these problems."""
     try:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -163,6 +165,21 @@ def test_a_host_that_only_the_machines_file_knows(tmp_path: Path, monkeypatch: p
         target = open_target(url, settings, {})
         target.check(is_new=True)
         assert target.put_new("a", b"1")
+
+
+def test_sftp_targets_that_are_no_longer_used_leave_no_connection(tmp_path: Path) -> None:
+    """`backup run --every` and the pages open their target again and again."""
+    pytest.importorskip("asyncssh")
+    from tests.kit.sftp_server import sftp_server
+
+    with sftp_server(tmp_path) as (url, settings):
+        open_target(url, settings, {}).check(is_new=True)
+        before, end = len(os.listdir("/proc/self/fd")), time.monotonic() + 60
+        for _ in range(3):
+            open_target(url, settings, {}).list()
+        while len(os.listdir("/proc/self/fd")) > before:
+            assert time.monotonic() < end
+            time.sleep(0.02)
 
 
 @pytest.mark.parametrize("name", ["addressing", "checksum"])

@@ -113,6 +113,15 @@ def test_a_member_is_not_asked_again_and_again_for_a_snapshot_that_has_no_room(
 
 
 @pytest.mark.slow
+def test_a_follower_waits_for_a_disk_that_takes_no_folder(etcd: Member, target: FolderTarget, tmp_path: Path) -> None:
+    (tmp_path / "changes").write_text("in the way")
+    with following([etcd.endpoint], target, tmp_path) as found:
+        found.wait(lambda: "trouble" in found.told, "no folder")
+        (tmp_path / "changes").unlink()
+        found.wait(lambda: "follows" in found.told, "it follows")
+
+
+@pytest.mark.slow
 def test_a_compaction_that_overtook_the_follower_costs_only_what_it_took(target: FolderTarget, tmp_path: Path) -> None:
     with Member() as etcd:
         etcd.call(_write)

@@ -13,9 +13,10 @@ import os
 import posixpath
 import threading
 import warnings
+import weakref
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cache, cached_property
 from typing import Any, Final, TypeVar
 from urllib.parse import unquote, urlsplit
 
@@ -33,8 +34,16 @@ _BLOCK_BYTES: Final = 4 << 20
 _ASIDE: Final = ".aside-"
 
 
+@cache
+def _loop() -> asyncio.AbstractEventLoop:
+    """The event loop of all connections, in a thread of its own."""
+    loop = asyncio.new_event_loop()
+    threading.Thread(target=loop.run_forever, name="sftp", daemon=True).start()
+    return loop
+
+
 class SftpTarget:
-    """See `Target`. One connection, on an event loop in a thread of its own."""
+    """See `Target`. One connection, which is closed when the target is no longer used."""
 
     def __init__(self, url: str, settings: Mapping[str, Any], *, patient: bool = True) -> None:
         parts = urlsplit(url)
@@ -49,6 +58,7 @@ class SftpTarget:
         self._options["keepalive_interval"] = ALIVE_S
         self._connecting = threading.Lock()
         self._connected: Any = None
+        self._loop = _loop()
         if parts.port:
             self._options["port"] = parts.port
         if parts.username:
@@ -73,12 +83,6 @@ class SftpTarget:
             os.environ["LOGNAME"] = str(os.getuid())
         return asyncssh
 
-    @cached_property
-    def _loop(self) -> asyncio.AbstractEventLoop:
-        loop = asyncio.new_event_loop()
-        threading.Thread(target=loop.run_forever, name="sftp", daemon=True).start()
-        return loop
-
     def _client(self) -> Any:
         """The connection that all threads share."""
         with self._connecting:
@@ -95,6 +99,8 @@ class SftpTarget:
             if "known_hosts" in self._options or not os.path.isfile(SYSTEM_KNOWN_HOSTS):
                 raise
             connection = await ssh.connect(self._host, known_hosts=SYSTEM_KNOWN_HOSTS, **self._options)
+        # Commands that stay open a target again and again.
+        weakref.finalize(self, self._loop.call_soon_threadsafe, connection.close)
         return await connection.start_sftp_client()
 
     def _wait(self, call: Coroutine[Any, Any, T]) -> T:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from importlib import import_module
 from typing import Final
 
@@ -10,10 +11,9 @@ from balsad.ctl.balsadm.frame import Done, Run
 from balsad.ctl.balsadm.help import print_help
 from balsad.ctl.balsadm.tree import make_root
 from balsad.ctl.command import Command, UnknownCommandError
-from balsad.ctl.console import EXIT_OK, Console, Failure
+from balsad.ctl.console import EXIT_OK, Console, Exit
 from balsad.ctl.flags import FlagError
-from balsad.errors import RequestError
-from balsad.ops.problem import PARTLY, USAGE, Problem, reason
+from balsad.ops.problem import PARTLY, USAGE, Problem
 from balsad.texts import Texts, language_of
 
 FORMS: Final = ("simple", "json", "table")
@@ -53,24 +53,13 @@ def _run_verb(run: Run) -> int:
     """Call the verb; whatever ends it early becomes one sentence and an exit code."""
     module, _, function = run.command.run.partition(":")
     try:
-        run.check_arguments()
-        getattr(import_module(module), function)(run)
-    except Done:
-        pass
-    except Problem as problem:
-        run.fail(problem)
+        with run.reporting(), suppress(Done):
+            run.check_arguments()
+            getattr(import_module(module), function)(run)
     except KeyboardInterrupt:
         run.fail(Problem("interrupted", code=PARTLY))
-    except Failure as failure:
-        run.fail(Problem("tool", text=failure.text))
-    except BrokenPipeError:
-        raise
-    except OSError as error:
-        run.fail(Problem("system", path=error.filename or "", reason=reason(error)))
-    except RequestError as error:
-        from balsad.ctl.balsadm.connection import problem_of
-
-        run.fail(problem_of(error, run.connection))
+    except Exit as ended:  # standard output takes no more, which was said
+        return ended.status
     run.finish()
     return run.code
 

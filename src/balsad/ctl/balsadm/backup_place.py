@@ -72,6 +72,11 @@ def _mount_of(path: str) -> str:
     return path
 
 
+def is_scheduled(run: Run) -> bool:
+    """Whether a timer or `--every` makes this backup: it needs no advice about timers."""
+    return bool(run.flag("once-per") or run.flag("every"))
+
+
 def note_place(run: Run, archive: Archive, made: Outcome) -> None:
     """Write target and retention into the cluster file, where it has none: nobody shall have to say them twice."""
     cluster = run.connection.cluster
@@ -86,7 +91,7 @@ def note_place(run: Run, archive: Archive, made: Outcome) -> None:
     if is_first and "keep" not in cluster.backup and not known and not settings.keep_of(run).is_set:
         # Where there are backups already, somebody may want them all.
         notes["keep"] = KEEP
-    if asked and known and url not in (known, os.path.abspath(known)):
+    if asked and known and url not in (known, os.path.abspath(known)) and not is_scheduled(run):
         run.say("backup.target-stays", name=cluster.name, target=known, path=cluster.path)
     if not notes:
         return

@@ -7,6 +7,7 @@ import os
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import closing, suppress
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any
@@ -23,7 +24,8 @@ from balsad.ctl.balsadm import backup_place
 from balsad.ctl.balsadm import backup_settings as settings
 from balsad.ctl.balsadm.changes import living_revision, look_at_changes, prove_changes, prune_changes, tell_changes
 from balsad.ctl.balsadm.connection import page_tls
-from balsad.ctl.balsadm.frame import Run
+from balsad.ctl.balsadm.frame import FAILURES, Run
+from balsad.ctl.console import Exit
 from balsad.ctl.go_text import humanize_bytes
 from balsad.ops.problem import Problem
 from balsad.ops.state_dir import scratch_dir
@@ -37,27 +39,28 @@ def run(run: Run) -> None:
         return
     seconds = seconds_of(every)
     while True:
-        try:
+        # Each round begins anew, as a timer's would. A log on a full disk does not end the backups.
+        run.findings.clear()
+        with suppress(Exit), closing(run), run.reporting():
             _run_once(run, once_per_s=int(seconds))
-        except Problem as problem:
-            run.fail(problem)
-        run.console.flush()
+            run.console.flush()
         time.sleep(seconds - time.time() % seconds)
 
 
 def _run_once(run: Run, once_per_s: int = 0) -> None:
     begin = time.monotonic()
-    archive = settings.archive_of(run)
-    spool = backup_place.spool_of(run, archive)
     try:
+        archive = settings.archive_of(run)
+        spool = backup_place.spool_of(run, archive)
         backup_place.try_at_first(run, archive, spool)
         source = Source(run.client, run.loop, run.timeout_s, page_tls(run.connection))
         made = BackupRun(source, archive, spool, _options(run, once_per_s), partial(_tell_step, run)).run()
-    except Problem as problem:
-        if problem.id == "runs-here":
+    except FAILURES as error:
+        if run.problem_of(error).id == "runs-here":
             run.say("backup.runs-here", name=run.connection.title)
             return
-        _write_metrics(run, None, time.monotonic() - begin)
+        with suppress(Problem):  # the reason why there is no backup matters more
+            _write_metrics(run, None, time.monotonic() - begin)
         raise
     if made.made_by is not None:
         other = made.made_by
@@ -122,7 +125,7 @@ def _report(run: Run, archive: Archive, made: Outcome) -> None:
         (run.text("backup.kept"), run.text("backup.kept-counts", kept=made.kept, removed=len(made.removed)), "")
     )
     run.table(("step", "what", "took"), rows)
-    if made.kept == 1 and not made.failures:
+    if made.kept == 1 and not made.failures and not backup_place.is_scheduled(run):
         run.say("backup.next" if run.connection.cluster else "backup.next-name")
     run.find_errors(made.failures)
     _report_place(run, archive, made)

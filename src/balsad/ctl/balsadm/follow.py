@@ -18,9 +18,9 @@ from balsad.backup.packing import AGE, make_packer
 from balsad.changes.follower import Follower, Options
 from balsad.ctl.balsadm import backup_settings as settings
 from balsad.ctl.balsadm.backup_place import spool_of, try_at_first
-from balsad.ctl.balsadm.connection import login_of, make_client, problem_of
-from balsad.ctl.balsadm.frame import Run
-from balsad.ops.problem import FAILED, Problem, reason
+from balsad.ctl.balsadm.connection import login_of, make_client
+from balsad.ctl.balsadm.frame import FAILURES, Run
+from balsad.ops.problem import FAILED, Problem
 from balsad.ops.times import seconds_of
 
 EVERY: Final = "24h"
@@ -38,25 +38,43 @@ _PASSED_ON: Final = (
 )
 """Flags that also hold for the full backups."""
 _METRICS_S: Final = 15.0
+_RETRY_S: Final = 2.0
 
 
 def run(run: Run) -> None:
-    follower = make_follower(run)
+    follower = _wait_for_follower(run)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: follower.end())
     export_metrics(run, follower)
     follower.run()
     run.result.update(revision=follower.stored)
-    run.say("follow.ended")
+    run.say("follow.ended-waiting" if follower.has_unsent else "follow.ended")
+
+
+def _wait_for_follower(run: Run) -> Follower:
+    """The follower, however long the cluster or the target is away. Raises Problem for wrong settings."""
+    told = ""
+    while True:
+        try:
+            return make_follower(run)
+        except FAILURES as error:
+            problem = run.problem_of(error)
+            if problem.code != FAILED:
+                raise
+        if problem.id != told:
+            teller(run)("trouble", error=problem)
+        told = problem.id
+        run.close()
+        time.sleep(_RETRY_S)
 
 
 def make_follower(run: Run, tell: Callable[..., None] | None = None) -> Follower:
     """The follower of the cluster that is meant; `tell` hears what happens. Raises Problem."""
     archive = settings.archive_of(run)
     spool = spool_of(run, archive)
+    cluster_id = run.cluster_id()
     try_at_first(run, archive, spool)
     archive.target.check(was_used=spool.was_used)
-    cluster_id = run.cluster_id()
     folder = os.path.join(os.path.dirname(spool.folder), f"changes-{cluster_id}")
     scheme = archive.target.url.partition("://")[0]
     lag = settings.setting(run, "max-lag") or _LAG.get(scheme, _LAG_ELSEWHERE)
@@ -157,9 +175,7 @@ def teller(run: Run) -> Callable[..., Any]:
     def tell(what: str, **facts: Any) -> str:
         error = facts.pop("error", None) or facts.pop("problem", None)
         if error is not None:
-            if isinstance(error, OSError):
-                error = Problem("system", path=error.filename or "", reason=reason(error))
-            problem = error if isinstance(error, Problem) else problem_of(error, run.connection)
+            problem = run.problem_of(error)
             facts["reason"] = run.text(f"problem.{problem.id}", **problem.facts)
         text = run.text(f"follow.{what}", **facts)
         run.console.error(f"{time.strftime('%H:%M:%S')} {text}")

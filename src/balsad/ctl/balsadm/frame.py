@@ -6,18 +6,18 @@ import base64
 import json
 import os
 import sys
-from collections.abc import Coroutine, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import cached_property
 from shlex import join, quote
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from balsad.ctl.balsadm.columns import boxed, columns, width
 from balsad.ctl.command import Command
-from balsad.ctl.console import Console
+from balsad.ctl.console import Console, Failure
 from balsad.errors import RequestError, UserEmptyError
 from balsad.ops.finding import Finding
-from balsad.ops.problem import FAILED, REFUSED, USAGE, Problem
+from balsad.ops.problem import FAILED, REFUSED, USAGE, Problem, reason
 from balsad.texts import Note, Texts
 
 if TYPE_CHECKING:
@@ -32,6 +32,8 @@ T = TypeVar("T")
 _LINE_CELLS: Final = 110
 FORMAT: Final = 1
 """The format of the JSON object. Fields are added, never renamed."""
+FAILURES: Final = (Problem, RequestError, OSError, Failure)
+"""The ways in which a cluster, a target or this machine fail. Any other exception is a fault of ours."""
 
 
 class Done(Exception):
@@ -144,6 +146,32 @@ class Run:
         )
         self.note(f"problem.{problem.id}", **problem.facts)
 
+    def problem_of(self, error: Exception) -> Problem:
+        """One of FAILURES as a Problem."""
+        if isinstance(error, UserEmptyError) and self._is_nobody:
+            # Its members tell nothing to somebody who cannot log in.
+            return Problem("no-login", name=self.connection.title, user=self.connection.user_name)
+        if isinstance(error, RequestError):
+            from balsad.ops.call_problem import problem_of_call
+
+            return problem_of_call(error, self.connection.endpoints, self.connection.user_name)
+        if isinstance(error, OSError):
+            return Problem("system", path=error.filename or "", reason=reason(error))
+        if isinstance(error, Failure):
+            return Problem("tool", text=error.text)
+        assert isinstance(error, Problem), error
+        return error
+
+    @contextmanager
+    def reporting(self) -> Iterator[None]:
+        """A failure ends the block, and becomes one sentence and an exit code."""
+        try:
+            yield
+        except BrokenPipeError:
+            raise
+        except FAILURES as error:
+            self.fail(self.problem_of(error))
+
     def finish(self) -> None:
         if self.form == "json":
             whole = {
@@ -154,7 +182,7 @@ class Run:
                 "result": self.result,
                 "findings": self.findings,
             }
-            self.console.print(json.dumps(plain(whole), ensure_ascii=False))
+            self.console.print(json.dumps(whole, default=_plain, ensure_ascii=False))
 
     # ---- the cluster
 
@@ -208,15 +236,17 @@ class Run:
 
     def call(self, call: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine of the client to its end; a refusal becomes a Problem."""
-        from balsad.ctl.balsadm.connection import problem_of
-
         try:
             return self.loop.run(call)
         except RequestError as error:
-            if self._is_nobody and isinstance(error, UserEmptyError):
-                # Its members tell nothing to somebody who cannot log in.
-                raise Problem("no-login", name=self.connection.title, user=self.connection.user_name) from error
-            raise problem_of(error, self.connection) from error
+            raise self.problem_of(error) from error
+
+    def close(self) -> None:
+        """Disconnect. The next question reads the cluster file again, and connects anew."""
+        if "client" in vars(self):
+            self.loop.run(self.client.close())
+        for name in ("client", "loop", "connection", "cluster_file"):
+            vars(self).pop(name, None)
 
     @property
     def noted(self) -> tuple[Membership, ...]:
@@ -259,10 +289,10 @@ class Run:
 
     # ---- before something is changed
 
-    def check_cluster(self) -> None:
+    def check_cluster(self, found: str = "") -> None:
         """Compare the cluster's id with the noted one: addresses may belong to another by now. Raises Problem."""
         cluster, noted = self.connection.cluster, self.noted_id
-        if cluster is not None and noted and (found := self.cluster_id()) != noted:
+        if cluster is not None and noted and (found := found or self.cluster_id()) != noted:
             raise Problem("other-cluster", code=REFUSED, path=cluster.path, name=cluster.name, noted=noted, found=found)
 
     def agree(self, steps: Sequence[str]) -> None:
@@ -303,13 +333,6 @@ class Aside(Run):
     def note(self, text_id: str, /, **facts: object) -> None:
         self.notes.append(Note(text_id, facts))
 
-    def close(self) -> None:
-        from balsad.client.errors import CallTimeoutError
-
-        if "client" in self.__dict__:
-            with suppress(CallTimeoutError):
-                self.loop.run(self.client.close())
-
 
 def of_cluster(command: str, name: str) -> str:
     """A command of ours, for this cluster wherever it is typed."""
@@ -318,17 +341,14 @@ def of_cluster(command: str, name: str) -> str:
     return command.replace("balsadm ", f"balsadm -C {quote(name)} ", 1)
 
 
-def plain(value: object) -> object:
-    """A value as JSON has it: bytes that are not UTF-8 as {"base64": ...}, sets and tuples as lists."""
+def _plain(value: object) -> object:
+    """A value that JSON does not have: bytes that are not UTF-8 as {"base64": ...}, sets as lists."""
     if isinstance(value, bytes):
         try:
             return value.decode()
         except UnicodeDecodeError:
             return {"base64": base64.b64encode(value).decode()}
-    if isinstance(value, Mapping):
-        return {str(name): plain(item) for name, item in value.items()}
     if isinstance(value, set | frozenset):
-        return [plain(item) for item in sorted(value)]
-    if isinstance(value, list | tuple):
-        return [plain(item) for item in value]
-    return value
+        return sorted(value)
+    assert isinstance(value, Mapping), value
+    return dict(value)

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import os
-from contextlib import closing, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 from balsad.client import Client
 from balsad.config.urls import is_loopback
-from balsad.ctl.balsadm.connection import make_client, problem_of
-from balsad.ctl.balsadm.frame import Aside, Run
+from balsad.ctl.balsadm.connection import make_client
+from balsad.ctl.balsadm.frame import Run
 from balsad.ctl.balsadm.health import noted_members
 from balsad.ctl.balsadm.ui_desk import ClusterSamples, VerbDesk
+from balsad.ctl.console import Exit
 from balsad.errors import AuthFailedError, RequestError
 from balsad.ops.members import without_strangers
-from balsad.ops.problem import REFUSED, USAGE, Problem, ignored, reason
+from balsad.ops.problem import FAILED, REFUSED, USAGE, Problem, os_errors_as
 from balsad.transport import Limits, RpcServer, ServerTls, why_unusable
 from balsad.ui import Site, Visitor
 
@@ -24,23 +25,12 @@ TABS: Final = ("overview", "keys", "changes", "charts", "backups", "findings")
 TABS_OF_USERS: Final = ("overview", "keys", "changes", "charts")
 """Backups are read with the keys of who runs this: they know no users."""
 RETRY_S: Final = 2.0
-SILENT: Final = ("unreachable", "no-answer", "no-login")
 
 
 def run(run: Run) -> None:
     host, port = _address(run.flags.text("listen"))
-    is_checked = _is_checked(run)
     with suppress(KeyboardInterrupt):
-        asyncio.run(_serve(run, host, port, is_checked=is_checked))
-
-
-def _is_checked(run: Run) -> bool:
-    """Whether the cluster answers and is the noted one. Raises Problem for another one."""
-    with ignored(*SILENT), closing(Aside(run)) as aside:
-        aside.needs_login = False
-        aside.check_cluster()
-        return True
-    return False
+        asyncio.run(_serve(run, host, port))
 
 
 def _address(text: str) -> tuple[str, int]:
@@ -61,7 +51,7 @@ def _tls(run: Run) -> ServerTls | None:
     return tls
 
 
-async def _serve(run: Run, host: str, port: int, *, is_checked: bool) -> None:
+async def _serve(run: Run, host: str, port: int) -> None:
     tls = _tls(run)
     address = f"{f'[{host}]' if ':' in host else host}:{port}"
     is_open = not is_loopback(host)
@@ -74,22 +64,21 @@ async def _serve(run: Run, host: str, port: int, *, is_checked: bool) -> None:
         is_there = await _connect(run, client, address if is_open else "")
         server = RpcServer(limits=Limits(), scheduler=asyncio.get_running_loop())
         server.serves_grpc = False
-        try:
+        with os_errors_as("ui-listen", code=USAGE, address=address):
             listener = await server.listen(host, port, tls)
-        except OSError as error:
-            raise Problem("ui-listen", code=USAGE, address=address, reason=reason(error)) from error
         port = listener.addresses[0][1]
         samples = ClusterSamples(run.connection, client)
         site = _site(run, client, desk, samples, f"balsadm-{port}", is_open=is_open)
         server.http = site.handle
-        waiting = None
-        if not is_there or not is_checked:
+        if not is_there:
             run.note("ui.silent-start")
-            site.may_change = False
-            waiting = asyncio.ensure_future(_wait_for_cluster(run, client, site))
         _tell(run, site, f"{'https' if tls else 'http'}://{address.rpartition(':')[0]}:{port}/", is_open=is_open)
         try:
-            await (waiting or asyncio.Event().wait())
+            while not is_there:
+                await asyncio.sleep(RETRY_S)
+                is_there = await _connect(run, client, "")
+            # Nothing may be changed before the cluster is known to be the right one.
+            site.may_change = run.flags.on("allow-changes")
             await asyncio.Event().wait()
         finally:
             samples.close()
@@ -101,26 +90,20 @@ async def _serve(run: Run, host: str, port: int, *, is_checked: bool) -> None:
         await client.close()
 
 
-async def _wait_for_cluster(run: Run, client: Client, site: Site) -> None:
-    """Nothing may be changed before the cluster is known to be the right one. Raises Problem for another one."""
-    while not (await asyncio.to_thread(_is_checked, run) and await _connect(run, client, "")):
-        await asyncio.sleep(RETRY_S)
-    site.may_change = run.flags.on("allow-changes")
-
-
 async def _connect(run: Run, client: Client, open_address: str) -> bool:
     """Whether the cluster answers, which pages for the operator need not wait for.
 
-    Raises Problem, also for a cluster that has no users where others could come.
+    Raises Problem, also for another cluster than the noted one, and for one without users where others could come.
     """
     try:
         await client.connect()
-        await client.cluster.members(linearizable=False, timeout=run.timeout_s)
+        listed = await client.cluster.members(linearizable=False, timeout=run.timeout_s)
+        run.check_cluster(f"{listed.header.cluster_id:x}")
         if open_address and not (await client.auth.status(timeout=run.timeout_s)).enabled:
             raise Problem("ui-no-users", code=REFUSED, address=open_address)
     except RequestError as error:
-        problem = problem_of(error, run.connection)
-        if open_address or problem.code == USAGE or problem.id not in SILENT:
+        problem = run.problem_of(error)
+        if open_address or problem.code != FAILED:
             raise problem from error
         return False
     return True
@@ -136,7 +119,6 @@ def _site(run: Run, client: Client, desk: VerbDesk, samples: ClusterSamples, coo
         other_language=run.text.language,
         samples=samples.rings,
         cookie=cookie,
-        may_change=run.flags.on("allow-changes"),
     )
     if not is_open:
         operator = Visitor(client, asks_as=run.connection.user_name)
@@ -159,8 +141,9 @@ def _site(run: Run, client: Client, desk: VerbDesk, samples: ClusterSamples, coo
 
 def _tell(run: Run, site: Site, base: str, *, is_open: bool) -> None:
     def tell(text_id: str, **facts: object) -> None:
-        (run.note if run.form == "json" else run.say)(text_id, **facts)
-        run.console.flush()
+        with suppress(Exit):  # a log on a full disk does not end the pages
+            (run.note if run.form == "json" else run.say)(text_id, **facts)
+            run.console.flush()
 
     if is_open:
         tell("ui.open-login", address=base)

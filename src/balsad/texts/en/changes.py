@@ -14,6 +14,8 @@ TEXTS: Final[dict[str, str]] = {
     "follow.looks-on": "{runner} keeps the changes of this cluster. This one takes over when that stops.",
     "follow.replaced": "Another host has taken over.",
     "follow.ended": "Ended. All changes that were seen are stored.",
+    "follow.ended-waiting": "Ended. The target lacks the last changes: they wait on this machine's disk until the next start.",
+    "problem.service-ends": "{unit} is enabled, but it ends as soon as it starts. Mend the reason above, then run this command again.",
     "follow.trouble": "No changes are kept for the moment: {reason}",
     "follow.target-away": "Changes wait on this machine's disk: {reason}",
     "follow.target-back": "The target has all changes again.",

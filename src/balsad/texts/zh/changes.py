@@ -14,6 +14,8 @@ TEXTS: Final[dict[str, str]] = {
     "follow.looks-on": "{runner} 正在保存该集群的更改。它停止后由本机接替。",
     "follow.replaced": "已由另一台主机接替。",
     "follow.ended": "已结束。读到的更改全部已保存。",
+    "follow.ended-waiting": "已结束。目标中还缺少最后的变更：它们保存在本机磁盘上，下次启动时发送。",
+    "problem.service-ends": "{unit} 已启用，但一启动就退出。请先排除上面的原因，再重新运行此命令。",
     "follow.trouble": "目前无法保存更改：{reason}",
     "follow.target-away": "更改暂存在本机磁盘上：{reason}",
     "follow.target-back": "备份位置已恢复，所有更改都已写入。",
