@@ -115,6 +115,7 @@ PARTS: Final = (
         "tests/interop/test_interop_recover_ssh.py",
         "tests/interop/test_interop_recover_containers.py",
         "tests/operator/test_operator_disasters.py",
+        "tests/operator/test_operator_schedule.py",
         "tests/interop/test_interop_recover_print.py",
         "tests/interop/test_interop_recover_refusals.py",
         "tests/interop/test_interop_balsadm_doctor.py",

@@ -13,8 +13,10 @@ import os
 import shlex
 import subprocess
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Final
 
 from balsad.ctl.balsadm.cluster_file import KnownCluster, write_file
@@ -26,6 +28,8 @@ from balsad.ops.times import seconds_of
 UNITS: Final = "/etc/systemd/system"
 SECRETS: Final = "/etc/balsad"
 _MINUTE, _HOUR, _DAY = 60, 3600, 86400
+_LOOKS: Final = 20
+"""Seconds for which the first words of a service that stays are waited for."""
 
 _SERVICE: Final = """[Unit]
 Description={description}
@@ -33,7 +37,7 @@ After=network-online.target
 Wants=network-online.target
 
 [Service]
-{settings}{environment}ExecStart={command}
+{settings}ExecStart={command}
 """
 _ONCE: Final = "Type=oneshot\nNice=10\nIOSchedulingClass=idle\n"
 _STAYS: Final = "Restart=always\nRestartSec=2\nTimeoutStopSec=30\n"
@@ -61,6 +65,8 @@ def run(run: Run) -> None:
     if target and "://" not in target:
         target = os.path.abspath(target)  # a service starts in another folder
     options = ["--target", target] if target else []
+    if identity := run.flags.text("identity"):
+        options += ["--identity", os.path.abspath(identity)]
     if run.flags.on("follow"):
         if kind == "cron":
             raise Problem("follow-by-cron", code=USAGE)
@@ -122,9 +128,13 @@ def install_resident(
 
         run.line(deployment(cluster, command[1:], target, needs, what).rstrip())
         return
-    description = _RESIDENTS[what].format(name=unit_word(cluster.name))
-    text = _service_text(description, _STAYS, _environment(needs, secrets), list(map(command_word, command))) + _STARTS
-    if _install(run, kind, {unit: text}, needs, secrets):
+    text = _SERVICE.format(
+        description=_RESIDENTS[what].format(name=unit_word(cluster.name)),
+        settings=_STAYS + _environment(needs, secrets),
+        command=" ".join(map(command_word, command)),
+    )
+    if _install(run, kind, {unit: text + _STARTS}, needs, secrets):
+        _watch_start(run, unit)
         run.say("schedule.follows", unit=unit)
 
 
@@ -173,15 +183,9 @@ def unit_texts(name: str, every: str, command: Sequence[str], environment: str =
     """The service and the timer of a cluster's backups, out of words of units. Raises Problem, as `_fields`."""
     minute, hour = _fields(every)
     calendar = f"*-*-* {hour.replace('*/', '0/')}:{minute.replace('*/', '0/')}:00"
-    service = _service_text(f"Backup of the etcd cluster {name}", _ONCE, environment, command)
+    description = f"Backup of the etcd cluster {name}"
+    service = _SERVICE.format(description=description, settings=_ONCE + environment, command=" ".join(command))
     return {"service": service, "timer": _TIMER.format(name=name, every=every, calendar=calendar)}
-
-
-def _service_text(description: str, settings: str, environment: str, command: Sequence[str]) -> str:
-    """A service of systemd; `settings` and `environment` are lines of it."""
-    return _SERVICE.format(
-        description=description, settings=settings, environment=environment, command=" ".join(command)
-    )
 
 
 def _install(run: Run, kind: str, units: Mapping[str, str], needs: Needs, secrets: str) -> bool:
@@ -199,10 +203,14 @@ def _install(run: Run, kind: str, units: Mapping[str, str], needs: Needs, secret
     if needs.secrets:
         quoted = {name: value.replace("\\", "\\\\").replace('"', '\\"') for name, value in needs.secrets.items()}
         write_file(secrets, "".join(f'{name}="{value}"\n' for name, value in quoted.items()), 0o600)
+    else:
+        Path(secrets).unlink(missing_ok=True)  # of another target
     for name, text in units.items():
         write_file(os.path.join(UNITS, name), text)
     ask_systemd("daemon-reload")
-    ask_systemd("enable", "--now", [*units][-1])
+    ask_systemd("enable", [*units][-1])
+    # One that runs already would keep its old command.
+    ask_systemd("restart", [*units][-1])
     return True
 
 
@@ -212,16 +220,36 @@ def _run_first(run: Run, service: str) -> None:
     run.console.flush()
     try:
         ask_systemd("start", service)
-        failure = None
     except Problem as problem:
-        failure = problem
-    shown = ask_systemd("show", "--property=InvocationID", "--value", service, check=False).strip()
-    said = _journal(shown) if shown else []
+        said = _show_journal(run, _invocation(service))
+        why = str(said[-1] if said else problem.facts.get("reason", problem.id))
+        raise Problem("schedule-first-failed", unit=service, reason=why.rstrip(".")) from problem
+    _show_journal(run, _invocation(service))
+
+
+def _watch_start(run: Run, service: str) -> None:
+    """Show the first words of a service that stays. Raises Problem if it ends, as it would again and again."""
+    invocation = _invocation(service)
+    for _ in range(_LOOKS):
+        has_spoken = bool(_journal(invocation))
+        time.sleep(1)  # also after its words: they may be its last
+        if has_spoken:
+            break
+    _show_journal(run, invocation)
+    if ask_systemd("is-active", service, check=False).strip() != "active" or _invocation(service) != invocation:
+        raise Problem("service-ends", unit=service)
+
+
+def _invocation(service: str) -> str:
+    """The id of a service's last run."""
+    return ask_systemd("show", "--property=InvocationID", "--value", service, check=False).strip()
+
+
+def _show_journal(run: Run, invocation: str) -> list[str]:
+    said = _journal(invocation)
     for line in said:
         run.line(f"  {line}")
-    if failure is not None:
-        why = said[-1] if said else failure.facts.get("reason", failure.id)
-        raise Problem("schedule-first-failed", unit=service, reason=why) from failure
+    return said
 
 
 def _journal(invocation: str) -> list[str]:
@@ -238,9 +266,10 @@ def _remove(run: Run, units: Sequence[str], secrets: str) -> None:
     if not os.path.exists(os.path.join(UNITS, units[-1])):
         raise Problem("no-schedule", unit=units[-1])
     ask_systemd("disable", "--now", units[-1])
-    for path in (*(os.path.join(UNITS, unit) for unit in units), secrets):
-        if os.path.exists(path):
-            os.unlink(path)
+    # A service whose last run failed would stay in systemd's list, and keep the host "degraded".
+    ask_systemd("reset-failed", units[0], check=False)
+    for path in (*(Path(UNITS, unit) for unit in units), Path(secrets)):
+        path.unlink(missing_ok=True)
     ask_systemd("daemon-reload")
     run.say("schedule.removed", unit=units[-1])
 
