@@ -94,3 +94,17 @@ def test_a_member_and_then_the_majority_come_back(hosts: Path) -> None:
 
     assert whole.code == 0, whole.error
     assert balsadm("status", "-w", "json").json["result"]["may_fail"] == 1
+
+
+def test_a_script_that_is_carried_to_the_host_finds_the_container(hosts: Path, tmp_path: Path) -> None:
+    before = started()
+    podman("kill", "etcd-m2")
+    shutil.rmtree(hosts / "m2" / "data")
+
+    printed = balsadm("recover", "member", "m2", "--print", tmp_path / "carried", "--yes")
+    assert printed.code == 0, printed.error
+    for verb in ("stop", "start"):
+        subprocess.run(["sh", tmp_path / "carried" / "m2.sh", verb], check=True)
+
+    wait_for(lambda: balsadm("status", "-w", "json").json["result"]["may_fail"] == 1)
+    assert {name for name, at in started().items() if at != before[name]} == {"m2"}

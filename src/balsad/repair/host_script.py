@@ -12,6 +12,7 @@ from hashlib import sha256
 from typing import Final
 from urllib.parse import quote
 
+from balsad.inventory.containers import RUNTIMES
 from balsad.inventory.hosts import DEFAULT_DIR, MemberHost
 from balsad.inventory.servers import ENVIRONMENTS, MANIFESTS, stopped_manifest
 
@@ -56,6 +57,7 @@ def script(host: MemberHost, stamp: str) -> str:
         "unit": host.service,
         "manifest": host.manifest,
         "stopped": stopped_manifest(host.manifest) if host.manifest else "",
+        "container": "",
         "user": host.user,
     }
     parts = [_HEAD, *(f"{name}={shlex.quote(value)}" for name, value in values.items())]
@@ -80,35 +82,56 @@ set -eu
 cd "$(dirname "$0")"
 """
 
+# A container's command line, environment and user, and its mounts as a pod's manifest has them. Nothing for one that
+# is gone once it is stopped, or that another program would start again.
+_CONTAINER: Final = """{{$managed := or .HostConfig.AutoRemove (index .Config.Labels "PODMAN_SYSTEMD_UNIT")}}
+{{- $managed = or $managed (index .Config.Labels "io.kubernetes.pod.name")}}
+{{- $managed = or $managed (index .Config.Labels "com.docker.swarm.task.id")}}
+{{- if not $managed}}{{range .Args}} {{.}}{{end}}
+{{range .Config.Env}}{{println .}}{{end}}User={{.Config.User}}
+{{if eq .Path "/opt/bitnami/scripts/etcd/entrypoint.sh"}}ETCD_DATA_DIR=/bitnami/etcd/data{{end}}
+{{range .Mounts}}- name: {{.Destination}}
+mountPath: {{.Destination}}
+hostPath:
+path: {{.Source}}
+{{end}}{{end}}"""
+
 # A second finder beside `inventory.servers`: this one runs where balsadm does not reach, often without any Python.
 _FIND: Final = (
     """
-# ---- which etcd of this host is the member: kubeadm's static pod or the unit, by name, address or data dir
+# ---- which etcd of this host is the member, by name, address or data dir
+# An etcd is `pod` (kubeadm's static pod), `unit`, or a container, as `docker:ID`.
 
-fail() { echo "$1" >&2; exit 1; }
+fail() { echo "$1: write data-dir into the cluster file, or set data= at the top of $0" >&2; exit 1; }
+
+# The last line of a file may lack its end.
+show() { for file; do if [ -r "$file" ]; then cat "$file"; echo; fi; done; }
 
 settings() {
-    if [ "$1" = pod ]; then
-        for file in KUBEADM STOPPED; do if [ -r "$file" ]; then cat "$file"; echo; fi; done
-    else
-        # The last line of a file may lack its end.
-        for file in ENVIRONMENTS; do if [ -r "$file" ]; then cat "$file"; echo; fi; done
-        systemctl cat "$unit" 2> /dev/null || true
-    fi
+    case "$1" in
+        pod) show KUBEADM STOPPED ;;
+        unit)
+            text=$(systemctl cat "$unit" 2> /dev/null || true)
+            show $(printf '%s\\n' "$text" | sed -n 's/^EnvironmentFile=-*//p') ENVIRONMENTS
+            printf '%s\\n' "$text" ;;
+        *) "${1%:*}" inspect --format 'CONTAINER' "${1#*:}" ;;
+    esac
 }
 
-# The value of a flag, else of its variable, in the settings on standard input.
+# The value of a flag, else of its variable, in the settings of an etcd. A flag may only name the variable.
 value() {
-    said=$(cat)
-    for begin in "--$1[= ]" "$2="; do
+    said=$(settings "$1")
+    for begin in "--$2[= ]" "$3="; do
         found=$(printf '%s\\n' "$said" | sed -n "s/^[^#]*$begin[\\"']\\{0,1\\}\\([^\\"' ]*\\).*/\\1/p" | head -n 1)
-        if [ -n "$found" ]; then printf '%s\\n' "$found"; return; fi
+        case "$found" in '' | '\\' | "\\$$3" | "\\${$3}") ;; *) printf '%s\\n' "$found"; return ;; esac
     done
 }
 
-# A pod names a folder of its container; its volume says where that is on the host.
-on_host() {
-    awk -v inside="$1" '
+# The same for a folder, as the host has it: a pod or a container has it in a volume. `-` for a container without.
+folder() {
+    path=$(value "$@")
+    if [ "$1" = unit ] || [ -z "$path" ]; then printf '%s\\n' "${path%/}"; return; fi
+    settings "$1" | awk -v inside="${path%/}" -v kind="$1" '
         function end_item() {
             if (mount != "") mounts[name] = mount
             if (path != "") paths[name] = path
@@ -116,12 +139,14 @@ on_host() {
         }
         { gsub(/["\\047\\r]/, "") }
         /^ *- / { end_item(); sub(/- /, "  ") }
-        $1 == "name:" { name = $2 }
-        $1 == "mountPath:" { mount = $2 }
+        { rest = $0; sub(/^[^:]*: */, "", rest); sub(/( +#.*|[ \\/]+)$/, "", rest) }
+        $1 == "name:" { name = rest }
+        $1 == "mountPath:" { mount = rest }
         $1 == "hostPath:" { is_host = 1 }
-        $1 == "path:" && is_host { path = $2; is_host = 0 }
+        $1 == "path:" && is_host { path = rest; is_host = 0 }
         END {
             end_item()
+            found = kind == "pod" ? inside : "-"
             for (name in paths) {
                 mount = mounts[name]
                 if (length(mount) > length(best) && index(inside "/", mount "/") == 1) {
@@ -129,32 +154,34 @@ on_host() {
                     found = paths[name] substr(inside, length(best) + 1)
                 }
             }
-            print (found == "" ? inside : found)
+            print found
         }'
-}
-
-data_of() {
-    path=$(settings "$1" | value data-dir ETCD_DATA_DIR)
-    if [ "$1" = pod ] && [ -n "$path" ]; then settings pod | on_host "$path"; else printf '%s\\n' "$path"; fi
 }
 
 # yes, no, or maybe where the settings name nobody.
 is_member() {
     if [ -n "$data" ]; then
-        path=$(data_of "$1")
-        if [ "${path%/}" = "$data" ]; then echo yes; elif [ -z "$path" ]; then echo maybe; else echo no; fi
+        case "$(folder "$1" data-dir ETCD_DATA_DIR)" in "$data") echo yes ;; '') echo maybe ;; *) echo no ;; esac
         return
     fi
-    advertised=$(settings "$1" | value initial-advertise-peer-urls ETCD_INITIAL_ADVERTISE_PEER_URLS)
+    advertised=$(value "$1" initial-advertise-peer-urls ETCD_INITIAL_ADVERTISE_PEER_URLS)
     for url in @URLS@; do
         case ",$advertised," in *",$url,"*) echo yes; return ;; esac
     done
-    called=$(settings "$1" | value name ETCD_NAME)
-    case "$called" in
+    # A pod or a unit may await a new address; a container keeps its own.
+    case "$1" in *:*) if [ -n "$advertised" ]; then echo no; return; fi ;; esac
+    case "$(value "$1" name ETCD_NAME)" in
         "$name") echo yes ;;
         '' | *[%$]*) echo maybe ;;
         *) echo no ;;
     esac
+}
+
+# Each one once, though `docker` may be another name for podman.
+containers() {
+    for runtime in RUNTIMES; do
+        timeout 10 "$runtime" ps -aq 2> /dev/null | sed "s/^/$runtime:/"
+    done | awk -F : '!seen[$2]++'
 }
 
 find_etcd() {
@@ -167,31 +194,46 @@ find_etcd() {
             *) others="$others $one" ;;
         esac
     done
-    chosen=${sure:-$perhaps}
-    case "$chosen" in
-        ' pod unit') fail "the static pod and $unit may both be $name: say which with data-dir in the cluster file" ;;
-        '') if [ -n "$others" ] && [ -z "$data" ]; then
-                fail "here are settings of another etcd than $name: name its data-dir in the cluster file"
-            fi ;;
-        ' pod') manifest=KUBEADM stopped=STOPPED ;;
-    esac
-    if [ -z "$data" ]; then
-        if [ -n "$chosen" ]; then data=$(data_of "${chosen# }"); fi
-        data=${data:-DEFAULT_DIR}
-        data=${data%/}
+    if [ "$sure" != ' pod' ] && settings unit | grep -q -E '^ExecStart=.*(docker|podman) '; then
+        if [ -z "$data" ]; then fail "$unit runs a container, whose folders are not those of this host"; fi
+    elif [ -z "$sure" ]; then
+        for one in $(containers); do
+            if [ "$(is_member "$one")" = yes ]; then sure="$sure $one"; fi
+        done
     fi
-    if [ -z "$user" ] && [ -z "$manifest" ]; then user=$(settings unit | sed -n 's/^User=//p' | tail -n 1); fi
+    set -- ${sure:-$perhaps}
+    if [ $# -gt 1 ]; then fail "more than one etcd may be $name ($*)"; fi
+    if [ $# = 0 ] && [ -n "$others" ] && [ -z "$data" ]; then fail "here are settings of another etcd than $name"; fi
+    if [ $# = 1 ]; then
+        data=${data:-$(folder "$1" data-dir ETCD_DATA_DIR)}
+        wal=${wal:-$(folder "$1" wal-dir ETCD_WAL_DIR)}
+    fi
+    case "${1:-unit}" in
+        pod) manifest=KUBEADM stopped=STOPPED ;;
+        unit) user=${user:-$(settings unit | sed -n 's/^User=//p' | tail -n 1)} ;;
+        *)  container=$1 data=${data:--}
+            # The host may not know a user's name.
+            user=$(settings "$1" | sed -n -E 's/^User=([0-9]+)$/\\1:0/p; s/^User=([0-9]+:[0-9]+)$/\\1/p') ;;
+    esac
+    if [ -z "$data" ] && [ -d DEFAULT_DIR ]; then data=DEFAULT_DIR; fi
+    for path in "$data" "${wal:-/}"; do
+        case "$path" in '' | [!/]* | *[%$]*) fail "the settings here do not say where $name has its data" ;; esac
+    done
 }
 """.replace("KUBEADM", KUBEADM)
     .replace("STOPPED", stopped_manifest(KUBEADM))
     .replace("ENVIRONMENTS", " ".join(f"/{name}" for name in ENVIRONMENTS))
     .replace("DEFAULT_DIR", DEFAULT_DIR)
+    .replace("RUNTIMES", " ".join(RUNTIMES))
+    .replace("CONTAINER", _CONTAINER)
 )
 
 _CONTROL: Final = """
 new="$data/member.new"
 aside="$data/member.$stamp"
 db="$data/member/snap/db"
+# A log in its usual place moves with the data.
+if [ "$wal" = "$data/member/wal" ]; then wal=''; fi
 
 # A unit whose etcd has another data dir open is another cluster's: it is left alone.
 leave_others_alone() {
@@ -214,13 +256,15 @@ control() {
 }
 
 stop_etcd() {
+    if [ -n "$container" ]; then "${container%:*}" stop "${container#*:}"
+    elif [ -z "$manifest" ]; then leave_others_alone; control stop
     # A static pod ends when its manifest is gone.
-    if [ -z "$manifest" ]; then leave_others_alone; control stop
     elif [ -e "$manifest" ]; then mv "$manifest" "$stopped"; fi
 }
 
 start_etcd() {
-    if [ -z "$manifest" ]; then control start
+    if [ -n "$container" ]; then "${container%:*}" start "${container#*:}"
+    elif [ -z "$manifest" ]; then control start
     elif [ -e "$stopped" ]; then mv "$stopped" "$manifest"; fi
 }
 
@@ -275,9 +319,11 @@ start)
         rm -rf "$new"
         mkdir -m 700 "$new"
         tar -xzf "$archive" -C "$new"
-        owner=$(stat -c %u:%g "$data")
+        # The data dir may be a link, or root's with rights for etcd's group.
+        owner=$(stat -L -c %u:%g "$data")
+        if [ "${owner%:*}" = 0 ] && [ -e "$data/member/snap" ]; then owner=$(stat -L -c %u:%g "$data/member/snap"); fi
         # A data dir that was lost is made anew, and the disk below may be new, too.
-        if [ "$owner" = 0:0 ] && [ -n "$user" ]; then
+        if [ "${owner%:*}" = 0 ] && [ -n "$user" ]; then
             case "$user" in *:*) owner=$user ;; *) owner=$(id -u "$user"):$(id -g "$user") ;; esac
             chown "$owner" "$data"
         fi

@@ -18,10 +18,10 @@ from balsad.inventory.servers import all_of_member
 from balsad.repair.host_script import archive_name, script, script_name, write_script
 
 # A log is a large file with little in it: where tar can leave out the holes, it does.
-# Its exit code 1 only says that a file grew meanwhile.
+# Its exit code 1 only says that a file grew meanwhile. Links are followed: here they would lead to other data.
 _PACK: Final = """test -d {source} || {{ echo "there is no folder "{source} >&2; exit 1; }}
 s=; tar --help 2>&1 | grep -q -e --sparse && s=S
-tar -C {source} -c${{s}}f - . || test $? = 1"""
+tar -C {source} -ch${{s}}f - . || test $? = 1"""
 
 
 @dataclass(frozen=True, slots=True)

@@ -249,3 +249,95 @@ def test_a_host_needs_no_more_than_busybox(tmp_path: Path) -> None:
 
     assert (done.returncode, done.stderr) == (0, b"")
     assert (tmp_path / "data" / "member.now" / "snap" / "db").read_text() == "old"
+
+
+def run_script(folder: Path, path: str, *verbs: str) -> subprocess.CompletedProcess[str]:
+    """Run the script with new data that has a log, until a verb fails."""
+    (folder / "made" / "member" / "wal").mkdir(parents=True)
+    (folder / "made" / "member" / "wal" / "new").touch()
+    pack(str(folder / "made"), str(folder / "m1.tar.gz"))
+    command = " && ".join(f"sh m1.sh {verb}" for verb in verbs)
+    return subprocess.run(command, shell=True, cwd=folder, env={"PATH": path}, capture_output=True, text=True)
+
+
+@pytest.mark.parametrize(
+    ("flags", "log"),
+    [
+        ("--data-dir={0}/data --wal-dir {0}/log", "log"),
+        ("--data-dir={0}/data --wal-dir={0}/data/member/wal", "data/member/wal"),
+        ("--data-dir=${{ETCD_DATA_DIR}}\nEnvironmentFile=-{0}/own.env", "data/member/wal"),
+    ],
+)
+def test_the_new_log_is_where_etcd_reads_it(flags: str, log: str, tmp_path: Path) -> None:
+    """Else etcd would start on the old log and the new db, or on all of its old data."""
+    path = script_of(tmp_path, f"ExecStart=/usr/bin/etcd {flags}")
+    (tmp_path / "own.env").write_text(f"ETCD_DATA_DIR={tmp_path}/data\n")
+    (tmp_path / log / "old").mkdir(parents=True)
+
+    done = run_script(tmp_path, path, "stop", "start")
+
+    assert (done.returncode, done.stderr) == (0, "")
+    assert os.listdir(tmp_path / log) == ["new"]
+
+
+@pytest.mark.parametrize(
+    "start",
+    [
+        "/usr/bin/etcd --name m1 --data-dir=${{BASE}}/etcd",
+        "/usr/bin/etcd --name m1 --data-dir=relative",
+        "/usr/bin/docker run --rm -v /data:{0}/inside etcd:v3 etcd --name m1 --data-dir={0}/inside",
+    ],
+)
+def test_nothing_is_stopped_where_the_data_dir_is_not_known(start: str, tmp_path: Path) -> None:
+    done = run_script(tmp_path, script_of(tmp_path, f"ExecStart={start}"), "stop")
+
+    assert (done.returncode, "data-dir" in done.stderr) == (1, True)
+    assert "stop" not in (tmp_path / "systemctl.log").read_text()
+
+
+CONTAINER = """\
+ --name m1 --data-dir /etcd/data --initial-advertise-peer-urls {url}
+User=
+- name: {mount}
+mountPath: {mount}
+hostPath:
+path: {folder}
+"""
+
+
+@pytest.mark.parametrize("mount", ["/etcd", "/certificates"])
+def test_the_container_of_the_member_is_found(mount: str, tmp_path: Path) -> None:
+    """Beside one of another cluster, with the same name. Data that is in no volume cannot be replaced."""
+    path = script_of(tmp_path, "")
+    for id, url in (("a1", "http://127.0.0.1:2382"), ("b2", M1.peer_urls[0])):
+        (tmp_path / f"volume {id}" / "data" / "member").mkdir(parents=True)
+        (tmp_path / id).write_text(CONTAINER.format(url=url, mount=mount, folder=tmp_path / f"volume {id}"))
+    for runtime in ("docker", "podman"):
+        answers = f'ps) echo a1; echo b2 ;; inspect) cat "{tmp_path}/$4" ;; *) echo "$@" >> {tmp_path}/asked ;;'
+        (tmp_path / "bin" / runtime).write_text(f"#!/bin/sh\ncase $1 in {answers} esac\n")
+        (tmp_path / "bin" / runtime).chmod(0o755)
+
+    done = run_script(tmp_path, path, "stop", "start")
+
+    if mount == "/etcd":
+        assert (done.returncode, done.stderr) == (0, "")
+        assert (tmp_path / "asked").read_text() == "stop b2\nstart b2\n"
+        assert (tmp_path / "volume b2" / "data" / "member" / "wal" / "new").exists()
+    else:
+        assert (done.returncode, (tmp_path / "asked").exists()) == (1, False)
+    assert os.listdir(tmp_path / "volume a1" / "data") == ["member"]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="gives files to another user, which only root can")
+@pytest.mark.parametrize("owned", ["disk", "disk/member/snap"])
+def test_new_data_belongs_to_the_owner_of_the_old(owned: str, tmp_path: Path) -> None:
+    """The data dir is a link of root's to another disk."""
+    path = script_of(tmp_path, "ExecStart=/usr/bin/etcd --data-dir={0}/data")
+    (tmp_path / owned).mkdir(parents=True)
+    shutil.chown(tmp_path / owned, "nobody")
+    (tmp_path / "data").symlink_to(tmp_path / "disk")
+
+    done = run_script(tmp_path, path, "start")
+
+    assert (done.returncode, done.stderr) == (0, "")
+    assert (tmp_path / "disk" / "member" / "wal" / "new").owner() == "nobody"

@@ -139,3 +139,16 @@ def test_a_newer_log_where_a_member_was_before_is_named_and_not_passed_over(tmp_
         str(places["old"]),
         str(places["new"]),
     )
+
+
+def test_a_log_behind_a_link_is_copied(tmp_path: Path) -> None:
+    """On this machine the link would lead nowhere, or to the log of another member."""
+    (tmp_path / "disk").mkdir()
+    (tmp_path / "disk" / "0.wal").touch()
+    (tmp_path / "member").mkdir()
+    (tmp_path / "member" / "wal").symlink_to(tmp_path / "disk")
+
+    HostWork(noted_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100").fetch(".", str(tmp_path / "copy"))
+
+    shutil.rmtree(tmp_path / "disk")
+    assert (tmp_path / "copy" / "wal" / "0.wal").exists()
