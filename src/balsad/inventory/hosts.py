@@ -10,6 +10,7 @@ repair would ask all the same, and a host that does not answer cannot be repaire
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -19,19 +20,20 @@ from urllib.parse import urlsplit
 
 from balsad.inventory.machine import Machine, ssh_to
 from balsad.inventory.servers import DEFAULT_SERVICE, MANIFESTS, EtcdServer, all_of_member
-from balsad.ops.problem import REFUSED, Problem
+from balsad.ops.problem import REFUSED, Problem, ignored
 
 DEFAULT_DIR: Final = "/var/lib/etcd"
 
-# Whether a service manager runs the unit. One that is not active does not run the process that was found. OpenRC has
-# a command of its own, which is printed.
-_SERVED: Final = """if command -v systemctl > /dev/null; then
-    systemctl cat {service} > /dev/null 2>&1 && case "$(systemctl is-active {service})" in
-        {idle}) false ;;
-    esac
+# The service manager, and the state of a service in systemd's words; fails where there is no such service.
+_STATE: Final = """if command -v systemctl > /dev/null; then
+    systemctl cat {service} > /dev/null 2>&1 && echo systemctl "$(systemctl is-active {service})"
 else
-    test -e /etc/init.d/{script} && echo rc-service {script}
+    test -e /etc/init.d/{script} && case "$(rc-service {script} status 2>&1)" in
+        *"status: stopped"*) echo rc-service inactive ;;
+        *) echo rc-service active ;;
+    esac
 fi"""
+_MANAGER: Final = "command -v systemctl > /dev/null || ! command -v rc-service > /dev/null || echo rc-service"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +62,9 @@ class MemberHost:
     is_lost: bool = False
     """Whether its data dir is gone as a whole."""
     is_stopped: bool = False
-    """Whether somebody stopped its container; `service` is the container's name then."""
+    """Whether somebody stopped its service or its container; `service` is the name of a container, too."""
+    has_openrc: bool = False
+    """Whether OpenRC runs the kubelet of its static pod."""
 
     @property
     def machine(self) -> Machine:
@@ -85,6 +89,8 @@ class MemberHost:
 
     def _from_here(self, own: str, verb: str) -> str:
         unit = "kubelet" if self.manifest else self.service.removesuffix(".service")
+        if self.has_openrc and not own:
+            own = f"rc-service {unit} {verb}"
         command = own or f"systemctl {verb} {shlex.quote(unit)}"
         if self.ssh:
             command = f"ssh {shlex.quote(self.ssh)} {shlex.quote(command) if own else command}"
@@ -203,7 +209,8 @@ def _with_data(host: MemberHost, found: EtcdServer) -> MemberHost:
         is_there, is_lost = f"test {inside} -ef {here}", f"{is_lost} && ! test -e {inside}"
     else:
         is_there = f"test -d {here}"
-    if "data-dir" not in found.flags:  # it was guessed
+    # It was guessed, or has a variable or one of systemd's specifiers in it.
+    if "data-dir" not in found.flags or re.search("[$%]", found.data_dir):
         is_lost = "false"
     said = host.machine.run(f"if {is_there}; then echo there; elif {is_lost}; then echo lost; fi")
     if not said:
@@ -220,20 +227,21 @@ def _with_service(host: MemberHost, found: EtcdServer | None, *, is_named: bool)
     """Add the unit or manifest that starts this etcd. Raises Problem without one: a repair would end half-way."""
     facts = {"member": host.name, "host": host.place}
     if found is not None and found.manifest:
-        return replace(host, manifest=found.manifest)
+        return replace(host, manifest=found.manifest, has_openrc=bool(host.machine.run(_MANAGER)))
     if found is not None and found.stop and not is_named:
         return replace(host, service=found.container, stop=found.stop, start=found.start, is_stopped=found.is_stopped)
     service = host.service if is_named or found is None else found.unit
     if not service:
         raise Problem("no-service", code=REFUSED, service=found.source if found else "-", **facts)
-    runs = found is not None and bool(found.pid)
-    texts = {"service": shlex.quote(service), "script": shlex.quote(service.removesuffix(".service"))}
-    try:
-        own = host.machine.run(_SERVED.format(**texts, idle="inactive | failed | unknown" if runs else "unknown"))
-    except Problem as problem:
-        if problem.id != "host-failed":
-            raise
-        raise Problem("no-service", code=REFUSED, service=service, **facts) from problem
-    if own and not (host.stop or host.start):
-        return replace(host, service=service, stop=f"{own} stop", start=f"{own} start")
-    return replace(host, service=service)
+    script, said = shlex.quote(service.removesuffix(".service")), ""
+    with ignored("host-failed"):
+        said = host.machine.run(_STATE.format(service=shlex.quote(service), script=script))
+    manager, _, state = said.partition(" ")
+    # A service that is not active does not run the process that was found.
+    is_idle = found is not None and bool(found.pid) and state in ("inactive", "failed")
+    if not manager or state == "unknown" or is_idle:
+        raise Problem("no-service", code=REFUSED, service=service, **facts)
+    host = replace(host, service=service, is_stopped=state == "inactive")
+    if manager == "rc-service" and not (host.stop or host.start):
+        return replace(host, stop=f"rc-service {script} stop", start=f"rc-service {script} start")
+    return host

@@ -17,6 +17,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from string import Template
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -371,7 +372,7 @@ def _unit_around(root: str, one: Container) -> str:
     return next(_units_that_start(root, runs_it), one.unit)
 
 
-_ASSIGNED: Final = re.compile(r"^\s*(?:export\s+)?(ETCD_\w+)=(.*)$", re.MULTILINE)
+_ASSIGNED: Final = re.compile(r"^\s*(?:export\s+)?(\w+)=(.*)$", re.MULTILINE)
 
 
 def _units_that_start(root: str, command: re.Pattern[str]) -> Iterator[str]:
@@ -410,7 +411,7 @@ def _of_unit(root: str, service: str) -> EtcdServer | None:
     for name, value in lines:
         if name == "EnvironmentFile" and value:
             environ |= _assigned(Path(_below(root, value.lstrip("-"))))
-    args = _server_args(_words(starts[-1].lstrip("@-:+!"))) or []
+    args = _server_args(_words(Template(starts[-1].lstrip("@-:+!")).safe_substitute(environ))) or []
     folder = next((value for name, value in reversed(lines) if name == "WorkingDirectory" and value), "/")
     found = _describe(root, _settings(root, args, environ, folder), folder, service, service)
     return replace(found, user=_user(text))
@@ -419,7 +420,8 @@ def _of_unit(root: str, service: str) -> EtcdServer | None:
 def _of_environment_files(root: str) -> EtcdServer | None:
     """The server of an environment file, where another program than systemd starts it."""
     for name in ENVIRONMENTS:
-        if environ := _assigned(Path(root, name)):
+        environ = _assigned(Path(root, name))
+        if any(variable.startswith("ETCD_") for variable in environ):
             return _describe(root, _settings(root, [], environ, "/"), "/", "", f"/{name}")
     return None
 

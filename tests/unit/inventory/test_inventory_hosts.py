@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from balsad.inventory.hosts import MemberHost, find_any_data, find_host, noted_host, start_of
+from balsad.inventory.machine import Machine
 from balsad.inventory.servers import all_of_member, find_all
 from balsad.ops.problem import Problem
 from balsad.testing.ports import HeldPort
@@ -182,3 +183,50 @@ def test_a_stopped_container_is_started_by_its_runtime(
 
     assert start_of(name, address, {"ssh": ""}, lambda: False) == f"{runtime} start etcd-1"
     assert find_host(name, address, {"ssh": "far"}).start_command == f"ssh far '{runtime} start etcd-1'"
+
+
+def openrc_host(folder: Path, monkeypatch: pytest.MonkeyPatch, status: str) -> None:
+    """A host whose `rc-service` says this of etcd."""
+    fake_ssh(folder, monkeypatch)
+    (folder / "init.d").mkdir()
+    (folder / "init.d" / "etcd").touch()
+    (folder / "tools" / "rc-service").write_text(f"#!/bin/sh\necho ' * status: {status}'\n")
+    (folder / "tools" / "rc-service").chmod(0o755)
+
+
+@pytest.mark.parametrize("status", ["stopped", "crashed"])
+def test_openrc_tells_a_member_that_somebody_stopped_from_one_that_failed(
+    status: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A guard replaces only the second."""
+    openrc_host(tmp_path, monkeypatch, status)
+
+    assert find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"}).is_stopped == (status == "stopped")
+
+
+def test_the_kubelet_of_a_host_with_openrc_is_started_by_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    openrc_host(tmp_path, monkeypatch, "stopped")
+    manifests = tmp_path / "etc" / "kubernetes" / "manifests"
+    manifests.mkdir(parents=True)
+    (manifests / "etcd.yaml").write_text("spec:\n  containers:\n  - command: [etcd, --name=m1, --data-dir=/data]\n")
+    monkeypatch.setattr(Machine, "servers", lambda *_: find_all(str(tmp_path)))
+
+    found = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
+
+    assert found.start_command == "ssh alpine 'rc-service kubelet start'"
+
+
+def test_variables_in_the_command_of_a_unit_are_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A data dir with one that is not known is not taken for lost: new data would go where etcd never looks."""
+    units = tmp_path / "etc" / "systemd" / "system"
+    units.mkdir(parents=True)
+    unit = "[Service]\nEnvironmentFile=/etc/own\nExecStart=/usr/bin/etcd $OPTIONS --data-dir ${BASE}/etcd\n"
+    (units / "etcd.service").write_text(unit)
+    monkeypatch.setattr(Machine, "servers", lambda *_: find_all(str(tmp_path)))
+
+    (tmp_path / "etc" / "own").write_text(f'OPTIONS="--name m1"\nBASE={tmp_path}\n')
+    assert find_host("m1", ELSEWHERE, {"ssh": "", **COMMANDS}).data_dir == f"{tmp_path}/etcd"
+
+    (tmp_path / "etc" / "own").write_text('OPTIONS="--name m1"\n')
+    with pytest.raises(Problem, match="no-data-dir"):
+        find_host("m1", ELSEWHERE, {"ssh": "", **COMMANDS})

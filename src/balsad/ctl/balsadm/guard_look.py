@@ -115,12 +115,9 @@ def _member_obstacles(run: Run, facts: Facts, name: str) -> Iterator[str]:
         yield next(iter(errors_of(run, answer)), "-")
     urls = _peer_urls(run)[name]
     host = find_host(name, urls, run.connection.host_settings(name))
-    is_unit = not host.manifest and not (host.stop and host.start)
-    if not next(one for one in facts.members if one.name == name).answers:
-        ask = f"systemctl is-active {shlex.quote(host.service)} || true"
-        if host.is_stopped or (is_unit and host.machine.run(ask) == "inactive"):
-            places = {"service": host.service, "host": host.place, "command": host.start_command}
-            yield run.text("guard.stopped-by-hand", member=name, **places)
+    if host.is_stopped and not next(one for one in facts.members if one.name == name).answers:
+        places = {"service": host.service, "host": host.place, "command": host.start_command}
+        yield run.text("guard.stopped-by-hand", member=name, **places)
     if reason := _lacks_room(run, host, max(one.size for one in facts.members if one.is_well)):
         yield reason
     for one in on_host(host):

@@ -84,7 +84,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.endpoint-unhealthy": "The member answers, but a read through the majority did not succeed.",
     "do.endpoint-unhealthy": "`balsadm status` shows whether there is a leader.",
     "means.connection-refused": "Nothing listens at this address.",
-    "do.connection-refused": "Is etcd running there (`systemctl status etcd`), and is the port right: 2379 for clients, 2380 for members?",
+    "do.connection-refused": "Is etcd running there (`balsadm status` names what starts it), and is the port right: 2379 for clients, 2380 for members?",
     "means.cluster-unavailable": "`etcdctl` of API 2 reached no member; the reason is behind `error #0`.",
     "do.cluster-unavailable": "`balsadm explain` with that reason; check `--endpoints` and the certificates.",
     "means.authority-unknown": "The certificate was signed by another authority than the one given.",

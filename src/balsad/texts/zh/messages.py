@@ -84,7 +84,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.endpoint-unhealthy": "该成员有响应，但经由多数派的读取没有成功。",
     "do.endpoint-unhealthy": "`balsadm status` 显示是否有 leader。",
     "means.connection-refused": "该地址没有服务监听。",
-    "do.connection-refused": "etcd 是否在运行（`systemctl status etcd`），端口是否正确：客户端为 2379，成员之间为 2380？",
+    "do.connection-refused": "etcd 是否在运行（`balsadm status` 会给出启动命令），端口是否正确：客户端为 2379，成员之间为 2380？",
     "means.cluster-unavailable": "API 2 的 `etcdctl` 无法连接任何成员；原因在 `error #0` 之后。",
     "do.cluster-unavailable": "把该原因交给 `balsadm explain`；检查 `--endpoints` 和证书。",
     "means.authority-unknown": "证书由另一个 CA 签发，与指定的 CA 不符。",
