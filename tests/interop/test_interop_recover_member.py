@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -103,3 +105,20 @@ def test_the_alarm_of_a_corrupt_member_is_cleared(tmp_path: Path, monkeypatch: p
         assert done.code == 0, done.error + cluster.logs()
         cluster.wait()
         assert len(cluster.hashes()) == 1
+
+
+@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A repair may be resumed hours after its plan was made."""
+    with operated(tmp_path, "mixed", monkeypatch) as cluster:
+        program = [sys.executable, "-m", "tests.kit.killed_repair", "2", "before", "recover", "member", "m3", "--yes"]
+        assert subprocess.run(program, capture_output=True, timeout=300).returncode == -9
+        cluster[1].kill()
+
+        waits = balsadm("recover", "resume")
+
+        assert (waits.code, "no quorum" in waits.error) == (4, True), waits.error
+        cluster.wait(cluster[0], cluster[2])
+        cluster[1].start()
+        cluster.wait()
+        assert balsadm("recover", "resume").code == 0

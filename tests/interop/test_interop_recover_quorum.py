@@ -9,11 +9,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.interop.test_interop_corruption import tamper
 from tests.interop.test_interop_follow_faults import reach
 from tests.kit.balsadm_kit import balsadm
 from tests.kit.following import follow_command
 from tests.kit.recover_hosts import KINDS, operated
 from tests.kit.recover_load import Load, keys_by_force, keys_of
+from tests.kit.running_server import wait_for
 
 IS_LONG = bool(os.environ.get("BALSAD_SOAK"))
 ROUNDS = 20 if IS_LONG else 1
@@ -152,3 +154,43 @@ def test_a_cluster_that_came_back_empty_is_known_by_its_members(
         assert done.code == 0, done.error + cluster.logs()
         assert keys_of(cluster) == {b"load/key"}
         assert done.json["result"]["cluster_id"] in cluster.config.read_text()
+
+
+@pytest.mark.skipif(not IS_LONG, reason="takes a while: BALSAD_SOAK=1")
+def test_a_source_whose_db_is_broken_ends_the_repair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Its log is good, so it is chosen. Another source must not have to wait for this repair, or for its locks."""
+    with operated(tmp_path, "balsad", monkeypatch, size=1) as cluster:
+        cluster.put("load/key", "kept")
+        assert balsadm("backup", "run", "--no-proof").code == 0
+        cluster[0].kill()
+        with open(cluster[0].data_dir / "member" / "snap" / "db", "r+b") as db:
+            db.write(bytes(1 << 14))
+        members = f"--members=m1={cluster[0].peer_url}"
+
+        broken = balsadm("recover", "reset", "--from", "m1", members, "--yes")
+        done = balsadm("recover", "reset", "--from", "latest", members, "--yes")
+
+        assert (broken.code, "--from" in broken.error, done.code) == (1, True, 0), broken.error + done.error
+        assert keys_of(cluster) == {b"load/key"}
+
+
+@pytest.mark.skipif(not IS_LONG, reason="takes a while: BALSAD_SOAK=1")
+def test_of_members_with_different_keys_a_person_names_the_right_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The corrupt one has as good a log as the others. Its alarm is in the data of all, and refuses every write."""
+    with operated(tmp_path, "mixed", monkeypatch, "--experimental-corrupt-check-time=1s") as cluster:
+        cluster.put("load/key", "honest")
+        odd, right = (host for host in cluster.hosts if host is not cluster.leader())
+        odd.stop()
+        tamper(odd.data_dir)
+        odd.start()
+        wait_for(lambda: "CORRUPT" in balsadm("-w", "json", "status").json["result"].get("alarms", ()))
+
+        refused = balsadm("recover", "reset", "--yes")
+        done = balsadm("recover", "reset", "--from", right.name, "--yes")
+
+        assert (refused.code, done.code) == (3, 0), refused.error + done.error + cluster.logs()
+        assert "the alarm is cleared" in done.out
+        assert balsadm("get", "load/key").out.strip() == "honest"
+        assert len(cluster.hashes()) == 1

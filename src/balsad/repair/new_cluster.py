@@ -11,7 +11,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
@@ -21,11 +22,12 @@ from balsad.inventory.machine import on_all
 from balsad.inventory.members import KnownMember
 from balsad.ops.finding import Finding
 from balsad.ops.members import Seen
+from balsad.ops.problem import Problem
 from balsad.ops.v2_content import find_v2_content
 from balsad.repair.host_lock import HostLock
 from balsad.repair.host_script import archive_name, script_name
 from balsad.repair.hosts import HostWork
-from balsad.repair.journal import Journal
+from balsad.repair.journal import END, Journal
 from balsad.repair.living import Living
 from balsad.repair.new_data import write_hosts
 from balsad.repair.same_keys import check_same_keys
@@ -59,6 +61,8 @@ class ClusterPlan:
     tail: int | None = None
     """Entries of the source's log after those that were known as committed."""
     has_v2_keys: bool = False
+    was_corrupt: bool = False
+    """Whether the source had the alarm CORRUPT."""
 
     @property
     def new_hosts(self) -> list[MemberHost]:
@@ -111,6 +115,10 @@ class NewCluster(Repair[ClusterPlan]):
         if plan.has_v2_keys:
             copy = {"path": self.journal.path("copy")}
             findings.append(Finding(id="v2-left", severity="info", about=plan.source, remedy="", facts=copy))
+        if plan.was_corrupt:
+            findings.append(Finding(id="source-was-corrupt", remedy="balsadm diff --from backup:latest"))
+        if "NOSPACE" in self.living.alarms().values():  # the source was full
+            findings.append(Finding(id="alarm-space", remedy="balsadm recover space"))
         places = {"name": self.journal.cluster, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
         return Outcome(
             result=result,
@@ -138,11 +146,24 @@ class NewCluster(Repair[ClusterPlan]):
 
     def _apply(self) -> ClusterPlan:
         copy = self.journal.path("copy")
-        tail = db_of(copy, self.journal.path("work"), self.journal.path(SNAPSHOT))
+        with self._ending_on_broken_source():
+            tail = db_of(copy, self.journal.path("work"), self.journal.path(SNAPSHOT))
         return replace(self.plan, tail=tail, has_v2_keys=bool(find_v2_content(copy).problem))
 
     def _make(self) -> ClusterPlan:
-        return make_data(self.plan, self.journal.path(SNAPSHOT), self.journal.folder)
+        with self._ending_on_broken_source():
+            return make_data(self.plan, self.journal.path(SNAPSHOT), self.journal.folder)
+
+    @contextmanager
+    def _ending_on_broken_source(self) -> Iterator[None]:
+        """A good log may have a broken db. To resume would not help, and no data was replaced: the repair is over."""
+        try:
+            yield
+        except Problem as problem:
+            if problem.id != "does-not-restore":
+                raise
+            self.journal.write(END, "done")
+            raise Problem("source-broken", member=self.plan.source, reason=problem.facts["reason"]) from problem
 
     def _place(self) -> None:
         if others := [host for host in self._all if host not in self._hosts]:
@@ -178,6 +199,9 @@ class NewCluster(Repair[ClusterPlan]):
         for one in seen:
             if one.role != "leader":
                 check_same_keys(living, living.caught_up(one.member.ID))
+        # The source brought its alarms along. All have the same keys, so this one would only refuse every write.
+        was_corrupt = "CORRUPT" in living.alarms().values()
+        living.clear_alarm("CORRUPT")
         made = (name(host.name) for host in self._hosts for name in (archive_name, script_name))
         self.journal.discard(SNAPSHOT, *made)
-        return replace(self.plan, new_cluster_id=f"{seen[0].cluster_id:x}")
+        return replace(self.plan, new_cluster_id=f"{seen[0].cluster_id:x}", was_corrupt=was_corrupt)

@@ -10,6 +10,7 @@ that does not answer yet would take the quorum from a cluster of one.
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import shutil
 from collections.abc import Sequence
@@ -43,22 +44,57 @@ def find_member(seen: Sequence[Seen], name: str, peer_url: str = "") -> tuple[Se
         found = [Seen(Member(name=name), error="-")]
     if not found:
         raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(one.name for one in seen))
-    (member,) = found[:1]
+    member = found[0]
     others = [one for one in seen if one is not member]
-    voters = [one for one in seen if not one.member.isLearner]
-    alive = [one for one in others if one.role in ("leader", "follower")]
-    if voters == [member]:
-        raise Problem("only-member", code=REFUSED, name=member.name)
-    if len(alive) <= len(voters) // 2:
-        silent = ", ".join(one.name for one in others if one.status is None) or "-"
-        raise Problem("quorum-would-be-lost", code=REFUSED, name=member.name, silent=silent)
+    # One that was added at this address and never started is taken for the member.
+    rest = [one for one in others if one.member.name or peer_url not in one.member.peerURLs]
+    for one in rest:
+        # The repair would stop the etcd of that one, and take it for the member that it adds.
+        if peer_url.partition("://")[2] in (url.partition("://")[2] for url in one.member.peerURLs):
+            raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=one.name)
+    _staying_voters(seen, member.member.ID, member.name)
+    silent = [one for one in rest if not one.is_alive and not one.member.isLearner]
+    if silent and (old := next((one for one in others if _adds_only_if_all_answer(one)), None)):
+        facts = {"version": _version(old), "other": silent[0].name, "other_id": f"{silent[0].member.ID:x}"}
+        raise Problem("second-member-silent", code=REFUSED, name=member.name, url=silent[0].member.peerURLs[0], **facts)
     return member, others
+
+
+def _staying_voters(seen: Sequence[Seen], id: int, name: str) -> list[Seen]:
+    """The voters that answer, but for the one that is replaced. Raises Problem unless they are a majority."""
+    voters = [one for one in seen if not one.member.isLearner]
+    others = [one for one in voters if id != one.member.ID]
+    alive = [one for one in others if one.is_alive]
+    if not others:
+        raise Problem("only-member", code=REFUSED, name=name)
+    if len(alive) <= len(voters) // 2:
+        silent = ", ".join(one.name for one in others if not one.is_alive) or "-"
+        raise Problem("quorum-would-be-lost", code=REFUSED, name=name, silent=silent)
+    return alive
+
+
+def refuse_host_of_another(host: MemberHost, member: Seen, others: Sequence[Seen]) -> None:
+    """Raises Problem if the etcd that was found is another member: a line of the cluster file may be a copy."""
+    found = set(host.client_urls) - set(member.member.clientURLs)
+    for one in others:
+        if found.intersection(one.member.clientURLs):
+            facts = {"member": member.name, "host": host.place, "path": host.data_dir, "other": one.name}
+            raise Problem("host-of-another", code=REFUSED, **facts)
+
+
+def _version(seen: Seen) -> str:
+    return "" if seen.status is None else seen.status.version
+
+
+def _adds_only_if_all_answer(seen: Seen) -> bool:
+    """Source: etcd mayAddMember, which is content with a majority from 3.5.30 and 3.6.11 on."""
+    version = tuple(map(int, re.findall(r"\d+", _version(seen))))
+    return () < version < (3, 5, 30) or (3, 6) <= version < (3, 6, 11)
 
 
 def old_version(seen: Seen) -> str:
     """Its version, if its snapshots lack the term of their last entry: its log has to tell."""
-    version = "" if seen.status is None else seen.status.version
-    return version if version.startswith(("3.4.", "3.3.")) else ""
+    return _version(seen) if _version(seen).startswith(("3.4.", "3.3.")) else ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -98,6 +134,7 @@ class ReplaceMember(Repair[MemberPlan]):
         return () if self.plan.print else (HostLock(self.plan.host, self.plan.stamp),)
 
     def refuse_outdated(self) -> None:
+        self._others()
         plan, members = self.plan, self._members()
         is_there = any(plan.old_id == one.ID if plan.old_id else one.name == plan.member for one in members)
         if is_there != bool(plan.old_id):
@@ -118,7 +155,7 @@ class ReplaceMember(Repair[MemberPlan]):
             return [back_up, exchange, make, write]
         return [
             back_up,
-            Step("stop-member", host.stop, places | {"host": host.place}),
+            Step("stop-member", self._stop, places | {"host": host.place}),
             exchange,
             make,
             Step("place-data", lambda: host.replace(self._archive), places | {"aside": host.aside}),
@@ -135,15 +172,16 @@ class ReplaceMember(Repair[MemberPlan]):
         return Outcome(result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.aside}, sentences=(done,))
 
     def _others(self) -> list[Seen]:
-        return [
-            one
-            for one in self.living.look()
-            if one.role in ("leader", "follower") and self.plan.old_id != one.member.ID
-        ]
+        """Raises Problem if another member has failed since the plan was made."""
+        return _staying_voters(self.living.look(), self.plan.old_id, self.plan.member)
 
     def _back_up(self) -> None:
         source = min(self._others(), key=lambda one: one.role == "leader")
         self.living.save(source, self.journal.path(BACKUP))
+
+    def _stop(self) -> None:
+        self._others()
+        self._host.stop()
 
     def _members(self) -> list[Member]:
         living = self.living

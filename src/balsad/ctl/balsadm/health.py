@@ -7,6 +7,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from balsad.client.client import Client
 from balsad.client.messages import Member
@@ -15,10 +16,14 @@ from balsad.ctl.balsadm.frame import Run
 from balsad.doctor.checks import BACKUPS, CERTIFICATES, HASHES, MACHINE, METRICS, USERS, diagnose
 from balsad.doctor.facts import Facts, OpenRepair, address
 from balsad.doctor.gather import Gatherer, members_of
+from balsad.errors import RequestError
 from balsad.ops.members import Seen, alarms
 from balsad.ops.problem import REFUSED, Problem
 from balsad.ops.state_dir import state_dir
 from balsad.repair.journal import unfinished
+
+if TYPE_CHECKING:
+    from balsad.repair.living import Living
 
 
 def look(run: Run, *, restarts: bool = False) -> tuple[Facts, list[Seen]]:
@@ -134,6 +139,17 @@ def refuse_ended(run: Run, client: Client, seen: Sequence[Seen] = ()) -> None:
         if one.ends <= facts.now:
             date = datetime.fromtimestamp(one.ends).date().isoformat()
             raise Problem("certificate-ended", code=REFUSED, name=one.about, date=date)
+
+
+def refuse_different_keys(run: Run, living: Living) -> None:
+    """Raises Problem if members of one cluster differ: the one with the longest log may be the corrupt one."""
+    try:
+        gatherer = Gatherer(Facts(now=time.time(), members=members_of(living.look())), living.client, run.loop)
+    except RequestError:
+        return  # nobody can be asked
+    gatherer.hashes(of_large=True)
+    if diagnose(gatherer.facts, ["hash-differs"]) or "CORRUPT" in living.alarms().values():
+        raise Problem("keys-differ", code=REFUSED, name=run.connection.title)
 
 
 def _ask_certificates(run: Run, gatherer: Gatherer, files: Sequence[str] = ()) -> None:

@@ -22,7 +22,7 @@ from balsad.repair.contents import shares
 from balsad.repair.free_space import FreeSpace, plan_space
 from balsad.repair.journal import refuse_second, unfinished
 from balsad.repair.leftovers import Leftover, of_journals, on_host
-from balsad.repair.replace_member import MemberPlan, ReplaceMember, find_member, old_version
+from balsad.repair.replace_member import MemberPlan, ReplaceMember, find_member, old_version, refuse_host_of_another
 from balsad.states.moments import revision_at
 from balsad.states.objects import ROOT
 
@@ -46,6 +46,7 @@ def member(run: Run) -> None:
     with repairs.prepared(run) as journal:
         find = noted_host if folder else find_host  # the script in `folder` looks for itself
         host = find(old.name, [peer_url] if peer_url else old.member.peerURLs, run.connection.host_settings(old.name))
+        refuse_host_of_another(host, old, others)
         repairs.tell_data(run, host)
         plan = MemberPlan(
             member=old.name,
@@ -57,8 +58,6 @@ def member(run: Run) -> None:
             old_hosts=_old_hosts(run, others),
         )
         _tell_member(run, old, others, host)
-        if folder:
-            repairs.tell_containers(run, [host])
         repairs.carry_out(run, living, journal, ReplaceMember, plan)
 
 

@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from balsad.client.messages import Member
 from balsad.ctl.balsadm import repairs
 from balsad.ctl.balsadm.frame import Run
-from balsad.ctl.balsadm.health import refuse_ended
+from balsad.ctl.balsadm.health import refuse_different_keys, refuse_ended
 from balsad.ctl.balsadm.stored import snapshot_file
 from balsad.inventory.hosts import MemberHost, find_host, noted_host
 from balsad.inventory.machine import on_all
@@ -46,6 +46,8 @@ def quorum(run: Run) -> None:
 def reset(run: Run) -> None:
     _begin(run)
     living = repairs.living_of(run, silent=True)
+    if not run.flags.text("from"):
+        refuse_different_keys(run, living)
     run.say("reset.begins", name=run.connection.title)
     _recover(run, living)
 
@@ -295,7 +297,6 @@ def print_hosts(run: Run, path: str) -> None:
     ]
     run.table(("member", "peer-urls", "data-dir", "file"), files)
     run.say("restore.printed-next")
-    repairs.tell_containers(run, hosts)
     cluster = run.connection.cluster
     if cluster is not None and cluster.text("id"):
         run.say("restore.printed-id", path=cluster.path, id=f"{made.cluster_id:x}")

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, Final
 
@@ -51,12 +51,6 @@ def tell_data(run: Run, host: MemberHost) -> None:
         how = "recover.data-lost" if host.is_lost else "recover.data"
         how = "recover.data-default" if host.source == "-" and not host.is_lost else how
         run.say(how, member=host.name, host=host.place, path=host.data_dir, source=host.source)
-
-
-def tell_containers(run: Run, hosts: Sequence[MemberHost]) -> None:
-    """The scripts that are carried to hosts find what runs etcd there, but for containers."""
-    if not all(host.stop and host.start for host in hosts):
-        run.say("recover.containers", cluster=run.connection.name or "NAME")
 
 
 @contextmanager
@@ -114,8 +108,10 @@ def _perform(run: Run, repair: Repair[Any]) -> None:
             if isinstance(error, Problem):
                 error.code = PARTLY
         raise
-    for lock in repair.locks:
-        lock.let_go()
+    finally:
+        if END in journal.done:
+            for lock in repair.locks:
+                lock.let_go()
     run.result["done"] = [step.id for step in steps]
     _end(run, repair.outcome(), repair.living)
 
