@@ -28,23 +28,15 @@ from balsad.env import Disk
 from balsad.env.real import real_env
 from balsad.go.quote import quote_go
 from balsad.membership import Cluster, Member, Version
-from balsad.ops.db_file import copy_pages, open_db
+from balsad.ops.db_copy import copy_pages
+from balsad.ops.db_file import open_db
 from balsad.ops.errors import OpsError, go_error
-from balsad.ops.unpublished_dir import UnpublishedDir
+from balsad.ops.seed import write_first_log
+from balsad.ops.unpublished_dir import UnpublishedDir, unpublished_dir
 from balsad.proto import raft_internal_pb2
 from balsad.raft.messages import ConfState, Entry, EntryType, Snapshot
-from balsad.storage import (
-    Backend,
-    BackendSnapshot,
-    DataDir,
-    Snapshotter,
-    StorageError,
-    Wal,
-    WalOptions,
-    WalSnapshot,
-    schema,
-)
-from balsad.storage.wal import INLINE, read_log, valid_snapshot_entries
+from balsad.storage import Backend, BackendSnapshot, DataDir, Snapshotter, StorageError, WalSnapshot, schema
+from balsad.storage.wal import read_log, valid_snapshot_entries
 from balsad.v2store import Store as V2Store
 from balsad.v2store import decode_request, is_request, recover
 from balsad.v2store import save as save_tree
@@ -81,17 +73,11 @@ def backup(options: BackupOptions, *, disk: Disk | None = None, unix_s: Callable
         raise OpsError(f"backup-wal-dir {quote_go(target.wal)} exists")
     if not disk.is_dir(source.snap):
         raise OpsError(f"{source.snap}: no such directory; --data-dir must be a member's data directory")
-    aside = UnpublishedDir(disk, target)
     try:
-        aside.make()
-        _write(disk, source, aside, options.with_v3, int(unix_s() * 1000))
-        aside.publish()
+        with unpublished_dir(disk, target) as aside:
+            _write(disk, source, aside, options.with_v3, int(unix_s() * 1000))
     except (StorageError, OSError) as error:
-        aside.drop()
         raise OpsError(str(error)) from error
-    except BaseException:
-        aside.drop()
-        raise
 
 
 def _write(disk: Disk, source: DataDir, aside: UnpublishedDir, with_v3: bool, unix_ms: int) -> None:
@@ -105,8 +91,7 @@ def _write(disk: Disk, source: DataDir, aside: UnpublishedDir, with_v3: bool, un
         recover(tree, snapshot.data)
         placeholder.use_tree(tree)
         placeholder.push()
-        translated = Snapshot(snapshot.index, snapshot.term, conf_state, save_tree(tree))
-        Snapshotter(disk, aside.snap).save(translated)
+        snapshot = Snapshot(snapshot.index, snapshot.term, conf_state, save_tree(tree))
     replay = read_log(disk, source.wal, start)
     entries = [_translated(entry, with_v3) for entry in replay.entries]
     if with_v3:
@@ -118,10 +103,7 @@ def _write(disk: Disk, source: DataDir, aside: UnpublishedDir, with_v3: bool, un
         if not with_v3:
             backend.create_bucket(schema.META)
             schema.write_consistent_index(backend, replay.hard_state.commit, replay.hard_state.term)
-    with closing(Wal.create(disk, aside.wal, replay.metadata, WalOptions(sync=INLINE))) as wal:
-        wal.save(replay.hard_state, entries)
-        if snapshot is not None:
-            wal.save_snapshot(start)
+    write_first_log(disk, aside, replay.metadata, replay.hard_state, snapshot, entries)
 
 
 def _placeholder(unix_ms: int) -> Cluster:

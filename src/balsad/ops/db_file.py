@@ -9,7 +9,6 @@ from typing import Final
 
 from balsad.env import Disk
 from balsad.env.real import real_env
-from balsad.ops.db_copy import copy_pages as copy_pages
 from balsad.ops.errors import OpsError, go_error
 from balsad.storage import StorageError, schema
 from balsad.storage.bolt import CorruptDatabaseError, Database, View, check

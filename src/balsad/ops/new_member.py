@@ -27,7 +27,7 @@ from balsad.ops.seed import write_first_log
 from balsad.raft.codec import encode_conf_change
 from balsad.raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Snapshot
 from balsad.storage import Backend, Snapshotter, WalSnapshot, schema
-from balsad.storage.wal import read_log, valid_snapshot_entries
+from balsad.storage.wal import encode_metadata, read_log, valid_snapshot_entries
 from balsad.v2store import Store as V2Store
 from balsad.v2store import save as save_tree
 
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from balsad.env import Disk
     from balsad.ops.restore import RestoreOptions
     from balsad.ops.unpublished_dir import UnpublishedDir
-    from balsad.storage import DataDir
 
 log = logging.getLogger(__name__)
 
@@ -67,100 +66,77 @@ def found_cluster(options: RestoreOptions, resolve: Callable[[str], str] | None)
     return cluster
 
 
-class NewMember:
-    """Writes what a member needs beside its db, and changes that one to fit."""
+def write_member(disk: Disk, cluster: Cluster, aside: UnpublishedDir, bump_revision: int, *, check_it: bool) -> int:
+    """Write what a member needs beside its db, change that to fit, and read all back; gives the revision.
 
-    def __init__(self, disk: Disk, options: RestoreOptions, cluster: Cluster, target: DataDir) -> None:
-        self.disk = disk
-        self.options = options
-        self.cluster = cluster
-        self._places = {
-            "path": options.snapshot_path,
-            "wal-dir": target.wal,
-            "data-dir": target.path,
-            "snap-dir": target.snap,
-        }
-        log.info("restoring snapshot", extra=self._places)
+    Raises: OpsError, StorageError, OSError.
+    """
+    revision = _rewrite_db(disk, cluster, aside.db, bump_revision, check_it=check_it)
+    _write_log(disk, cluster, aside)
+    _verify(disk, aside, len(cluster.member_ids()))
+    return revision
 
-    def tell_done(self) -> None:
-        log.info("restored snapshot", extra=self._places)
 
-    def write(self, aside: UnpublishedDir, *, check_it: bool) -> int:
-        """Write all of it aside, and read it back; gives the revision. Raises: OpsError, StorageError, OSError."""
-        self.aside = aside
-        revision = self._rewrite_db(check_it=check_it)
-        self._write_log()
-        self._verify()
-        return revision
-
-    def _rewrite_db(self, *, check_it: bool) -> int:
-        """Put the new members in the place of the old ones; gives the revision of the restored store."""
-        with closing(Backend.open(self.disk, self.aside.db, appends=True)) as backend:
-            view = backend.database.view
-            if check_it:
-                check_pages(view)
-            revision = last_revision(view)
-            log.info("Trimming membership information from the backend...")
-            self.cluster.use_buckets(backend)
-            self.cluster.push()
-            for bucket in (schema.KEY, schema.META):
-                backend.create_bucket(bucket)
-            if schema.read_storage_version(backend):
-                # It tells at which level to begin. Without the cluster version a lower one may be chosen, too.
-                for key in (schema.CLUSTER_VERSION, schema.DOWNGRADE):
-                    backend.delete(schema.CLUSTER, key)
-            if self.options.bump_revision:
-                revision += self.options.bump_revision
-                if revision >= 1 << 63:
-                    raise OpsError(f"--bump-revision {self.options.bump_revision} goes beyond the last revision")
-                backend.put(schema.KEY, schema.encode_revision(revision, 0), b"")
-                backend.put(schema.META, schema.SCHEDULED_COMPACT, schema.encode_revision(revision, 0))
-            ids = self.cluster.member_ids()
-            schema.write_consistent_index(backend, len(ids), _TERM)
-            schema.write_conf_state(backend, ConfState(voters=tuple(ids)))
-        return revision
-
-    def _write_log(self) -> None:
-        """The log of a cluster whose members were all added by committed entries, and the snapshot after them."""
-        cluster = self.cluster
-        tree = V2Store()
-        entries: list[Entry] = []
-        for at, member in enumerate(cluster.members(), 1):
-            change = ConfChange(ConfChangeType.ADD_NODE, member.id, encode_member(member))
-            entries.append(Entry(EntryType.CONF_CHANGE, _TERM, at, encode_conf_change(change)))
-        fresh = Cluster(server_version=cluster.server_version)
-        fresh.use_tree(tree)
-        for member in cluster.members():
-            fresh.add(member, apply_v3=False)
-            log.info(
-                "added member",
-                extra={
-                    "cluster-id": format_id(cluster.cluster_id),
-                    "local-member-id": "0",
-                    "added-peer-id": format_id(member.id),
-                    "added-peer-peer-urls": list(member.peer_urls),
-                },
-            )
+def _rewrite_db(disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, check_it: bool) -> int:
+    """Put the new members in the place of the old ones; gives the revision of the restored store."""
+    with closing(Backend.open(disk, path, appends=True)) as backend:
+        view = backend.database.view
+        if check_it:
+            check_pages(view)
+        revision = last_revision(view)
+        log.info("Trimming membership information from the backend...")
+        cluster.use_buckets(backend)
+        cluster.push()
+        for bucket in (schema.KEY, schema.META):
+            backend.create_bucket(bucket)
+        if schema.read_storage_version(backend):
+            # It tells at which level to begin. Without the cluster version a lower one may be chosen, too.
+            for key in (schema.CLUSTER_VERSION, schema.DOWNGRADE):
+                backend.delete(schema.CLUSTER, key)
+        if bump_revision:
+            revision += bump_revision
+            if revision >= 1 << 63:
+                raise OpsError(f"--bump-revision {bump_revision} goes beyond the last revision")
+            backend.put(schema.KEY, schema.encode_revision(revision, 0), b"")
+            backend.put(schema.META, schema.SCHEDULED_COMPACT, schema.encode_revision(revision, 0))
         ids = cluster.member_ids()
-        snapshot = Snapshot(len(entries), _TERM, ConfState(voters=tuple(ids)), save_tree(tree))
-        write_first_log(
-            self.disk,
-            self.aside.wal,
-            self.aside.snap,
-            (cluster.local_id, cluster.cluster_id),
-            HardState(_TERM, ids[0], len(entries)),
-            snapshot,
-            entries,
-        )
+        schema.write_consistent_index(backend, len(ids), _TERM)
+        schema.write_conf_state(backend, ConfState(voters=tuple(ids)))
+    return revision
 
-    def _verify(self) -> None:
-        """Read back what was written, as a starting member will."""
-        disk = self.disk
-        count = len(self.cluster.member_ids())
-        known = valid_snapshot_entries(disk, self.aside.wal)
-        snapshot = Snapshotter(disk, self.aside.snap).load_newest(known)
-        assert snapshot is not None and snapshot.index == count, "the .snap file reads back"
-        replay = read_log(disk, self.aside.wal, WalSnapshot(snapshot.index, snapshot.term))
-        assert replay.hard_state.commit == count, "the log reads back"
-        with closing(open_db(disk, self.aside.db)) as database:
-            assert schema.read_consistent_index(database.view) == (count, _TERM), "the db reads back"
+
+def _write_log(disk: Disk, cluster: Cluster, aside: UnpublishedDir) -> None:
+    """The log of a cluster whose members were all added by committed entries, and the snapshot after them."""
+    tree = V2Store()
+    entries: list[Entry] = []
+    for at, member in enumerate(cluster.members(), 1):
+        change = ConfChange(ConfChangeType.ADD_NODE, member.id, encode_member(member))
+        entries.append(Entry(EntryType.CONF_CHANGE, _TERM, at, encode_conf_change(change)))
+    fresh = Cluster(server_version=cluster.server_version)
+    fresh.use_tree(tree)
+    for member in cluster.members():
+        fresh.add(member, apply_v3=False)
+        log.info(
+            "added member",
+            extra={
+                "cluster-id": format_id(cluster.cluster_id),
+                "local-member-id": "0",
+                "added-peer-id": format_id(member.id),
+                "added-peer-peer-urls": list(member.peer_urls),
+            },
+        )
+    ids = cluster.member_ids()
+    snapshot = Snapshot(len(entries), _TERM, ConfState(voters=tuple(ids)), save_tree(tree))
+    metadata = encode_metadata(cluster.local_id, cluster.cluster_id)
+    write_first_log(disk, aside, metadata, HardState(_TERM, ids[0], len(entries)), snapshot, entries)
+
+
+def _verify(disk: Disk, aside: UnpublishedDir, count: int) -> None:
+    """Read back what was written, as a starting member will; `count` is the number of members."""
+    known = valid_snapshot_entries(disk, aside.wal)
+    snapshot = Snapshotter(disk, aside.snap).load_newest(known)
+    assert snapshot is not None and snapshot.index == count, "the .snap file reads back"
+    replay = read_log(disk, aside.wal, WalSnapshot(snapshot.index, snapshot.term))
+    assert replay.hard_state.commit == count, "the log reads back"
+    with closing(open_db(disk, aside.db)) as database:
+        assert schema.read_consistent_index(database.view) == (count, _TERM), "the db reads back"

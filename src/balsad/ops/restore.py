@@ -11,21 +11,26 @@ Source: etcd etcdutl/snapshot/v3_snapshot.go Restore.
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
-from threading import Event, Thread
+from threading import Event
 from typing import TYPE_CHECKING, Final
 
 from balsad.env.real import real_env
 from balsad.go.quote import quote_go
 from balsad.ops.db_copy import copy_pages
 from balsad.ops.errors import OpsError, go_error
-from balsad.ops.unpublished_dir import UnpublishedDir
+from balsad.ops.unpublished_dir import UnpublishedDir, unpublished_dir
 from balsad.storage import DataDir, StorageError
 
 if TYPE_CHECKING:
     from balsad.env import Disk
+
+log = logging.getLogger(__name__)
 
 _PEER_URL: Final = "http://localhost:2380"
 _HASH_BYTES: Final = 32
@@ -76,25 +81,27 @@ def snapshot_restore(
     disk = real_env().disk if disk is None else disk
     target = DataDir(options.data_dir or f"{options.name}.etcd", options.wal_dir or None)
     os.path.abspath(target.path)  # raises OSError where the working folder was deleted
-    copy = _Copy(disk, options, target)
-    copy.start()
+    places = {"path": options.snapshot_path, "wal-dir": target.wal, "data-dir": target.path, "snap-dir": target.snap}
+    stop = Event()
     try:
-        from balsad.ops.new_member import NewMember, found_cluster
+        with ExitStack() as published, ThreadPoolExecutor(1) as thread:
+            # Errors of the thread wait in its futures: like etcd, name those of the flags first.
+            made = thread.submit(lambda: published.enter_context(_new_dir(disk, target, options.wal_dir)))
+            was_hashed = thread.submit(lambda: _copy(disk, options, made.result().db, stop))
+            try:
+                from balsad.ops.new_member import found_cluster, write_member
 
-        cluster = found_cluster(options, resolve)
-        copy.check_target()
-        member = NewMember(disk, options, cluster, target)
-        aside = copy.finish()
-        revision = member.write(aside, check_it=not copy.was_hashed)
-        aside.publish()
-        member.tell_done()
-    except BaseException as error:
-        copy.drop()
-        if isinstance(error, StorageError):
-            raise OpsError(str(error)) from error
-        if isinstance(error, OSError):
-            raise OpsError(f"restore: {error.strerror or error}".lower()) from error
-        raise
+                cluster = found_cluster(options, resolve)
+                aside = made.result()
+                log.info("restoring snapshot", extra=places)
+                revision = write_member(disk, cluster, aside, options.bump_revision, check_it=not was_hashed.result())
+            finally:
+                stop.set()
+    except StorageError as error:
+        raise OpsError(str(error)) from error
+    except OSError as error:
+        raise OpsError(f"restore: {error.strerror or error}".lower()) from error
+    log.info("restored snapshot", extra=places)
     return Restored(
         data_dir=target.path,
         wal_dir=target.wal,
@@ -105,92 +112,45 @@ def snapshot_restore(
     )
 
 
-class _Copy(Thread):
-    """Copies the db aside, without the hash behind it. Check `finish` for what went wrong."""
+def _new_dir(disk: Disk, target: DataDir, wal_dir: str) -> AbstractContextManager[UnpublishedDir]:
+    """Raises: OpsError for folders that are in use."""
+    if disk.exists(target.path) and (not disk.is_dir(target.path) or disk.listdir(target.path)):
+        raise OpsError(f"data-dir {quote_go(target.path)} not empty or could not be read")
+    if wal_dir and disk.exists(wal_dir):
+        raise OpsError(f"wal-dir {quote_go(wal_dir)} exists")
+    return unpublished_dir(disk, target)
 
-    def __init__(self, disk: Disk, options: RestoreOptions, target: DataDir) -> None:
-        super().__init__(daemon=True)
-        self._disk = disk
-        self._options = options
-        self._target = target
-        self._aside: UnpublishedDir | None = None
-        self._is_checked = Event()
-        self._error: BaseException | None = None
-        self._is_stopped = False
-        self.was_hashed = False
-        """Whether the hash behind the db was there and compared."""
 
-    def run(self) -> None:
-        try:
-            self._refuse_used_target()
-            aside = self._aside = UnpublishedDir(self._disk, self._target)
-            self._is_checked.set()
-            aside.make()
-            self.was_hashed = self._copy(aside.db)
-        except BaseException as error:
-            self._error = error
-        finally:
-            self._is_checked.set()
+def _copy(disk: Disk, options: RestoreOptions, db_path: str, stop: Event) -> bool:
+    """Copy the db without the hash behind it; returns whether that was there and compared."""
+    path = options.snapshot_path
+    try:
+        source = disk.open(path, os.O_RDONLY)
+    except OSError as error:
+        raise go_error("open", path, error) from error
+    try:
+        size = disk.size(source)
+        if size < _HASH_BYTES:
+            raise OpsError(f"seek {path}: invalid argument")
+        has_hash = size % _SECTOR_BYTES == _HASH_BYTES
+        if not has_hash and not options.skip_hash_check:
+            raise OpsError("snapshot missing hash but --skip-hash-check=false")
+        db_size = size - _HASH_BYTES if has_hash else size
 
-    def check_target(self) -> None:
-        """Raises: OpsError, OSError if the new folders cannot be made where they belong."""
-        self._is_checked.wait()
-        if self._aside is None and self._error is not None:
-            raise self._error
+        def read(offset: int, count: int) -> bytes:
+            return b"" if stop.is_set() else disk.pread(source, count, offset)
 
-    def finish(self) -> UnpublishedDir:
-        """Wait for the end. Raises: OpsError, OSError, StorageError."""
-        self.join()
-        if self._error is not None:
-            raise self._error
-        assert self._aside is not None
-        return self._aside
-
-    def drop(self) -> None:
-        """Stop, and remove what was made."""
-        self._is_stopped = True
-        self.join()
-        if self._aside is not None:
-            self._aside.drop()
-
-    def _refuse_used_target(self) -> None:
-        disk, data_dir, wal_dir = self._disk, self._target.path, self._options.wal_dir
-        if disk.exists(data_dir) and (not disk.is_dir(data_dir) or disk.listdir(data_dir)):
-            raise OpsError(f"data-dir {quote_go(data_dir)} not empty or could not be read")
-        if wal_dir and disk.exists(wal_dir):
-            raise OpsError(f"wal-dir {quote_go(wal_dir)} exists")
-
-    def _copy(self, db_path: str) -> bool:
-        """Returns whether the hash was there and compared."""
-        disk = self._disk
-        path = self._options.snapshot_path
-        try:
-            source = disk.open(path, os.O_RDONLY)
-        except OSError as error:
-            raise go_error("open", path, error) from error
-        try:
-            size = disk.size(source)
-            if size < _HASH_BYTES:
-                raise OpsError(f"seek {path}: invalid argument")
-            has_hash = size % _SECTOR_BYTES == _HASH_BYTES
-            if not has_hash and not self._options.skip_hash_check:
-                raise OpsError("snapshot missing hash but --skip-hash-check=false")
-            db_size = size - _HASH_BYTES if has_hash else size
-
-            def read(offset: int, count: int) -> bytes:
-                return b"" if self._is_stopped else disk.pread(source, count, offset)
-
-            digest = copy_pages(disk, read, db_size, db_path, _CHUNK_BYTES)
-            if not has_hash or self._options.skip_hash_check:
-                return False
-            expected = disk.pread(source, _HASH_BYTES, db_size)
-            if expected != digest:
-                raise OpsError(f"expected sha256 {_go_bytes(expected)}, got {_go_bytes(digest)}")
-            return True
-        except IsADirectoryError as error:
-            raise go_error("read", path, error) from error
-        finally:
-            disk.close(source)
+        digest = copy_pages(disk, read, db_size, db_path, _CHUNK_BYTES)
+        if not has_hash or options.skip_hash_check:
+            return False
+        expected = disk.pread(source, _HASH_BYTES, db_size)
+        if expected != digest:
+            raise OpsError(f"expected sha256 {_go_bytes(expected)}, got {_go_bytes(digest)}")
+        return True
+    except IsADirectoryError as error:
+        raise go_error("read", path, error) from error
+    finally:
+        disk.close(source)
 
 
 def _go_bytes(data: bytes) -> str:

@@ -16,8 +16,9 @@ from contextlib import closing
 from balsad.env import Disk
 from balsad.env.real import real_env
 from balsad.membership import Cluster, Version
-from balsad.ops.db_file import copy_pages
+from balsad.ops.db_copy import copy_pages
 from balsad.ops.errors import OpsError, go_error
+from balsad.ops.unpublished_dir import UnpublishedDir
 from balsad.raft.messages import ConfState, Entry, HardState, Snapshot
 from balsad.storage import Backend, DataDir, Snapshotter, StorageError, Wal, WalOptions, WalSnapshot, schema
 from balsad.storage.wal import INLINE, encode_metadata
@@ -68,7 +69,7 @@ def seed_member(
             tree = V2Store()
             cluster.copy_to(tree)
         snapshot, hard_state = Snapshot(index, term, voters, save_tree(tree)), HardState(term, 0, index)
-        write_first_log(disk, place.wal, place.snap, (member_id, cluster_id), hard_state, snapshot)
+        write_first_log(disk, place, encode_metadata(member_id, cluster_id), hard_state, snapshot)
     except StorageError as error:
         raise OpsError(str(error)) from error
     return index
@@ -76,18 +77,18 @@ def seed_member(
 
 def write_first_log(
     disk: Disk,
-    wal_dir: str,
-    snap_dir: str,
-    ids: tuple[int, int],
+    place: DataDir | UnpublishedDir,
+    metadata: bytes,
     hard_state: HardState,
-    snapshot: Snapshot,
+    snapshot: Snapshot | None,
     entries: Sequence[Entry] = (),
 ) -> None:
-    """Write entries, the snapshot after them, and its record. `ids`: of the member and of its cluster."""
-    with closing(Wal.create(disk, wal_dir, encode_metadata(*ids), WalOptions(sync=INLINE))) as wal:
+    """Write a new log with its entries, then the snapshot and its record."""
+    with closing(Wal.create(disk, place.wal, metadata, WalOptions(sync=INLINE))) as wal:
         wal.save(hard_state, list(entries))
-        Snapshotter(disk, snap_dir).save(snapshot)
-        wal.save_snapshot(WalSnapshot(snapshot.index, snapshot.term, snapshot.conf_state))
+        if snapshot is not None:
+            Snapshotter(disk, place.snap).save(snapshot)
+            wal.save_snapshot(WalSnapshot(snapshot.index, snapshot.term, snapshot.conf_state))
 
 
 def _copy(disk: Disk, source: str, target: str) -> None:

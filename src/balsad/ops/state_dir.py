@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from itertools import count
 from typing import Final
 
-from balsad.ops.problem import USAGE, Problem, reason
+from balsad.ops.problem import USAGE, os_errors_as
 
 STALE_S: Final = 86400
 
@@ -44,13 +44,9 @@ def new_dir(above: str, name: str) -> str:
     """A folder that nobody else gets: NAME, or NAME-2 and so on. Raises Problem."""
     for number in count(1):
         path = os.path.join(above, name if number == 1 else f"{name}-{number}")
-        try:
+        with os_errors_as("no-state-dir", code=USAGE, path=path), suppress(FileExistsError):
             os.mkdir(path, 0o700)
             break
-        except FileExistsError:
-            continue
-        except OSError as error:
-            raise Problem("no-state-dir", code=USAGE, path=path, reason=reason(error)) from error
     return path
 
 
@@ -65,8 +61,6 @@ def state_dir(environ: Mapping[str, str], *below: str) -> str:
             environ.get("XDG_STATE_HOME") or os.path.join(environ.get("HOME", "/"), ".local", "state"), "balsad"
         )
     path = os.path.join(start, *below)
-    try:
+    with os_errors_as("no-state-dir", code=USAGE, path=path):
         os.makedirs(path, mode=0o700, exist_ok=True)
-    except OSError as error:
-        raise Problem("no-state-dir", code=USAGE, path=path, reason=reason(error)) from error
     return path

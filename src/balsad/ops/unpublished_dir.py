@@ -5,62 +5,64 @@ The log gets its name before the db: a member with a db and no log would found a
 
 from __future__ import annotations
 
-import contextlib
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 
 from balsad.env import Disk
 from balsad.ops.errors import OpsError
 from balsad.storage import DataDir
 
 
+@dataclass(frozen=True, slots=True)
 class UnpublishedDir:
-    """Folders for the parts before they get their names: `make` them, fill them, `publish` or `drop` them."""
+    """The places of the parts before they get their names."""
 
-    def __init__(self, disk: Disk, target: DataDir) -> None:
-        """Raises: OpsError for what an earlier attempt has left."""
-        self._disk = disk
-        self._target = target
-        self._member = f"{target.member}.tmp"
-        self.snap = os.path.join(self._member, "snap")
-        self.db = os.path.join(self.snap, "db")
-        self._has_own_wal = os.path.abspath(target.wal) != os.path.abspath(DataDir(target.path).wal)
-        self.wal = f"{target.wal}.aside" if self._has_own_wal else os.path.join(self._member, "wal")
-        self._made: list[str] = []
-        if disk.exists(self._member) or (self._has_own_wal and disk.exists(self.wal)):
-            raise OpsError(f"{self._member} is left of an earlier attempt: look at it, and move it away")
+    snap: str
+    db: str
+    wal: str
 
-    def make(self) -> None:
-        """Raises: OSError."""
-        disk, target = self._disk, self._target
-        starts = [target.path, *([os.path.dirname(os.path.abspath(target.wal))] if self._has_own_wal else ())]
-        for start in starts:
-            path = os.path.abspath(start)
-            while not disk.exists(path) and path not in self._made:
-                self._made.append(path)
-                path = os.path.dirname(path)
-        disk.makedirs(self.snap)
-        for start in starts:
-            disk.makedirs(start)
 
-    def publish(self) -> None:
-        disk, target = self._disk, self._target
-        disk.sync_dir(self.snap)
-        disk.sync_dir(self._member)
-        if self._has_own_wal:
-            disk.rename(self.wal, target.wal)
-            disk.sync_dir(os.path.dirname(os.path.abspath(target.wal)))
+@contextmanager
+def unpublished_dir(disk: Disk, target: DataDir) -> Iterator[UnpublishedDir]:
+    """Folders to fill, published at the end of the block. Raises: OSError; OpsError for those of an earlier attempt."""
+    member = f"{target.member}.tmp"
+    has_own_wal = os.path.abspath(target.wal) != os.path.abspath(DataDir(target.path).wal)
+    aside = UnpublishedDir(
+        f"{member}/snap", f"{member}/snap/db", f"{target.wal}.aside" if has_own_wal else f"{member}/wal"
+    )
+    if disk.exists(member) or disk.exists(aside.wal):
+        raise OpsError(f"{member} is left of an earlier attempt: look at it, and move it away")
+    above_wal = os.path.dirname(os.path.abspath(target.wal))
+    starts = [target.path, above_wal] if has_own_wal else [target.path]
+    made = {path for start in starts for path in _missing(disk, os.path.abspath(start))}
+    try:
+        for path in (aside.snap, *starts):
+            disk.makedirs(path)
+        yield aside
+        disk.sync_dir(aside.snap)
+        disk.sync_dir(member)
+        if has_own_wal:
+            disk.rename(aside.wal, target.wal)
+            disk.sync_dir(above_wal)
         if disk.exists(target.member):
             os.rmdir(target.member)  # an empty one
-        disk.rename(self._member, target.member)
+        disk.rename(member, target.member)
         disk.sync_dir(target.path)
         disk.sync_dir(os.path.dirname(os.path.abspath(target.path)))
-
-    def drop(self) -> None:
-        """Remove what was made here, and nothing else."""
+    except BaseException:
         import shutil  # where all goes well nobody waits for it
 
-        for path in (self._member, self.wal, f"{self.wal}.tmp"):
+        # What was made here, and nothing else.
+        for path in (member, aside.wal, f"{aside.wal}.tmp"):
             shutil.rmtree(path, ignore_errors=True)
-        for path in sorted(self._made, key=len, reverse=True):
-            with contextlib.suppress(OSError):
+        for path in sorted(made, key=len, reverse=True):
+            with suppress(OSError):
                 os.rmdir(path)  # only if it is empty
+        raise
+
+
+def _missing(disk: Disk, path: str) -> list[str]:
+    """A folder and those above it, as far as they are not there."""
+    return [] if disk.exists(path) else [path, *_missing(disk, os.path.dirname(path))]
