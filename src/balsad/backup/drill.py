@@ -3,8 +3,8 @@
 It runs in a process of its own (`python -m balsad.backup.drill`): the run goes on packing and sending meanwhile, and
 the member's memory is given back. Requests and the answer are lines of JSON:
 
-    {"path": ..., "scratch": ..., "revision": ..., "expect": {...}, "pages": ..., "read_all": ...}
-    null, or {"hash": ..., "compacted": ...}      of a living member, as soon as that has answered
+    {"path": ..., "revision": ..., "expect": {...}, "pages": ..., "read_all": ...}
+    48100000      how far a living member is compacted, as soon as that has answered; 0 without one
     {"hash": ..., "compacted": ..., "keys": ..., "missing": {...}, "contents": {...}} or {"problem": ...}
 """
 
@@ -14,14 +14,13 @@ import gc
 import json
 import logging
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from dataclasses import asdict, dataclass, field
+from typing import TYPE_CHECKING, Final
 
 from balsad.backup.spool import DRILL
 from balsad.ops.problem import Problem
@@ -53,61 +52,46 @@ class Verdict:
 
 
 class Drill:
-    """The other process: `begin`, `tell` and `verdict`, once each and in this order; `stop` at any time.
-
-    It starts at once, and is ready when the snapshot is.
-    """
+    """The other process, for one `run`. It starts at once, and is ready when the snapshot is."""
 
     def __init__(self) -> None:
         self._process = subprocess.Popen(
             [sys.executable, "-P", "-m", "balsad.backup.drill"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
 
-    def begin(
-        self, path: str, scratch: str, revision: int, expect: Mapping[str, int], *, pages: bool, read_all: bool
-    ) -> None:
-        """pages: look at every page of the file, in use or not. read_all: ask for every key."""
-        request = {"path": path, "scratch": scratch, "revision": revision, "expect": dict(expect)}
-        self._send({**request, "pages": pages, "read_all": read_all})
+    def run(
+        self,
+        path: str,
+        revision: int,
+        ask_live: Callable[[], LiveHash | None],
+        expect: Mapping[str, int],
+        *,
+        pages: bool = True,
+        read_all: bool = False,
+    ) -> Verdict:
+        """Restore a db file beside itself. Raises Problem if it does not restore.
 
-    def _send(self, line: object) -> None:
-        assert self._process.stdin is not None
-        with suppress(BrokenPipeError):  # it has given up; `verdict` says why
-            self._process.stdin.write(json.dumps(line).encode() + b"\n")
-            self._process.stdin.flush()
-
-    def tell(self, live: LiveHash | None) -> None:
-        """Send a living member's hash: the restored one is compacted as far before it is compared."""
-        self._send(None if live is None else {"hash": live.hash, "compacted": live.compacted})
-
-    def verdict(self) -> Verdict:
-        """Wait for the end. Raises Problem if the file does not restore."""
-        out, _ = self._process.communicate()
-        lines = out.splitlines()
-        if not lines:
-            raise Problem("does-not-restore", member="-", reason=f"exit code {self._process.returncode}")
-        answer = json.loads(lines[-1])
+        `ask_live` is called meanwhile: the restored keys are compacted as far as its hash was.
+        `pages`: look at every page of the file, in use or not. `read_all`: ask for every key.
+        """
+        self._send({"path": path, "revision": revision, "expect": dict(expect), "pages": pages, "read_all": read_all})
+        live = ask_live()
+        self._send(0 if live is None else live.compacted)
+        lines = self._process.communicate()[0].splitlines()
+        answer = json.loads(lines[-1]) if lines else {"problem": f"exit code {self._process.returncode}"}
         if "problem" in answer:
             raise Problem("does-not-restore", member="-", reason=answer["problem"])
         return Verdict(**answer)
 
-    def stop(self) -> None:
-        """Stop the process."""
+    def _send(self, line: object) -> None:
+        assert self._process.stdin is not None
+        with suppress(BrokenPipeError):  # it has given up; its answer says why
+            self._process.stdin.write(json.dumps(line).encode() + b"\n")
+            self._process.stdin.flush()
+
+    def close(self) -> None:
         self._process.kill()
         self._process.wait()
-
-
-def drill_file(
-    path: str, scratch: str, revision: int, live: LiveHash | None, expect: Mapping[str, int], *, read_all: bool = False
-) -> Verdict:
-    """Restore a db file, and look at every page of it. Raises Problem if it does not restore."""
-    drill = Drill()
-    try:
-        drill.begin(path, scratch, revision, expect, pages=True, read_all=read_all)
-        drill.tell(live)
-        return drill.verdict()
-    finally:
-        drill.stop()
 
 
 # ---- in the other process
@@ -126,22 +110,19 @@ def main() -> None:
     if not line:
         return
     request = json.loads(line)
-    scratch = tempfile.mkdtemp(prefix=DRILL, dir=request.pop("scratch"))
     try:
-        answer = asyncio.run(_try(scratch, **request))
+        beside = os.path.dirname(request["path"])
+        with tempfile.TemporaryDirectory(prefix=DRILL, dir=beside, ignore_cleanup_errors=True) as scratch:
+            answer = asdict(asyncio.run(_try(scratch, **request)))
     except Exception as error:
         # Whatever it is: a file that does this to a member is no backup.
         answer = {"problem": " ".join(str(error).split())[:500] or type(error).__name__}
-    finally:
-        shutil.rmtree(scratch, ignore_errors=True)
     print(json.dumps(answer), flush=True)
     # Nothing is left to be written, and taking a million keys apart takes time.
     os._exit(0)
 
 
-async def _try(
-    scratch: str, path: str, revision: int, expect: dict[str, int], pages: bool, read_all: bool
-) -> dict[str, Any]:
+async def _try(scratch: str, path: str, revision: int, expect: dict[str, int], pages: bool, read_all: bool) -> Verdict:
     from asyncio import to_thread
 
     from balsad.embed import open_member
@@ -157,19 +138,13 @@ async def _try(
         if read_all:
             await _read_all(client, count)
         contents = await _contents(client, count)
-        live = json.loads(await to_thread(sys.stdin.readline) or "null")
+        compacted = int(await to_thread(sys.stdin.readline) or 0)
         own = await client.maintenance.hash_kv(revision)
-        if live is not None and own.compact_revision < live["compacted"] <= revision:
+        if max(0, own.compact_revision) < compacted <= revision:
             # Meanwhile the cluster compacted; hashes are comparable at the same compaction only.
-            await client.kv.compact(live["compacted"], physical=True)
+            await client.kv.compact(compacted, physical=True)
             own = await client.maintenance.hash_kv(revision)
-        return {
-            "hash": own.hash,
-            "compacted": own.compact_revision,
-            "keys": count,
-            "missing": missing,
-            "contents": contents,
-        }
+        return Verdict(own.hash, own.compact_revision, count, missing, contents)
 
 
 def restore(path: str, data_dir: str, *, pages: bool) -> str:

@@ -6,9 +6,10 @@ import fcntl
 import os
 import re
 from collections.abc import Mapping
+from contextlib import ExitStack
 from typing import Final
 
-from balsad.ops.problem import Problem, reason
+from balsad.ops.problem import os_errors_as
 
 HELP: Final = {
     "last_run_timestamp_seconds": "When a run last ended.",
@@ -27,15 +28,13 @@ _LINE: Final = re.compile(r"balsad_(?:backup_)?(\w+)\{cluster=\"(.*)\"\} (\S+)")
 def write_metrics(path: str, cluster: str, values: Mapping[str, float]) -> None:
     """Write what is known now; what is not, and other clusters' numbers, stay as they were. Raises Problem."""
     known: dict[tuple[str, str], str] = {}
-    try:
+    with os_errors_as("cannot-write-metrics", path=path), ExitStack() as lock:
         # A follower and its full backups write the same file.
         folder = os.open(os.path.dirname(os.path.abspath(path)), os.O_RDONLY | os.O_DIRECTORY)
+        lock.callback(os.close, folder)
         fcntl.flock(folder, fcntl.LOCK_EX)
-    except OSError as error:
-        raise Problem("cannot-write-metrics", path=path, reason=reason(error)) from error
-    try:
         if os.path.exists(path):
-            with open(path) as file:
+            with open(path, errors="replace") as file:
                 known = {(found[1], found[2]): found[3] for line in file if (found := _LINE.match(line))}
         name = cluster.replace("\\", r"\\").replace('"', r"\"")
         known |= {(metric, name): f"{value:.10g}" for metric, value in values.items()}
@@ -45,12 +44,8 @@ def write_metrics(path: str, cluster: str, values: Mapping[str, float]) -> None:
             rows = [f'{full}{{cluster="{of}"}} {value}' for (one, of), value in known.items() if one == metric]
             if rows:
                 lines += [f"# HELP {full} {text}", f"# TYPE {full} gauge", *rows]
-        aside = f"{path}.{os.getpid()}"
+        aside = f"{path}.new"
         with open(aside, "w") as file:
             file.write("\n".join(lines) + "\n")
         os.chmod(aside, 0o644)
         os.rename(aside, path)
-    except OSError as error:
-        raise Problem("cannot-write-metrics", path=path, reason=reason(error)) from error
-    finally:
-        os.close(folder)

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from balsad.ops.problem import USAGE, Problem, extra_package, reason
+from balsad.ops.problem import USAGE, Problem, extra_package, os_errors_as
 
 ZSTD: Final = "zstd"
 GZIP: Final = "gzip"
@@ -73,11 +73,8 @@ def make_packer(recipients: Sequence[str]) -> Packer:
 def read_identity(path: str) -> list[Any]:
     """The secret keys of a file as `age-keygen` writes it, or of an ssh key. Raises Problem."""
     pyrage = _age()
-    try:
-        with open(path, "rb") as file:
-            data = file.read()
-    except OSError as error:
-        raise Problem("unreadable", code=USAGE, path=path, reason=reason(error)) from error
+    with os_errors_as("unreadable", code=USAGE, path=path), open(path, "rb") as file:
+        data = file.read()
     try:
         if b"PRIVATE KEY-----" in data:
             return [pyrage.ssh.Identity.from_buffer(data)]

@@ -56,3 +56,10 @@ def kept(backups: Sequence[Backup], keep: Keep, now: datetime) -> set[str]:
         own = [one for one in ordered if one.manifest.cluster_id == cluster_id]
         stay.add(next((one for one in own if one.state == "proven"), own[0]).name)
     return stay
+
+
+def leaving(backups: Sequence[Backup], keep: Keep, now: datetime) -> list[Backup]:
+    """The backups that are not kept. The rules hold for each cluster by itself."""
+    clusters = {one.manifest.cluster for one in backups}
+    stay = [kept([one for one in backups if one.manifest.cluster == name], keep, now) for name in clusters]
+    return [one for one in backups if not any(one.name in names for names in stay)]

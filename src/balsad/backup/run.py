@@ -31,7 +31,7 @@ from balsad.backup.claims import Claim, OtherRunner, claim, is_newest
 from balsad.backup.drill import Drill, Verdict
 from balsad.backup.manifest import FileFacts, ForeignManifestError, Manifest, manifest_of, part_name
 from balsad.backup.packing import AGE, Packer
-from balsad.backup.retention import Keep, kept
+from balsad.backup.retention import Keep, leaving
 from balsad.backup.source import LiveHash, Source
 from balsad.backup.spool import Spool
 from balsad.backup.verify import note_verdict
@@ -139,7 +139,7 @@ class BackupRun:
                 raise
             finally:
                 if drill is not None:
-                    drill.stop()
+                    drill.close()
             spool.clear()
             spool.note_used()
         self._prune(made)
@@ -232,14 +232,15 @@ class BackupRun:
 
     def _drill(self, drill: Drill, draft: Manifest) -> Verdict:
         """Raises Problem if the snapshot does not restore: it is no backup, and no later run shall go on with it."""
-        options, member = self._options, draft.member.name
-        thorough = options.read_all
-        folder = self._spool.folder
-        drill.begin(self._spool.snapshot, folder, draft.revision, options.expect, pages=thorough, read_all=thorough)
-        self._outcome.live = self._source.hash_of_another(member, draft.revision)
-        drill.tell(self._outcome.live)
+        member, thorough = draft.member.name, self._options.read_all
+
+        def ask_live() -> LiveHash | None:
+            self._outcome.live = self._source.hash_of_another(member, draft.revision)
+            return self._outcome.live
+
         try:
-            return drill.verdict()
+            path, expect = self._spool.snapshot, self._options.expect
+            return drill.run(path, draft.revision, ask_live, expect, pages=thorough, read_all=thorough)
         except Problem as problem:
             self._spool.clear()
             raise Problem("does-not-restore", member=member, reason=problem.facts["reason"]) from problem
@@ -306,8 +307,7 @@ class BackupRun:
         archive, options, outcome = self._archive, self._options, self._outcome
         backups = [one for one in archive.backups() if one.manifest.cluster == made.cluster]
         outcome.newest = backups[0].manifest if backups else None
-        stay = kept(backups, options.keep, self._clock()) | {made.name}
-        gone = [one for one in backups if one.name not in stay]
+        gone = [one for one in leaving(backups, options.keep, self._clock()) if one.name != made.name]
         try:
             archive.remove(gone)
             outcome.removed = [one.name for one in gone]

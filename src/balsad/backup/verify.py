@@ -5,25 +5,24 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from balsad.backup.archive import FAILURE, PROOF, Archive, Backup, Failures
-from balsad.backup.drill import Verdict, drill_file
+from balsad.backup.drill import Drill, Verdict
 from balsad.backup.source import LiveHash
-from balsad.ops.problem import Problem, reason
+from balsad.ops.problem import os_errors_as
 
 
 def fetch(archive: Archive, backup: Backup, identities: Sequence[Any], path: str) -> None:
     """Write a backup's db file to `path`; half a file is not left there. Raises Problem."""
     try:
-        with open(path, "wb") as file:
+        with os_errors_as("system", path=path), open(path, "wb") as file:
             archive.read(backup, identities, file)
-    except BaseException as error:
+    except BaseException:
         Path(path).unlink(missing_ok=True)
-        if isinstance(error, OSError):
-            raise Problem("system", path=path, reason=reason(error)) from error
         raise
 
 
@@ -45,7 +44,8 @@ def drill_backup(
     path = os.path.join(scratch, "snapshot.db")
     fetch(archive, backup, identities, path)
     noted = noted_hash(archive, backup)
-    verdict = drill_file(path, scratch, manifest.revision, noted, expect, read_all=read_all)
+    with closing(Drill()) as drill:
+        verdict = drill.run(path, manifest.revision, lambda: noted, expect, read_all=read_all)
     failures: Failures = []
     if manifest.keys not in (None, verdict.keys) or (noted is not None and verdict.equals(noted) is False):
         failures.append(("backup-changed", {"name": backup.name}))

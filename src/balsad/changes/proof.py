@@ -10,12 +10,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Final
 
 from balsad.backup.archive import Archive, Backup, Failures
-from balsad.backup.drill import drill_file
+from balsad.backup.drill import Drill
 from balsad.backup.verify import noted_hash
 from balsad.changes.chain import Base, Chain, following, gaps
 from balsad.changes.restore import build
@@ -95,7 +96,8 @@ def _compare(
         return
     path = os.path.join(scratch, "chain.db")
     build(archive, store, chain, identities, path)
-    verdict.equal = drill_file(path, scratch, chain.revision, wanted, {}).equals(wanted)
+    with closing(Drill()) as drill:
+        verdict.equal = drill.run(path, chain.revision, lambda: wanted, {}).equals(wanted)
     if verdict.equal is False:
         facts = {"first": verdict.first, "last": verdict.last, "before": chain.base.name, "name": backup.name}
         verdict.failures.append(("changes-differ", facts))

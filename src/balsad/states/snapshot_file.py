@@ -20,7 +20,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import IO, Any, Final
 
-from balsad.ops.problem import USAGE, Problem, extra_package, reason
+from balsad.ops.problem import USAGE, Problem, extra_package, os_errors_as, reason
 from balsad.ops.state_dir import scratch_dir
 
 LAYERS_MAX: Final = 4
@@ -85,11 +85,8 @@ def _unpack(path: str, scratch: str) -> str:
 
 def _kind_of(path: str) -> str:
     """The kind of a file; empty for an unknown one. Raises Problem."""
-    try:
-        with open(path, "rb") as file:
-            return _kind(file.read(_HEAD_BYTES))
-    except OSError as error:
-        raise Problem("unreadable", code=USAGE, path=path, reason=reason(error)) from error
+    with os_errors_as("unreadable", code=USAGE, path=path), open(path, "rb") as file:
+        return _kind(file.read(_HEAD_BYTES))
 
 
 def _kind(head: bytes) -> str:

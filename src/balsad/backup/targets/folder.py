@@ -8,13 +8,13 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
 from balsad.backup.targets import EMPTY, Item
 from balsad.env.portable import sync
-from balsad.ops.problem import Problem, reason
+from balsad.ops.problem import Problem, os_errors_as, reason
 
 _ASIDE: Final = ".aside-"
 # Some file systems have no hard links.
@@ -33,7 +33,7 @@ class FolderTarget:
         path = os.path.join(self.path, name)
         folder = os.path.dirname(path)
         aside = os.path.join(folder, _ASIDE + os.urandom(8).hex())
-        try:
+        with self._problems():
             os.makedirs(folder, mode=0o700, exist_ok=True)
             try:
                 with open(aside, "wb", opener=_private) as file:
@@ -47,21 +47,16 @@ class FolderTarget:
                     os.unlink(aside)
             _sync_folder(folder)
             return is_new
-        except OSError as error:
-            raise self._problem(error) from error
 
     def get(self, name: str) -> bytes | None:
-        try:
+        with self._problems(), contextlib.suppress(FileNotFoundError):
             return Path(self.path, name).read_bytes()
-        except FileNotFoundError:
-            return None
-        except OSError as error:
-            raise self._problem(error) from error
+        return None
 
     def list(self, prefix: str = "") -> list[Item]:
         found: list[Item] = []
         start = os.path.join(self.path, os.path.dirname(prefix))
-        try:
+        with self._problems():
             os.stat(self.path)
             for folder, _, names in os.walk(start, onerror=_raise_unless_gone):
                 for name in names:
@@ -70,20 +65,16 @@ class FolderTarget:
                     if relative.startswith(prefix) and not name.startswith(_ASIDE):
                         with contextlib.suppress(FileNotFoundError):
                             found.append(Item(relative, os.stat(path).st_size))
-        except OSError as error:
-            raise self._problem(error) from error
         return sorted(found, key=lambda item: item.name)
 
     def delete(self, names: Sequence[str]) -> None:
-        try:
+        with self._problems():
             for name in names:
                 with contextlib.suppress(FileNotFoundError):
                     os.unlink(os.path.join(self.path, name))
             for folder in sorted({os.path.dirname(name) for name in names} - {""}):
                 with contextlib.suppress(OSError):
                     os.rmdir(os.path.join(self.path, folder))  # only if it is empty
-        except OSError as error:
-            raise self._problem(error) from error
 
     def _give_name(self, aside: str, path: str) -> bool:
         """Whether the name was free."""
@@ -104,14 +95,19 @@ class FolderTarget:
     def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
         # One that was used before is not made: where its disk is not mounted, backups would fill the one below.
         if is_new:
-            try:
+            with os_errors_as("target-not-writable", url=self.path):
                 os.makedirs(self.path, mode=0o700, exist_ok=True)
-            except OSError as error:
-                raise Problem("target-not-writable", url=self.path, reason=reason(error)) from error
         if not os.path.isdir(self.path):
             raise Problem("no-folder", path=self.path)
         if was_used and not set(os.listdir(self.path)) - EMPTY:
             raise Problem("target-empty", url=self.path)
+
+    @contextlib.contextmanager
+    def _problems(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise self._problem(error) from error
 
     def _problem(self, error: OSError) -> Problem:
         if isinstance(error, FileNotFoundError) and not os.path.isdir(self.path):

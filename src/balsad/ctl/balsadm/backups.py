@@ -16,7 +16,7 @@ from balsad.backup.archive import Archive, Backup
 from balsad.backup.manifest import format_time
 from balsad.backup.metrics import write_metrics
 from balsad.backup.packing import AGE, make_packer
-from balsad.backup.retention import kept
+from balsad.backup.retention import leaving
 from balsad.backup.run import BackupRun, Options, Outcome
 from balsad.backup.source import Source
 from balsad.backup.verify import drill_backup
@@ -298,10 +298,8 @@ def prune(run: Run) -> None:
     now = datetime.now(UTC)
     name = run.connection.name
     found = [one for one in archive.backups() if one.manifest.cluster == (name or one.manifest.cluster_id)]
-    stay: set[str] = set()
-    for cluster in {one.manifest.cluster for one in found}:
-        stay |= kept([one for one in found if one.manifest.cluster == cluster], keep, now)
-    gone = [one for one in found if one.name not in stay]
+    gone = leaving(found, keep, now)
+    stay = {one.name for one in found} - {one.name for one in gone}
     run.result.update(kept=sorted(stay), removed=[one.name for one in gone])
     run.table(("backup", "age"), [(one.name, run.text.ago(now - one.manifest.taken)) for one in gone])
     if not keep.is_set:

@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from balsad.client.messages import KeyValue
 from balsad.ctl.balsadm.frame import Run
 from balsad.ctl.balsadm.names import shown
-from balsad.ctl.balsadm.past_when import open_state
+from balsad.ctl.balsadm.past_when import state_in
 from balsad.k8s import How, UnreadableValueError, decode, find_stored, to_yaml
 from balsad.ops.problem import FAILED, USAGE, Problem, ignored
 from balsad.states import State
@@ -134,9 +134,9 @@ def common_folder(keys: Sequence[bytes]) -> bytes:
 @contextmanager
 def opened(run: Run, when: str, kind: str) -> Iterator[State]:
     """The state that `when` means, to look for a kind in it."""
-    with ExitStack() as stack:
+    with ExitStack() as files:
         with needs_kind(run, kind) as about:
-            state = stack.enter_context(open_state(run, when, about))
+            state = state_in(files, run, when, about)
         yield state
 
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
@@ -22,7 +22,7 @@ from balsad.changes.history import History
 from balsad.changes.moments import Stored
 from balsad.ctl.balsadm import backup_settings as settings
 from balsad.ctl.balsadm.frame import Run
-from balsad.ctl.balsadm.stored import stored_of, time_text, written
+from balsad.ctl.balsadm.stored import db_of_data_dir, stored_of, time_text, written
 from balsad.ops.problem import USAGE, Problem, ignored
 from balsad.ops.state_dir import scratch_dir
 from balsad.ops.times import time_of
@@ -38,45 +38,35 @@ FILE: Final = "file:"
 @contextmanager
 def open_state(run: Run, when: str, about: bytes) -> Iterator[State]:
     """The state that is meant; `about` is a key that will be asked for. Raises Problem."""
+    with ExitStack() as files:
+        yield state_in(files, run, when, about)
+
+
+def state_in(files: ExitStack, run: Run, when: str, about: bytes) -> State:
+    """The same; the files that it is read from stay until `files` is closed."""
     if when.startswith(FILE):
-        path, revision = _split(when.removeprefix(FILE))
-        if not path:
-            raise Problem("when", code=USAGE, text=when)
-        with (
-            scratch_dir(os.environ, "past") as scratch,
-            closing(FileState(_whole(run, path, scratch), revision)) as state,
-        ):
-            yield state
-    elif when.startswith(BACKUP):
-        with _backup(run, *_split(when.removeprefix(BACKUP))) as state:
-            yield state
-    elif when.isdecimal():
-        with _at_revision(run, int(when), about) as state:
-            yield state
-    elif not when or when == "now":
-        yield run.call(LiveState.at(run.client, about))
-    else:
-        with _at_time(run, time_of(when, datetime.now(UTC)), about) as state:
-            yield state
+        return _file(files, run, when)
+    if when.startswith(BACKUP):
+        return _backup(files, run, *_split(when.removeprefix(BACKUP)))
+    if when.isdecimal():
+        return _at_revision(files, run, int(when), about)
+    if not when or when == "now":
+        return run.call(LiveState.at(run.client, about))
+    return _at_time(files, run, time_of(when, datetime.now(UTC)), about)
 
 
-@contextmanager
-def _at_revision(run: Run, revision: int, about: bytes) -> Iterator[State]:
+def _at_revision(files: ExitStack, run: Run, revision: int, about: bytes) -> State:
     """The living cluster; what it has compacted comes out of the stored changes. Raises Problem."""
     try:
-        state: State = run.call(LiveState.at(run.client, about, revision))
+        return run.call(LiveState.at(run.client, about, revision))
     except Problem as problem:
         stored = _stored_changes(run) if problem.id == "compacted" else None
         if stored is None or not stored.has(revision):
             raise
-        with _stored_state(run, stored, revision) as state:
-            yield state
-        return
-    yield state
+    return _stored_state(files, run, stored, revision)
 
 
-@contextmanager
-def _at_time(run: Run, at: datetime, about: bytes) -> Iterator[State]:
+def _at_time(files: ExitStack, run: Run, at: datetime, about: bytes) -> State:
     """The living cluster, where it tells times and reaches so far back; else the newest backup from before."""
     cluster_id = newest = revision = 0
     with ignored("not-permitted", "user-wanted", "unreachable", "no-answer"):
@@ -85,9 +75,7 @@ def _at_time(run: Run, at: datetime, about: bytes) -> Iterator[State]:
         revision = _exact_revision(run, f"{cluster_id:x}", at, newest) or _by_leases(run, at, about)
     if revision:
         run.note("past.moment", time=_local(at), revision=revision)
-        with _at_revision(run, revision, about) as state:
-            yield state
-        return
+        return _at_revision(files, run, revision, about)
     noted = f"{cluster_id:x}" if cluster_id else None
     archive = settings.archive_of(run)
     known = archive.backups(run.connection.name or noted)
@@ -101,19 +89,15 @@ def _at_time(run: Run, at: datetime, about: bytes) -> Iterator[State]:
     if not before:
         raise Problem("no-moment", code=USAGE, time=_local(at), oldest=_local(known[-1].manifest.taken))
     facts = {"time": _local(at), "name": before[0].name, "taken": _local(before[0].taken)}
-    live = None
     if before[0].cluster_id == noted:
         with ignored("compacted"):
             live = run.call(LiveState.at(run.client, about, before[0].revision))  # which takes no download
-    if live is not None:
-        # The time lies between two moments whose revisions are known.
-        until, upper = (after[-1].taken, after[-1].revision) if after else (datetime.now(UTC), newest)
-        run.note("past.moment-sample", revision=live.revision, upper=upper, until=_local(until), **facts)
-        yield live
-        return
+            # The time lies between two moments whose revisions are known.
+            until, upper = (after[-1].taken, after[-1].revision) if after else (datetime.now(UTC), newest)
+            run.note("past.moment-sample", revision=live.revision, upper=upper, until=_local(until), **facts)
+            return live
     run.note("past.moment-backup", **facts)
-    with _backup(run, before[0].name, 0) as state:
-        yield state
+    return _backup(files, run, before[0].name, 0)
 
 
 def _by_leases(run: Run, at: datetime, about: bytes) -> int:
@@ -139,43 +123,35 @@ def _split(text: str) -> tuple[str, int]:
     return (name, int(revision)) if at and revision.isdecimal() and not os.path.exists(text) else (text, 0)
 
 
-def _whole(run: Run, path: str, scratch: str) -> str:
-    """The path itself; for the data dir of a member that was killed a db file with what only its log has, too."""
-    if not os.path.isdir(path):
-        return path
-    FileState(path).close()  # refuses one that is served
-    count = log_ahead(path)
-    if not count:
-        return path
-    from balsad.repair.survivors import db_of
-
-    whole = os.path.join(scratch, "whole.db")
-    try:
-        db_of(path, os.path.join(scratch, "data"), whole)
-    except Problem:
-        run.note("past.log-ahead", count=count, path=path)
-        return path
-    run.note("past.log-applied", count=count, path=path)
-    return whole
+def _file(files: ExitStack, run: Run, when: str) -> State:
+    """A db file or a data dir; of a member that was killed with the changes that only its log has, too."""
+    path, revision = _split(when.removeprefix(FILE))
+    if not path:
+        raise Problem("when", code=USAGE, text=when)
+    if os.path.isdir(path):
+        FileState(path).close()  # refuses one that is served
+        if count := log_ahead(path):
+            try:
+                whole = files.enter_context(db_of_data_dir(path))
+                run.note("past.log-applied", count=count, path=path)
+                path = whole
+            except Problem:
+                run.note("past.log-ahead", count=count, path=path)
+    return files.enter_context(closing(FileState(path, revision)))
 
 
-@contextmanager
-def _backup(run: Run, name: str, revision: int) -> Iterator[State]:
+def _backup(files: ExitStack, run: Run, name: str, revision: int) -> State:
     """A backup is fetched into a scratch folder for as long as it is read."""
     from balsad.backup.verify import fetch
 
     archive = settings.archive_of(run)
     found = settings.find_backup(run, archive, name)
     if revision > found.manifest.revision:
-        with _stored_state(run, stored_of(run, archive, found.manifest.cluster_id), revision) as state:
-            yield state
-        return
+        return _stored_state(files, run, stored_of(run, archive, found.manifest.cluster_id), revision)
     run.result["backup"] = found.name
-    with scratch_dir(os.environ, "past") as scratch:
-        path = os.path.join(scratch, "snapshot.db")
-        fetch(archive, found, settings.identities_of(run), path)
-        with closing(FileState(path, revision)) as state:
-            yield state
+    path = os.path.join(files.enter_context(scratch_dir(os.environ, "past")), "snapshot.db")
+    fetch(archive, found, settings.identities_of(run), path)
+    return files.enter_context(closing(FileState(path, revision)))
 
 
 # ---- stored changes: exact times, and versions of keys that etcd has compacted since
@@ -210,13 +186,11 @@ def _exact_revision(run: Run, cluster_id: str, at: datetime, newest: int) -> int
     return 0 if reached.unsure else reached.revision
 
 
-@contextmanager
-def _stored_state(run: Run, stored: Stored, revision: int) -> Iterator[State]:
+def _stored_state(files: ExitStack, run: Run, stored: Stored, revision: int) -> State:
     """The keys at a revision that the cluster may have compacted. Raises Problem."""
     chain = stored.chain_to(revision)
     run.result["backup"] = f"{chain.base.name}@{revision}"
-    with written(run, stored, chain) as path, closing(FileState(path, revision)) as state:
-        yield state
+    return files.enter_context(closing(FileState(files.enter_context(written(run, stored, chain)), revision)))
 
 
 def with_stored(run: Run, key: bytes, found: Sequence[Version], revision: int, limit: int) -> list[Version]:

@@ -51,28 +51,26 @@ def snapshot_file(run: Run, name: str, when: str = "") -> Iterator[str]:
             except OpsError as error:
                 raise Problem("no-db-file", code=USAGE, path=name, reason=str(error)) from error
             yield path
-        return
-    if os.path.isdir(os.path.join(name, "member")):
-        from balsad.repair.survivors import db_of
-
-        with scratch_dir(os.environ, "restores") as scratch:
-            path = os.path.join(scratch, "source.db")
-            db_of(name, os.path.join(scratch, "work"), path)
+    elif os.path.isdir(os.path.join(name, "member")):
+        with db_of_data_dir(name) as path:
             yield path
-        return
-    with _backup_file(run, name, when) as path:
-        yield path
+    else:
+        archive = settings.archive_of(run)
+        found = settings.find_backup(run, archive, name)
+        run.result["backup"] = found.name
+        stored = stored_of(run, archive, found.manifest.cluster_id)
+        with written(run, stored, _chain(run, stored, found, name, when)) as path:
+            yield path
 
 
 @contextmanager
-def _backup_file(run: Run, name: str, when: str = "") -> Iterator[str]:
-    """The db file of a backup with the changes after it, or of the moment `when`; it says which. Raises Problem."""
-    archive = settings.archive_of(run)
-    found = settings.find_backup(run, archive, name)
-    run.result["backup"] = found.name
-    stored = stored_of(run, archive, found.manifest.cluster_id)
-    chain = _chain(run, stored, found, name, when)
-    with written(run, stored, chain) as path:
+def db_of_data_dir(data_dir: str) -> Iterator[str]:
+    """A db file with all that a stopped member has, in its log, too. Raises Problem."""
+    from balsad.repair.survivors import db_of
+
+    with scratch_dir(os.environ, "restores") as scratch:
+        path = os.path.join(scratch, "source.db")
+        db_of(data_dir, os.path.join(scratch, "work"), path)
         yield path
 
 

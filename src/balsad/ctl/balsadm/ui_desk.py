@@ -8,16 +8,15 @@ ClusterSamples    the last hour of the cluster: each member's `/metrics`, read e
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
-from balsad.backup.retention import kept
+from balsad.backup.retention import leaving
 from balsad.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.client.messages import KeyValue
@@ -27,7 +26,7 @@ from balsad.ctl.balsadm.changes import living_revision, tell_changes
 from balsad.ctl.balsadm.connection import Connection, page_tls
 from balsad.ctl.balsadm.follow import CONNECTION
 from balsad.ctl.balsadm.frame import Aside, Run
-from balsad.ctl.balsadm.past_when import BACKUP, FILE, open_state, with_stored
+from balsad.ctl.balsadm.past_when import BACKUP, FILE, state_in, with_stored
 from balsad.ctl.balsadm.tree import make_root
 from balsad.doctor.facts import Facts
 from balsad.doctor.gather import Gatherer, members_of
@@ -146,14 +145,12 @@ class Past:
         return (place, revision) if place else None
 
     def _open_now(self, when: str, about: bytes) -> tuple[Opened, ExitStack]:
-        aside = Aside(self._run)
-        with ExitStack() as stack:
-            stack.callback(aside.close)
-            state = stack.enter_context(open_state(aside, when, about))
+        with closing(Aside(self._run)) as aside, ExitStack() as files:
+            state = state_in(files, aside, when, about)
             place = f"{BACKUP}{aside.result['backup']}" if "backup" in aside.result else FILE + state.source
             if "@" not in place and _split(when)[1]:
                 place += f"@{state.revision}"
-            return Opened(state, aside.notes, place), stack.pop_all()
+            return Opened(state, aside.notes, place), files.pop_all()
         raise AssertionError("a state or an error")
 
     def _keep(self, place: str, file: _File, asked: str) -> None:
@@ -181,14 +178,31 @@ class Past:
             self._drop(place)
 
 
-@dataclass(slots=True)
-class _Found:
-    """An answer that takes long, and when it was found."""
+class _Slow(Generic[T]):
+    """An answer that takes long. It is made in a thread, and given again for `stay_s`."""
 
-    result: object = None
-    problem: Exception | None = None
-    at: float = -math.inf
-    task: asyncio.Future[None] | None = None
+    def __init__(self, make: Callable[[], T], stay_s: float) -> None:
+        self._make, self._stay_s = make, stay_s
+        self._making: asyncio.Future[T] | None = None
+        self._made: asyncio.Future[T] | None = None
+        self._made_at = 0.0
+
+    async def get(self) -> T | None:
+        """The last answer or its error, while an old one is made anew. None while the first one takes long."""
+        age_s = time.monotonic() - self._made_at
+        if self._making is None and (self._made is None or age_s > self._stay_s):
+            self._making = asyncio.ensure_future(asyncio.to_thread(self._make))
+            self._making.add_done_callback(self._note)
+        if age_s > OLD_S:
+            self._made = None
+        if self._making is not None and (self._made is None or self._made.exception()):
+            await asyncio.wait([self._making], timeout=PATIENCE_S)
+        return None if self._made is None else self._made.result()
+
+    def _note(self, made: asyncio.Future[T]) -> None:
+        self._making, self._made, self._made_at = None, made, time.monotonic()
+        if not made.cancelled():
+            made.exception()  # or asyncio logs an error that no page asked for
 
 
 class VerbDesk(Past):
@@ -196,47 +210,22 @@ class VerbDesk(Past):
 
     def __init__(self, run: Run, client: Client) -> None:
         super().__init__(run, client)
-        self._found: dict[str, _Found] = {}
-        self._standing = ""
+        self._findings, self._standing = _Slow(self._find, FINDINGS_S), ""
+        self._backups = _Slow(self._list_backups, BACKUPS_S)
 
     async def findings(self, standing: str = "") -> Checked | None:
         if standing and standing != self._standing:
-            self._standing = standing
-            self._found.pop("findings", None)
-        return await self._recent("findings", FINDINGS_S, self._find)
+            self._findings, self._standing = _Slow(self._find, FINDINGS_S), standing
+        return await self._findings.get()
 
     async def backups(self) -> Kept | None:
-        return await self._recent("backups", BACKUPS_S, self._list_backups)
-
-    async def _recent(self, name: str, stay_s: float, make: Callable[[], T]) -> T | None:
-        """The last answer, while an old one is looked for anew. None while the first answer takes long."""
-        found = self._found.setdefault(name, _Found())
-        if time.monotonic() - found.at > OLD_S:
-            found.result = None
-        if found.task is None and time.monotonic() - found.at > stay_s:
-            found.task = asyncio.ensure_future(self._look(found, make))
-        if found.task is not None and found.result is None:
-            await asyncio.wait([found.task], timeout=PATIENCE_S)
-        if found.problem is not None:
-            raise found.problem
-        return found.result  # type: ignore[return-value]
-
-    async def _look(self, found: _Found, make: Callable[[], object]) -> None:
-        try:
-            found.result, found.problem = await asyncio.to_thread(make), None
-        except Exception as error:  # the page says it, and those after it
-            found.problem = error
-        finally:
-            found.at, found.task = time.monotonic(), None
+        return await self._backups.get()
 
     def _find(self) -> Checked:
         command, _ = make_root().find(["doctor"])
         command.merged_flags.parse(self._run.given(*CONNECTION))
-        with closing(Aside(self._run, command)) as aside:
-            try:
-                doctor.run(aside)
-            except Problem as problem:
-                aside.fail(problem)
+        with closing(Aside(self._run, command)) as aside, aside.reporting():
+            doctor.run(aside)
         unread = aside.result.get("unread")
         told = unread if isinstance(unread, list) else []
         unseen = [(one["source"], one["about"], one["reason"]) for one in told]
@@ -255,9 +244,8 @@ class VerbDesk(Past):
         with closing(Aside(self._run)) as aside:
             tell_changes(aside, archive, found, lambda: living_revision(aside))
         reach = aside.said[-1] if aside.said else None  # the sentence of `balsadm backup list`
-        stay = kept(found, settings.keep_of(self._run), datetime.now(UTC))
-        leaving = frozenset(one.name for one in found if one.name not in stay)
-        return Kept(archive.target.url, found, leaving, reach)
+        gone = leaving(found, settings.keep_of(self._run), datetime.now(UTC))
+        return Kept(archive.target.url, found, frozenset(one.name for one in gone), reach)
 
     async def stored_versions(
         self, key: bytes, found: Sequence[Version], revision: int, limit: int
