@@ -7,7 +7,7 @@ import signal
 import termios
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from balsad.ctl.console import EXIT_BAD_ARGS, Console, Failure
@@ -20,7 +20,7 @@ _LOCAL_MODES: Final = 3
 
 def ask(console: Console, prompt: str) -> str:
     """A line from standard input, not echoed if that is a terminal."""
-    with _without_echo() if os.isatty(0) else nullcontext():
+    with _without_echo() if os.isatty(0) else _with_stty():
         console.write(prompt.encode("utf-8", "surrogateescape"))
         console.flush()
         line = read_password_line()
@@ -53,6 +53,21 @@ def _without_echo() -> Iterator[None]:
         yield
     finally:
         restore()
+
+
+@contextmanager
+def _with_stty() -> Iterator[None]:
+    """Run stty as etcdctl does: without a terminal its two errors are a part of the output."""
+
+    def stty(mode: str) -> None:
+        with suppress(FileNotFoundError):
+            os.waitpid(os.posix_spawnp("stty", ["stty", mode], os.environ), 0)
+
+    stty("-echo")
+    try:
+        yield
+    finally:
+        stty("echo")
 
 
 def ask_twice(console: Console, name: str) -> str:
