@@ -99,8 +99,7 @@ class Client:
         if not endpoints:
             raise ValueError("etcdclient: no available endpoints")
         if isinstance(endpoints, str):
-            # A str is a sequence, too: of letters, each taken for a host.
-            endpoints = [one.strip() for one in endpoints.split(",")]
+            endpoints = endpoints.split(",")  # a str is a sequence, too: of letters, each taken for a host
         if loop is None:
             import asyncio
 

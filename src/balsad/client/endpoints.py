@@ -25,7 +25,7 @@ class Endpoint:
     def __init__(self, text: str, server_name: str = "") -> None:
         """`server_name`: what certificates are checked for instead of the address."""
         self.server_name = ""
-        self._read(text)
+        self._read(text.strip())
         # DNS ends names with a dot, certificates do not.
         self.server_name = server_name or self.server_name.removesuffix(".")
 

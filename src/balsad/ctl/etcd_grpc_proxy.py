@@ -115,9 +115,10 @@ def _settings(flags: FlagSet, console: Console) -> Settings:
 
     client_tls, scrape_tls = _client_tls(flags)
     tls = _server_tls(flags)
+    endpoints = discovered_endpoints(flags, console, flags.text("cacert")) or flags.texts("endpoints")
     return Settings(
         listen_address=flags.text("listen-addr"),
-        endpoints=tuple(discovered_endpoints(flags, console, flags.text("cacert")) or flags.texts("endpoints")),
+        endpoints=tuple(one.strip() for one in endpoints),
         advertise_client_url=flags.text("advertise-client-url"),
         resolver_prefix=flags.text("resolver-prefix"),
         resolver_ttl_s=flags.number("resolver-ttl"),

@@ -27,6 +27,7 @@ from balsad.testing import Member
         (":2379", "localhost", 2379, None, "localhost"),
         ("https://:2379", "localhost", 2379, True, "localhost"),
         ("foo", "foo", 0, None, "foo"),
+        (" https://127.0.0.1:2379\r", "127.0.0.1", 2379, True, "127.0.0.1"),
         ("127.0.0.1:65535", "127.0.0.1", 65535, None, "127.0.0.1"),
         ("127.0.0.1:67915", "127.0.0.1", 0, None, "127.0.0.1"),
         ("", "", 0, None, ""),
