@@ -17,7 +17,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar, cast
 
 from balsad.client.errors import CallTimeoutError, ClientClosedError
-from balsad.client.loops import Cancelled, Task
+from balsad.client.loops import Cancelled, Task, wake
 from balsad.client.thread_loop import ThreadLoop
 
 if TYPE_CHECKING:
@@ -229,15 +229,10 @@ def _serve(loop: ThreadLoop, stop: Any, jobs: set[_Job[Any]]) -> None:
 
 def _end(loop: ThreadLoop, stop: Any, thread: threading.Thread, process: int) -> None:
     if process == _process and thread.is_alive():
-        loop.call_from_outside(_settle, stop)
+        loop.call_from_outside(wake, stop)
         # The garbage collector may run anywhere, also in the loop's thread.
         if threading.current_thread() is not thread:
             thread.join()
-
-
-def _settle(stop: Any) -> None:
-    if not stop.done():
-        stop.set_result(None)
 
 
 def _import_all() -> None:

@@ -30,7 +30,7 @@ from balsad.client.grpc_status import (
 )
 from balsad.client.header_blocks import Metadata
 from balsad.client.link import BACKOFF_MAX_S, Link
-from balsad.client.loops import sleep
+from balsad.client.loops import sleep, wake
 from balsad.client.overdue import Overdue
 from balsad.client.rpc_stream import RpcStream as RpcStream
 from balsad.client.rpc_stream import at_deadline, error_of_status
@@ -460,7 +460,7 @@ class Channel:
         self._waiters.append(waiter)
         timer = None
         if deadline is not None:
-            timer = self.loop.call_later(max(0.0, deadline - self.loop.time()), _finish, waiter)
+            timer = self.loop.call_later(max(0.0, deadline - self.loop.time()), wake, waiter)
         try:
             await waiter
         finally:
@@ -508,7 +508,7 @@ class Channel:
     def _wake_waiters(self) -> None:
         waiters, self._waiters = self._waiters, deque()
         for waiter in waiters:
-            _finish(waiter)
+            wake(waiter)
 
     async def _pause(self, seconds: float, deadline: float | None, status: Status) -> None:
         if deadline is not None:
@@ -555,8 +555,3 @@ def too_large(verb: str, size: int, limit: int) -> Status:
     """A message over a limit of this side, in grpc-go's words; `verb`: send or received."""
     what = "trying to send" if verb == "send" else "grpc: received"
     return Status(RESOURCE_EXHAUSTED, f"{what} message larger than max ({size} vs. {limit})")
-
-
-def _finish(waiter: Any) -> None:
-    if not waiter.done():
-        waiter.set_result(None)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from functools import cache
 
 from balsad import errors
 from balsad.errors import Code, LeaseNotFoundError, RequestError, UnknownError, status_text
@@ -71,19 +72,16 @@ def words_of(error: BaseException) -> str:
     return os.strerror(number).lower() if number is not None and number > 0 else str(error) or type(error).__name__
 
 
-def _known() -> dict[str, type[RequestError]]:
+@cache
+def etcd_errors() -> dict[str, type[RequestError]]:
+    """The classes of etcd's own errors, by their texts."""
     kinds = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, RequestError)]
     return {kind.message: kind for kind in kinds if kind.message.startswith("etcdserver: ")}
 
 
-_KNOWN: dict[str, type[RequestError]] = {}
-
-
 def error_of(code: int, text: str) -> RequestError:
     """The exception for a gRPC status: the class of etcd's error with these words, or an RpcError."""
-    if not _KNOWN:
-        _KNOWN.update(_known())
-    kind = _KNOWN.get(text)
+    kind = etcd_errors().get(text)
     if kind is not None:
         return kind()
     return RpcError(code, text)
@@ -91,7 +89,5 @@ def error_of(code: int, text: str) -> RequestError:
 
 def error_of_reason(reason: str) -> RequestError:
     """The exception for why a server canceled a watch; servers give a status as text, or the bare words."""
-    if not _KNOWN:
-        _KNOWN.update(_known())
-    kind = _KNOWN.get(reason.rpartition(" desc = ")[2], UnknownError)
+    kind = etcd_errors().get(reason.rpartition(" desc = ")[2], UnknownError)
     return kind(reason)

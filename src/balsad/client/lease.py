@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.client.loops import sleep
+from balsad.client.loops import sleep, wake
 from balsad.client.messages import (
     LeaseGrantRequest,
     LeaseGrantResponse,
@@ -92,8 +92,7 @@ class KeepAlive:
     def _wake(self) -> None:
         waiters, self._waiters = self._waiters, []
         for waiter in waiters:
-            if not waiter.done():
-                waiter.set_result(None)
+            wake(waiter)
 
     def _renewed(self, response: LeaseKeepAliveResponse, now: float) -> None:
         if self._asked_at is not None:

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 from balsad import __version__
 from balsad.client.endpoints import Endpoint
 from balsad.client.http2 import ClientConnection
-from balsad.client.loops import sleep
+from balsad.client.loops import sleep, wake
 from balsad.client.socket_protocol import Wire
 from balsad.http2_frames import Http2Error
 
@@ -214,8 +214,7 @@ class Link:
 
     def _on_wire_change(self, wire: Wire) -> None:
         changed, self._changed = self._changed, self._loop.create_future()
-        if changed is not None and not changed.done():
-            changed.set_result(None)
+        wake(changed)
         if wire is self.wire:
             if wire.connection.ready:
                 self.was_ready = True

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.client.errors import CallTimeoutError, ClientClosedError, LeaseExpiredError, is_passing
 from balsad.client.kv import KV, Key, compare, get_request, put_request
-from balsad.client.loops import sleep
+from balsad.client.loops import sleep, wake
 from balsad.client.messages import (
     KeyValue,
     PutRequest,
@@ -314,14 +314,9 @@ async def _event(client: Client, key: bytes, revision: int, unwanted: int) -> bo
 async def _first_of(loop: Loop, waits: list[Coroutine[Any, Any, None]]) -> None:
     """Wait until one of them ends, and cancel the others."""
     ended = loop.create_future()
-
-    def end(_: object) -> None:
-        if not ended.done():
-            ended.set_result(None)
-
     tasks = [loop.create_task(one) for one in waits]
     for task in tasks:
-        task.add_done_callback(end)
+        task.add_done_callback(lambda _: wake(ended))
     try:
         await ended
     finally:

@@ -41,7 +41,7 @@ class Cancelled(BaseException):
 async def sleep(loop: Loop, seconds: float) -> None:
     """Wait that long, on either loop."""
     future = loop.create_future()
-    handle = loop.call_later(seconds, _wake, future)
+    handle = loop.call_later(seconds, wake, future)
     try:
         await future
     finally:
@@ -52,8 +52,9 @@ async def _awaiting(value: Awaitable[T]) -> T:
     return await value
 
 
-def _wake(future: FutureLike) -> None:
-    if not future.done():
+def wake(future: FutureLike | None) -> None:
+    """Resume the task that waits for a future of either loop, if one still does."""
+    if future is not None and not future.done():
         future.set_result(None)
 
 
@@ -288,6 +289,18 @@ class SmallLoop:
         self._watched[fd] = (on_read, on_write)
         self._poll.register(fd, events)
 
+    async def until_ready(self, fd: int, *, to_write: bool = False) -> None:
+        """Wait until `fd` can be read, or written."""
+        ready = Future(self)
+        if to_write:
+            self.watch(fd, None, lambda: wake(ready))
+        else:
+            self.watch(fd, lambda: wake(ready))
+        try:
+            await ready
+        finally:
+            self.watch(fd, None)
+
     async def create_connection(
         self,
         protocol_factory: Callable[[], Any],
@@ -340,7 +353,7 @@ class SmallLoop:
             sock.setblocking(False)
             code = sock.connect_ex(address)
             if code in (errno.EINPROGRESS, errno.EWOULDBLOCK):  # the second on Windows
-                await self._writable(sock)
+                await self.until_ready(sock.fileno(), to_write=True)
                 code = sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
             if code:
                 raise OSError(code, f"connect: {errno.errorcode.get(code, code)}")
@@ -364,28 +377,12 @@ class SmallLoop:
                 secure.do_handshake()
                 return secure
             except SSLWantReadError:
-                await self._readable(secure)
+                await self.until_ready(secure.fileno())
             except SSLWantWriteError:
-                await self._writable(secure)
+                await self.until_ready(secure.fileno(), to_write=True)
             except BaseException:
                 secure.close()
                 raise
-
-    async def _readable(self, sock: socket.socket) -> None:
-        future = Future(self)
-        self.watch(sock.fileno(), lambda: _wake(future))
-        try:
-            await future
-        finally:
-            self.watch(sock.fileno(), None)
-
-    async def _writable(self, sock: socket.socket) -> None:
-        future = Future(self)
-        self.watch(sock.fileno(), None, lambda: _wake(future))
-        try:
-            await future
-        finally:
-            self.watch(sock.fileno(), None)
 
 
 class SmallTransport:

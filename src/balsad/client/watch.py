@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.client import codec
 from balsad.client.kv import Key, key_range
-from balsad.client.loops import sleep
+from balsad.client.loops import sleep, wake
 from balsad.client.messages import (
     Event,
     RangeResponse,
@@ -126,12 +126,12 @@ class Watcher:
 
     def _wake(self) -> None:
         waiter, self._waiter = self._waiter, None
-        _settle(waiter)
+        wake(waiter)
 
     def _created(self, watch_id: int) -> None:
         self.id = watch_id
         creation, self._creation = self._creation, None
-        _settle(creation)
+        wake(creation)
 
     def _end(self) -> None:
         self._ended = True
@@ -163,11 +163,6 @@ class Watcher:
         self._bytes += size
         self._wake()
         return self._bytes <= _QUEUE_BYTES_MAX
-
-
-def _settle(waiter: Any) -> None:
-    if waiter is not None and not waiter.done():
-        waiter.set_result(None)
 
 
 class WatchStream:

@@ -158,19 +158,23 @@ class Context:
         settings = ClientSettings(self.endpoints())
         self.set_times(settings)
         self.check_file_flags()
-        settings.token = self.flags.text("auth-jwt-token")
-        if not settings.token:
-            settings.user, settings.password = self.user_and_password()
+        self.set_user(settings)
         self.set_printer()
         self.set_tls(settings)
         return settings
 
-    def settings_without_user(self) -> ClientSettings:
-        """The same without asking for a password and without a printer, for calls that need no user."""
+    def connection_settings(self) -> ClientSettings:
+        """The same for a command that has read the environment, and has its printer."""
         settings = ClientSettings(self.endpoints())
         self.set_times(settings)
+        self.set_user(settings)
         self.set_tls(settings)
         return settings
+
+    def set_user(self, settings: ClientSettings) -> None:
+        settings.token = self.flags.text("auth-jwt-token")
+        if not settings.token:
+            settings.user, settings.password = self.user_and_password()
 
     def set_times(self, settings: ClientSettings) -> None:
         settings.dial_timeout_s = self.flags.seconds("dial-timeout")

@@ -9,7 +9,6 @@ Source: etcd server/etcdmain/gateway.go, grpc_proxy.go.
 from __future__ import annotations
 
 import signal
-import sys
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -88,7 +87,7 @@ def run(tree: str, arguments: Sequence[str], start: Callable[[Command, Console],
             list(arguments[1:]),
             _usage,
             lambda command, console, _: start(command, console),
-            last_words=_last_words,
+            last_words=Console.write_error,  # the error once more, without a newline
         )
     except Exit as ended:
         status = ended.status
@@ -101,10 +100,3 @@ def _usage(command: Command, console: Console, to_stderr: bool) -> None:
     if not to_stderr:
         console.print(f"{command.short}\n")
     cobra_usage(command, console, to_stderr)
-
-
-def _last_words(console: Console, text: str) -> None:
-    """Print the error of the command line once more, without a newline."""
-    console.flush()
-    sys.stderr.write(text)
-    sys.stderr.flush()

@@ -4,19 +4,22 @@ from __future__ import annotations
 
 import os
 import time
+from collections.abc import Mapping
 
 from balsad.ctl.console import Console
 from balsad.ctl.versions import VERSION
 from balsad.go.json import quote
 
 
-def log(console: Console, level: str, caller: str, message: str, fields: dict[str, str], logger: str = "") -> None:
+def log(
+    console: Console, level: str, caller: str, message: str, fields: Mapping[str, str | int], logger: str = ""
+) -> None:
     """One line as zap's production logger writes it."""
     parts = [f'"level":{quote(level)}', f'"ts":"{_now()}"']
     if logger:
         parts.append(f'"logger":{quote(logger)}')
     parts += [f'"caller":{quote(caller)}', f'"msg":{quote(message)}']
-    parts += [f"{quote(name)}:{quote(value)}" for name, value in fields.items()]
+    parts += [f"{quote(name)}:{quote(value) if isinstance(value, str) else value}" for name, value in fields.items()]
     console.error("{" + ",".join(parts) + "}")
 
 
@@ -32,12 +35,8 @@ def log_failure(console: Console, client: int, endpoint: str, attempt: int, text
     """Log a failed attempt of a unary call as etcd's client does, but with the endpoint that failed."""
     _scheme, mark, rest = endpoint.partition("://")
     target = f"etcd-endpoints://{client:#x}/{rest if mark else endpoint}"
-    console.error(
-        f'{{"level":"warn","ts":"{_now()}","logger":"etcd-client",'
-        f'"caller":"v3@v{VERSION}/retry_interceptor.go:66","msg":"retrying of unary invoker failed",'
-        f'"target":{quote(target)},'
-        f'"attempt":{attempt},"error":{quote(text)}}}'
-    )
+    caller, message = f"v3@v{VERSION}/retry_interceptor.go:66", "retrying of unary invoker failed"
+    log(console, "warn", caller, message, {"target": target, "attempt": attempt, "error": text}, "etcd-client")
 
 
 def unreachable(error: BaseException, endpoint: str) -> str:

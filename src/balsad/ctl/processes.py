@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.client.loops import SmallLoop, sleep
+from balsad.client.loops import SmallLoop, sleep, wake
 from balsad.ctl.console import EXIT_ERROR, Failure
 from balsad.go.errors import reason as reason_of
 from balsad.go.quote import quote_go
@@ -61,12 +61,9 @@ async def _wait(loop: SmallLoop, pid: int) -> int:
             if ended:
                 return status
             await sleep(loop, _POLL_S)
-    done = loop.create_future()
-    loop.watch(handle, lambda: None if done.done() else done.set_result(None))
     try:
-        await done
+        await loop.until_ready(handle)
     finally:
-        loop.watch(handle, None)
         os.close(handle)
     return os.waitpid(pid, 0)[1]
 
@@ -90,10 +87,22 @@ def stop_at_signal(loop: SmallLoop, task: Any) -> Any:
 
     def on_signal() -> None:
         task.cancel()
-        if not stop.done():
-            stop.set_result(None)
+        wake(stop)
 
     on_signals(loop, on_signal)
+    return stop
+
+
+async def unless_interrupted(loop: SmallLoop, waiting: Coroutine[Any, Any, object]) -> Any:
+    """Wait for a lock or a leadership; returns the future of `stop_at_signal`. Raises: Failure after a signal."""
+    task = loop.create_task(waiting)
+    stop = stop_at_signal(loop, task)
+    try:
+        await task
+    except BaseException:
+        if stop.done():
+            raise Failure(EXIT_ERROR, "context canceled") from None
+        raise
     return stop
 
 

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from balsad.client import Client
 from balsad.client.tls import client_context
 from balsad.config import StartError, parse_url_map
-from balsad.discovery.refusals import BAD_SIZE, FULL, SIZE_NOT_FOUND, DiscoveryError, invalid_url
+from balsad.discovery.refusals import BAD_SIZE, FULL, SIZE_NOT_FOUND, DiscoveryError
 from balsad.errors import RequestError
 from balsad.observe.logs import get_logger
 from balsad.transport.tls.files import file_error
@@ -70,7 +70,7 @@ class Members:
         try:
             parse_url_map(found)
         except ValueError:
-            raise DiscoveryError(invalid_url("peer URL")) from None
+            raise DiscoveryError("discovery: invalid peer URL") from None
         return found
 
 

@@ -19,15 +19,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.config import StartError, parse_url_map
-from balsad.discovery.refusals import (
-    BAD_ENDPOINT,
-    BAD_SIZE,
-    DUPLICATE_ID,
-    DUPLICATE_NAME,
-    FULL,
-    DiscoveryError,
-    invalid_url,
-)
+from balsad.discovery.refusals import BAD_ENDPOINT, BAD_SIZE, DUPLICATE_ID, DUPLICATE_NAME, FULL, DiscoveryError
 from balsad.go import json as go_json
 from balsad.go.quote import quote_go
 from balsad.observe.logs import get_logger
@@ -160,7 +152,7 @@ def _cluster(members: list[str], size: int) -> str:
     try:
         names = parse_url_map(found)
     except ValueError:
-        raise DiscoveryError(invalid_url("URL")) from None
+        raise DiscoveryError("discovery: invalid URL") from None
     if len(names) != size:
         raise DiscoveryError(DUPLICATE_NAME)
     return found

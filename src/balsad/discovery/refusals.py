@@ -19,8 +19,3 @@ FULL = "discovery: cluster is full"
 DUPLICATE_ID = "discovery: found duplicate id"
 DUPLICATE_NAME = "discovery: found duplicate name"
 BAD_ENDPOINT = "discovery: bad discovery endpoint"
-
-
-def invalid_url(versioned: str) -> str:
-    """`versioned`: what this discovery calls the URLs of members."""
-    return f"discovery: invalid {versioned}"

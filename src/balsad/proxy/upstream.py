@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsad import errors
 from balsad.client.channel import API_VERSION, Channel, too_large
+from balsad.client.errors import etcd_errors
 from balsad.client.grpc_status import INTERNAL, OK, RESOURCE_EXHAUSTED, UNAVAILABLE, UNKNOWN, Status, timeout_text
 from balsad.client.socket_protocol import Wire
 from balsad.client.stream import Stream
@@ -26,12 +26,6 @@ UNSENT_BYTES_MAX: Final = 8 << 20
 """Maximum bytes that a client may send on a stream while the member does not read."""
 
 Metadata = tuple[tuple[str, str], ...]
-
-_KNOWN: Final = frozenset(
-    kind.message
-    for kind in vars(errors).values()
-    if isinstance(kind, type) and issubclass(kind, RequestError) and kind.message.startswith("etcdserver: ")
-)
 
 
 def metadata_of(call: Call) -> Metadata:
@@ -172,7 +166,7 @@ def end(call: Call, status: Status, *, is_told_apart: bool) -> None:
     their code: they become Unknown, with the same text.
     """
     code = status.code
-    if not is_told_apart and status.text in _KNOWN:
+    if not is_told_apart and status.text in etcd_errors():
         code = UNKNOWN
     call.fail(code, status.text)
 

@@ -6,7 +6,7 @@ from balsad.client.client import Client
 from balsad.ctl.console import EXIT_BAD_ARGS, EXIT_ERROR, Failure
 from balsad.ctl.context import Context
 from balsad.ctl.go_text import bytes_of
-from balsad.ctl.processes import expire, stop_at_signal
+from balsad.ctl.processes import expire, stop_at_signal, unless_interrupted
 
 
 def run(context: Context, args: list[str]) -> None:
@@ -50,14 +50,7 @@ async def _campaign(context: Context, client: Client, name: str, proposal: str) 
     loop = context.loop
     session = await client.session().open()
     election = client.election(session, bytes_of(name))
-    task = loop.create_task(election.campaign(bytes_of(proposal)))
-    stop = stop_at_signal(loop, task)
-    try:
-        await task
-    except BaseException:
-        if stop.done():
-            raise Failure(EXIT_ERROR, "context canceled") from None
-        raise
+    stop = await unless_interrupted(loop, election.campaign(bytes_of(proposal)))
     context.printer.get(await client.kv.get(election.key))
     context.console.flush()
     loop.create_task(expire(session, stop, "elect: session expired"))

@@ -23,10 +23,7 @@ def health(context: Context, args: list[str]) -> None:
     context.read_environment()
     context.set_printer()
     context.check_file_flags()
-    token = context.flags.text("auth-jwt-token")
-    user, password = ("", "") if token else context.user_and_password()
-    base = context.settings_without_user()
-    base.token, base.user, base.password = token, user, password
+    base = context.connection_settings()
     found: list[Health] = []
     tasks = []
     for endpoint in cluster_endpoints(context):

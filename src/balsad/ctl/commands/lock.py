@@ -8,7 +8,7 @@ from balsad.client.client import Client
 from balsad.ctl.console import EXIT_BAD_ARGS, EXIT_ERROR, Failure
 from balsad.ctl.context import Context
 from balsad.ctl.go_text import bytes_of, text_of
-from balsad.ctl.processes import ProcessError, expire, run_process, stop_at_signal
+from balsad.ctl.processes import ProcessError, expire, run_process, unless_interrupted
 
 
 def run(context: Context, args: list[str]) -> None:
@@ -24,14 +24,7 @@ async def _hold(context: Context, client: Client, name: str, command: list[str])
     loop = context.loop
     session = await client.session(ttl_s=context.flags.number("ttl") or 60).open()
     lock = client.lock(session, bytes_of(name))
-    acquiring = loop.create_task(lock.acquire())
-    stop = stop_at_signal(loop, acquiring)
-    try:
-        await acquiring
-    except BaseException:
-        if stop.done():
-            raise Failure(EXIT_ERROR, "context canceled") from None
-        raise
+    stop = await unless_interrupted(loop, lock.acquire())
     if command:
         # What is already in the environment wins, as in etcdctl.
         env = {"ETCD_LOCK_KEY": text_of(lock.key), "ETCD_LOCK_REV": str(lock.header.revision), **os.environ}

@@ -34,13 +34,8 @@ def cluster_endpoints(context: Context) -> list[str]:
     """The endpoints of a command: those of --endpoints, or with --cluster all members' client URLs."""
     if not context.flags.on("cluster"):
         return [endpoint.strip() for endpoint in context.flags.texts("endpoints")]
-    settings = context.settings_without_user()
-    settings.token = context.flags.text("auth-jwt-token")
-    if not settings.token:
-        # Members are listed for users alone while authentication is on.
-        settings.user, settings.password = context.user_and_password()
     asked_later = context.last_client
-    client = context.make_client(settings)
+    client = context.make_client(context.connection_settings())
     context.call(client.connect())
     context.start_timeout()
     text = "failed to fetch endpoints from etcd cluster member list: %s"

@@ -65,20 +65,19 @@ def _split_command(
             raise FlagError(_CONFLICT)
         if not env_key and not raw:
             raise FlagError(_BAD_COUNT)
-        return _with_env([], env_key, env_range_end) + args, []
+        return _env_words(env_key, env_range_end) + args, []
     command = raw[separator + 1 :]
     if not command:
         raise FlagError(_NO_COMMAND)
     words = args[: len(args) - len(command)]
     if env_key and words:
         raise FlagError(_CONFLICT)
-    return _with_env([], env_key, env_range_end) + words, command
+    return _env_words(env_key, env_range_end) + words, command
 
 
-def _with_env(words: list[str], env_key: str, env_range_end: str) -> list[str]:
-    if not env_key:
-        return words
-    return [env_key, env_range_end] if env_range_end else [env_key]
+def _env_words(env_key: str, env_range_end: str) -> list[str]:
+    """The arguments that the environment gives; it has no range end without a key."""
+    return [word for word in (env_key, env_range_end) if word]
 
 
 def _open(client: Client, flags: FlagSet, words: list[str]) -> Watcher:
@@ -172,7 +171,7 @@ def _begin_watch(
         flags.parse(words)
         if env_key and flags.args and not command:
             raise FlagError(_CONFLICT)
-        what = _with_env([], env_key, env_range_end) + flags.args
+        what = _env_words(env_key, env_range_end) + flags.args
         if not what:
             raise FlagError(_BAD_COUNT)
     except FlagError as error:
@@ -207,10 +206,7 @@ class _Lines:
 async def _read_line(context: Context) -> str | None:
     """The next line of standard input without its end; None after the last."""
     while b"\n" not in _Lines.buffer:
-        ready = context.loop.create_future()
-        context.loop.watch(0, lambda ready=ready: None if ready.done() else ready.set_result(None))  # type: ignore[misc]
-        await ready
-        context.loop.watch(0, None)
+        await context.loop.until_ready(0)
         data = os.read(0, 65536)
         if not data:
             return None

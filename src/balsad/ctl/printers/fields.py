@@ -85,23 +85,18 @@ class FieldsPrinter(Printer):
 
     # ---- leases
 
-    def grant(self, response: m.LeaseGrantResponse) -> None:
+    def _lease(self, response: m.LeaseGrantResponse | m.LeaseKeepAliveResponse | m.LeaseTimeToLiveResponse) -> None:
         self._header(response.header)
         self._id("ID", response.ID, 16)
         self._line("TTL", response.TTL)
+
+    grant = keep_alive = _lease
 
     def revoke(self, lease_id: int, response: m.LeaseRevokeResponse) -> None:
         self._header(response.header)
 
-    def keep_alive(self, response: m.LeaseKeepAliveResponse) -> None:
-        self._header(response.header)
-        self._id("ID", response.ID, 16)
-        self._line("TTL", response.TTL)
-
     def time_to_live(self, response: m.LeaseTimeToLiveResponse, *, keys: bool) -> None:
-        self._header(response.header)
-        self._id("ID", response.ID, 16)
-        self._line("TTL", response.TTL)
+        self._lease(response)
         self._line("GrantedTTL", response.grantedTTL)
         for key in response.keys:
             self._quoted("Key", key)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from balsad.client import messages as m
 from balsad.client.codec import Message, encode
@@ -29,18 +29,14 @@ class ProtobufPrinter(Printer):
     # Of lease responses etcdctl writes the header alone: its client's structures
     # embed the header, and with it the header's way to be written.
 
-    def grant(self, response: m.LeaseGrantResponse) -> None:
+    def _header(self, response: Any) -> None:
         self.response(response.header)
+
+    grant = keep_alive = leases = _header
 
     def revoke(self, lease_id: int, response: m.LeaseRevokeResponse) -> None:
         text = f"marshal unsupported for type clientv3.LeaseRevokeResponse ({response.header!r})"
         raise Failure(EXIT_BAD_FEATURE, text)
 
-    def keep_alive(self, response: m.LeaseKeepAliveResponse) -> None:
-        self.response(response.header)
-
     def time_to_live(self, response: m.LeaseTimeToLiveResponse, *, keys: bool) -> None:
-        self.response(response.header)
-
-    def leases(self, response: m.LeaseLeasesResponse) -> None:
         self.response(response.header)
