@@ -89,7 +89,7 @@ class Auth:
         )
 
     async def role_get(self, name: str, *, timeout: float | None = None) -> m.AuthRoleGetResponse:
-        """What a role may do. Raises RoleNotFoundError."""
+        """The permissions of a role. Raises RoleNotFoundError."""
         request = m.AuthRoleGetRequest(role=name)
         return await self._channel.call("Auth/RoleGet", request, m.AuthRoleGetResponse, timeout, repeatable=True)
 

@@ -29,7 +29,7 @@ _process = os.getpid()
 _runners: weakref.WeakSet[Runner] = weakref.WeakSet()
 
 _GIVE_UP_S: Final = 0.25
-"""How long a call may take to end that was given up."""
+"""Time for a cancelled call to end."""
 
 
 def _note_fork() -> None:
@@ -48,7 +48,7 @@ P = ParamSpec("P")
 
 
 class _Job(Generic[T]):
-    """What one thread waits for."""
+    """A call that one thread waits for."""
 
     __slots__ = ("_awaitable", "_ended", "_has_begun", "_is_given_up", "_task", "error", "value")
 
@@ -171,7 +171,7 @@ class Runner:
         return self.run(call())
 
     def iterate(self, source: AsyncIterator[T]) -> Iterator[T]:
-        """What an asynchronous iterator brings, one by one."""
+        """The items of an asynchronous iterator, one by one."""
         try:
             while True:
                 try:

@@ -52,7 +52,7 @@ _OLD_USERS: Final = "etcdserver: revision of auth store is old"
 _NO_USER: Final = "etcdserver: user name is empty"
 _LOGINS_MAX: Final = 20
 _TOKEN_SPREADS_S: Final = 0.5
-"""How long it may take until all members know a token. It is not renewed before, or it would always be too new."""
+"""Time until all members know a token. It is not renewed before, or it would always be too new."""
 _LEARNER: Final = "etcdserver: rpc not supported for learner"
 _AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
 _FOREVER: Final = float("inf")
@@ -62,7 +62,7 @@ _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 
 
 class _Attempts:
-    """What came of the earlier attempts of one call."""
+    """Counts of the earlier attempts of one call."""
 
     __slots__ = ("failed", "heard", "logins")
 
@@ -190,7 +190,7 @@ class Channel:
 
     @property
     def last_error(self) -> Exception | None:
-        """Why some endpoint cannot be reached, for people to read."""
+        """The error of an endpoint that cannot be reached, for people to read."""
         return next((link.error for link in self.links if link.error is not None), None)
 
     def close(self) -> None:
@@ -204,7 +204,7 @@ class Channel:
         self._wake_waiters()
 
     def deadline(self, timeout: float | None) -> float | None:
-        """When a unary call must end; without a `timeout` of its own the client's counts."""
+        """The deadline of a unary call; without a `timeout` of its own the client's counts."""
         if timeout is None:
             timeout = self.timeout_s
             if timeout is None:
@@ -212,7 +212,7 @@ class Channel:
         return self.stream_deadline(timeout)
 
     def stream_deadline(self, timeout: float | None) -> float | None:
-        """When a call of many answers must end: it may take as long as it brings some, unless told otherwise."""
+        """The deadline of a streaming call; without a `timeout` of its own it has none."""
         return None if timeout is None or timeout == _FOREVER else self.loop.time() + timeout
 
     def call(
@@ -518,7 +518,7 @@ class Channel:
             raise self._timeout(f"tried again and again: {status.text}")
 
     def _refusal(self, status: Status, path: str, wire: Wire | None) -> RequestError:
-        """What the server said, and of a lost connection which one it was, and why."""
+        """The error for a status; for a lost connection it names the endpoint and the reason."""
         from balsad.client.errors import RpcError, words_of
 
         error = error_of_status(status)

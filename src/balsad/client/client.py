@@ -178,7 +178,7 @@ class Client:
 
     @property
     def endpoints(self) -> list[str]:
-        """Where the client connects to."""
+        """The endpoints that the client connects to."""
         return self.channel.endpoints
 
     async def connect(self) -> Client:

@@ -67,7 +67,7 @@ _DEFAULTS: Final = {INT64: 0, UINT64: 0, BOOL: False, BYTES: b"", STRING: ""}
 
 
 class _Declared:
-    """What `field` was told, until the class is made."""
+    """The arguments of `field`, kept until the class is made."""
 
     def __init__(self, *told: Any) -> None:
         self.told = told
@@ -114,7 +114,7 @@ class Message:
             self.__dict__ = values
 
         def __get__(self, owner: Message | None, _kind: type) -> Message:
-            """What is read of a message where this one is the default: the header that came, not decoded yet, or it."""
+            """The value of a field whose default this is: the received header, decoded now, or the default."""
             data = None if owner is None else owner.__dict__.get(HEADER)
             if data is None or type(owner).__dict__.get("header") is not self:
                 return self

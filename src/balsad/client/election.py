@@ -95,7 +95,7 @@ class Election:
             self.header = response.header
 
     async def leader(self) -> KeyValue | None:
-        """Who leads now, if anybody."""
+        """The key and value of the present leader, if there is one."""
         kvs = (await oldest(self._session.client, self._prefix)).kvs
         return kvs[0] if kvs else None
 

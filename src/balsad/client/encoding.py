@@ -44,7 +44,7 @@ class Field:
         self.number = number
         self.name = name
         self.key = HEADER if name == "header" else name
-        """Where a message keeps it after decoding."""
+        """The attribute that holds it after decoding."""
         self.kind = kind
         self.target = target
         self.repeated = repeated

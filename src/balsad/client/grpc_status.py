@@ -19,7 +19,7 @@ UNAVAILABLE: Final = 14
 UNAUTHENTICATED: Final = 16
 
 DEADLINE_TEXT: Final = "context deadline exceeded"
-"""What this side says when the time for a call is over."""
+"""The client's error text when the time for a call is over."""
 
 _UNITS: Final = ((1, "m"), (1000, "S"), (60_000, "M"), (3_600_000, "H"))
 _TIMEOUT_END: Final = 100_000_000
@@ -59,7 +59,7 @@ _HTTP_CODES.update(dict.fromkeys((429, 502, 503, 504), UNAVAILABLE))
 
 
 class Status:
-    """How a call ended. `unprocessed`: the server certainly never saw it, so it may be sent again."""
+    """The status of a call that ended. `unprocessed`: the server certainly never saw it, so it may be sent again."""
 
     __slots__ = ("code", "text", "unprocessed")
 

@@ -73,7 +73,7 @@ class RequestBlocks:
 
 
 class Headers:
-    """What a header block says of its call: how that ended, if it did. `at_end`: the block ends the stream."""
+    """A decoded header block, with the status of its call if that ended. `at_end`: the block ends the stream."""
 
     __slots__ = ("at_end", "before_end")
 
@@ -92,7 +92,7 @@ class AnswerBlocks:
         self._missed: list[bytes] = []
 
     def read(self, block: bytes) -> Headers:
-        """What a block means that is not in `known`. Raises BlockError."""
+        """Decode a block that is not in `known`. Raises BlockError."""
         if self._decoder is None and block in _CHANGE_TABLE:
             self._missed.append(block)
             return Headers(_CHANGE_TABLE[block])

@@ -137,7 +137,7 @@ class ClientConnection(WholeAnswers):
         """
         self.bytes_received = 0
         self.loop: Any = None
-        """Where they run."""
+        """The event loop of the tasks that wait for replies."""
         self._requests = RequestBlocks(scheme=scheme, authority=authority, user_agent=user_agent)
         self._answers = AnswerBlocks()
         self.out: list[bytes] = []
@@ -162,7 +162,7 @@ class ClientConnection(WholeAnswers):
 
     @property
     def active(self) -> int:
-        """How many calls are under way."""
+        """The number of calls under way."""
         return len(self._streams) + len(self._waiting)
 
     @property
@@ -171,7 +171,7 @@ class ClientConnection(WholeAnswers):
         return any(call.handler is None for call in self._streams.values())
 
     def data_to_send(self) -> bytes:
-        """What is to be written now; empty when there is nothing."""
+        """The bytes to write now; empty when there are none."""
         if not self.out:
             return b""
         data = b"".join(self.out)

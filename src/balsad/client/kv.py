@@ -93,7 +93,7 @@ def get_request(
     min_create_revision: int = 0,
     max_create_revision: int = 0,
 ) -> RangeRequest:
-    """What `KV.get` sends; also an operation of a transaction."""
+    """The request of `KV.get`; also an operation of a transaction."""
     if type(key) is bytes and not range_end and not prefix and not from_key:
         first, end = key, b""
     else:
@@ -139,7 +139,7 @@ def put_request(
     ignore_value: bool = False,
     ignore_lease: bool = False,
 ) -> PutRequest:
-    """What `KV.put` sends; also an operation of a transaction."""
+    """The request of `KV.put`; also an operation of a transaction."""
     request = _new(PutRequest)
     request.key = key if type(key) is bytes else to_bytes(key)
     request.value = value if type(value) is bytes else to_bytes(value)
@@ -157,7 +157,7 @@ def put_request(
 def delete_request(
     key: Key, range_end: Key = b"", *, prefix: bool = False, from_key: bool = False, prev_kv: bool = False
 ) -> DeleteRangeRequest:
-    """What `KV.delete` sends; also an operation of a transaction."""
+    """The request of `KV.delete`; also an operation of a transaction."""
     if key is None:
         # As the empty prefix, a setting that is missing would delete all keys.
         raise TypeError("the key or prefix to delete is None: it has to be bytes or str")
@@ -188,7 +188,7 @@ def results(response: TxnResponse, kind: type[Answer]) -> list[Answer]: ...
 
 
 def results(response: TxnResponse, kind: type[Message] = Message) -> Sequence[Message]:
-    """What each operation of a transaction answered, in their order; with `kind` those answers alone.
+    """The answers of a transaction's operations, in their order; with `kind` those answers alone.
 
     `results(done, RangeResponse)` is what its reads found.
     """

@@ -50,11 +50,11 @@ class KeepAlive:
         self.is_foreign = False
         """The process that this one was forked from renews it."""
         self.ends_at = first_deadline
-        """When it is over unless it is renewed, by the loop's clock."""
+        """The time of its end unless it is renewed, by the loop's clock."""
         self._leases = leases
         self._next_send = 0.0
         self._asked_at: float | None = None
-        """When the oldest renewal without an answer was sent: the server counts from then on, or from a later time."""
+        """The time of the oldest renewal without an answer: the server counts from then on, or from a later time."""
         self._responses: deque[LeaseKeepAliveResponse] = deque(maxlen=_RESPONSES_MAX)
         self._waiters: list[Any] = []
 
@@ -155,7 +155,7 @@ class Leases:
     async def time_to_live(
         self, lease_id: int, *, keys: bool = False, timeout: float | None = None
     ) -> LeaseTimeToLiveResponse:
-        """What is left of a lease: TTL is -1 when there is none such."""
+        """The remaining time of a lease; TTL is -1 if the lease does not exist."""
         return await self._channel.call(
             "Lease/LeaseTimeToLive",
             LeaseTimeToLiveRequest(ID=lease_id, keys=keys),

@@ -168,7 +168,7 @@ class Link:
         raise error
 
     async def _within(self, seconds: float, work: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
-        """What `work` gives. Raises what it raises, and TimeoutError."""
+        """The result of `work`. Raises its errors, and TimeoutError."""
         outcome = self._loop.create_future()
         task = self._loop.create_task(_tell(outcome, work))
         timer = self._loop.call_later(seconds, _settle, outcome, None, TimeoutError("connect timed out"))

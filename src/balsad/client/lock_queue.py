@@ -43,7 +43,7 @@ _PAUSE_S: Final = 0.2
 _READ_S: Final = 5.0
 """A read without an answer for so long is sent to another member."""
 _WATCHED_AFTER_S: Final = 0.5
-"""Who is first for longer than this watches its key. Most locks are held for a shorter time, and need no watch."""
+"""Time after which a holder watches its key. Most locks are held for a shorter time, and need no watch."""
 
 
 class Place:
@@ -56,7 +56,7 @@ class Place:
         self._prefix = prefix
         self.key = prefix + session.next_name()
         self.revision = 0
-        """Where the key was created."""
+        """The create revision of the key."""
         self.value = b""
         self.header = ResponseHeader()
         self.is_gone = False
@@ -263,7 +263,7 @@ async def oldest(client: Client, prefix: bytes, *, timeout: float | None = None)
 
 
 async def _skip_others(kv: KV, request: RangeRequest, timeout: float | None) -> RangeResponse:
-    """What a request for one key finds if it is to be a place in a queue."""
+    """The answer to a request for one key, skipping keys that are no places of the queue."""
     request.limit, request.keys_only = 0, True
     found = await kv.do(request, timeout=timeout)
     # Since 3.7 etcd does not tell the lease without the value. Few names look like those of places.

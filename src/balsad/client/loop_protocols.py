@@ -18,7 +18,7 @@ class Handle(Protocol):
 
 
 class FutureLike(Protocol):
-    """What the client needs of a future."""
+    """The methods of a future that the client uses."""
 
     def done(self) -> bool: ...
     def set_result(self, value: Any, /) -> None: ...
@@ -29,7 +29,7 @@ class FutureLike(Protocol):
 
 
 class TaskLike(Protocol):
-    """What the client needs of a task."""
+    """The methods of a task that the client uses."""
 
     def done(self) -> bool: ...
     def cancel(self) -> Any: ...
@@ -37,7 +37,7 @@ class TaskLike(Protocol):
 
 
 class TransportLike(Protocol):
-    """What the client needs of a socket transport."""
+    """The methods of a socket transport that the client uses."""
 
     def write(self, data: bytes, /) -> None: ...
     def close(self) -> None: ...
@@ -86,7 +86,7 @@ class Loop(Protocol):
 
 
 class StreamHandler(Protocol):
-    """Who hears of a call."""
+    """The receiver of a call's messages and status."""
 
     def on_message(self, data: bytes) -> None:
         """One whole message of the server."""

@@ -167,7 +167,7 @@ class _Timer:
 
 
 def make_poll() -> Any:
-    """What waits for sockets; eventlet and Windows have only `select`."""
+    """A poll object for sockets; eventlet and Windows have only `select`."""
     if hasattr(select, "poll"):
         return select.poll()
     from balsad.client.thread_loop import SelectPoll

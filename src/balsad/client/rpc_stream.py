@@ -99,7 +99,7 @@ class RpcStream:
 
 
 def at_deadline(status: Status, deadline: float | None, loop: Loop) -> Status:
-    """How a call ended, whichever side saw first that its time is over: a server is told the deadline, and resets.
+    """The status of a call, whichever side saw first that its time is over: a server knows the deadline, and resets.
 
     Source: grpc-go internal/transport/http2_client.go handleRSTStream.
     """

@@ -110,7 +110,7 @@ class Session:
 
     @property
     def patience(self) -> float:
-        """How long giving something back may take."""
+        """The timeout for releasing a lock or revoking the lease."""
         timeout = self.client.channel.timeout_s
         return min(_PATIENCE_S if timeout is None else timeout, float(self.ttl_s))
 

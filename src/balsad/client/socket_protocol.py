@@ -40,7 +40,7 @@ class Wire:
         self.error: Exception | None = None
         self.loop = loop
         self.flush_due = False
-        """What is queued will be written before the loop waits again."""
+        """Whether the queued bytes will be written before the loop waits again."""
         self._on_change = on_change
         self._ping_timer: Handle | None = None
         self._is_closing = False

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class Call:
-    """What a connection knows of a call. Without a handler, `answer` is the last message, and `status` how it ended."""
+    """The state of a call on a connection. Without a handler, `answer` is the last message, and `status` its end."""
 
     __slots__ = (
         "answer",
@@ -53,7 +53,7 @@ class Call:
         self.paused = False
         self.finished = False
         self.queued_bytes = 0
-        """What the server has not given room for."""
+        """Bytes that wait for room in the server's window."""
 
 
 class Stream(Call):
@@ -101,7 +101,7 @@ class Reply(Call):
     _loop: Loop
     """asyncio looks here for it, too."""
     _callback: Callable[[Any], object] | None
-    """What makes the waiting task go on."""
+    """The callback that resumes the waiting task."""
     _context: Context | None
 
     def __await__(self) -> Generator[Any, None, None]:

@@ -127,7 +127,7 @@ def load(arguments: list[str], environ: Mapping[str, str], default_host: Default
 
 
 def _stage_problem(stage: str, level: str) -> str:
-    """Why `--v2-deprecation` cannot have this value at a level that was set; empty if it can."""
+    """The error for this value of `--v2-deprecation` at a level that was set; empty if it is valid."""
     return 'invalid value "not-yet"' if stage == "not-yet" and level in LEVELS and not LEVELS[level].has_v2 else ""
 
 

@@ -35,7 +35,7 @@ _ALARMS: Final = {"none": m.ALARM_NONE, "no space": m.ALARM_NOSPACE}
 
 
 class KVMetadata:
-    """What is known of a key beside its value."""
+    """The revisions, version and lease of a key."""
 
     def __init__(self, keyvalue: m.KeyValue, header: m.ResponseHeader) -> None:
         self.key = keyvalue.key

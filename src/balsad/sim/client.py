@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from balsad.sim.network import Network
 
 BROKEN_AFTER_S: Final = 1.0
-"""How long it takes to notice that a connection does not work any more."""
+"""Time to notice that a connection does not work any more."""
 _WHO: Final = frozenset(
     (
         UserEmptyError.message,

@@ -28,9 +28,9 @@ else:
 T = TypeVar("T")
 
 EXECUTOR_DELAY_S_MAX: Final = 0.002
-"""How long a job for a thread waits until one takes it up."""
+"""Longest wait of a job for a free thread."""
 READ_UP_S_MAX: Final = 0.015
-"""How long a process that was paused takes until it has read what each of its connections brought meanwhile."""
+"""Longest time after a pause until a process has read what each of its connections brought meanwhile."""
 
 
 class Dead(BaseException):

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
 HOST_NAME_IN_CONTAINERS: Final = "host.docker.internal"
-"""What containers call this machine, if they are told to (docs/TESTING.md)."""
+"""The name of this machine in containers that are started with it (docs/TESTING.md)."""
 _NAMES: Final = ("localhost", HOST_NAME_IN_CONTAINERS, "host.containers.internal")
 _DAYS: Final = 30
 
