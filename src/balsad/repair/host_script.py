@@ -112,6 +112,9 @@ settings() {
         pod) show KUBEADM STOPPED ;;
         unit)
             text=$(systemctl cat "$unit" 2> /dev/null || true)
+            # A config file counts first; its lines are read as flags.
+            config=$(printf '%s\\n' "$text" | sed -n 's/^[^#]*--config-file[= ]\\([^ ]*\\).*/\\1/p')
+            show $config | sed 's/^\\([a-z-]*\\): */--\\1=/'
             show $(printf '%s\\n' "$text" | sed -n 's/^EnvironmentFile=-*//p') ENVIRONMENTS
             printf '%s\\n' "$text" ;;
         *) "${1%:*}" inspect --format 'CONTAINER' "${1#*:}" ;;

@@ -266,12 +266,14 @@ def run_script(folder: Path, path: str, *verbs: str) -> subprocess.CompletedProc
         ("--data-dir={0}/data --wal-dir {0}/log", "log"),
         ("--data-dir={0}/data --wal-dir={0}/data/member/wal", "data/member/wal"),
         ("--data-dir=${{ETCD_DATA_DIR}}\nEnvironmentFile=-{0}/own.env", "data/member/wal"),
+        ("--config-file {0}/own.yaml", "log"),
     ],
 )
 def test_the_new_log_is_where_etcd_reads_it(flags: str, log: str, tmp_path: Path) -> None:
     """Else etcd would start on the old log and the new db, or on all of its old data."""
     path = script_of(tmp_path, f"ExecStart=/usr/bin/etcd {flags}")
     (tmp_path / "own.env").write_text(f"ETCD_DATA_DIR={tmp_path}/data\n")
+    (tmp_path / "own.yaml").write_text(f"name: 'm1'\ndata-dir: '{tmp_path}/data'\nwal-dir: {tmp_path}/log\n")
     (tmp_path / log / "old").mkdir(parents=True)
 
     done = run_script(tmp_path, path, "stop", "start")
