@@ -43,6 +43,11 @@ def test_a_cluster_that_serves_is_not_taken_apart(cluster: Hosts) -> None:
     cluster.wait()
 
 
+def test_a_member_that_answers_is_not_gone(cluster: Hosts) -> None:
+    """It may be the only one with the last writes."""
+    assert "m1 is not gone" in refused(cluster, "recover", "reset", "--gone", "m1")
+
+
 def test_who_only_has_to_be_started_is_named(cluster: Hosts) -> None:
     cluster[0].kill()
     answer = balsadm("recover", "quorum", "--dry-run")

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from balsad.doctor.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
-from balsad.doctor.metrics import Metrics
 from balsad.errors import RequestError
 from balsad.ops.members import ask, why_unreachable
 from balsad.ops.problem import Problem
@@ -20,7 +19,6 @@ if TYPE_CHECKING:
     from balsad.client.loops import SmallLoop
     from balsad.ops.members import Seen
 
-T = TypeVar("T")
 PAGE_S: Final = 3.0
 HASH_S: Final = 20.0
 HASHED_BYTES_MAX: Final = 256 << 20
@@ -31,15 +29,8 @@ _PEER_PORT: Final = ":2380"
 _PROBE_KEY: Final = "balsadm/doctor"
 
 
-def members_of(seen: Sequence[Seen], start_of: Callable[[Seen], str] | None = None) -> tuple[MemberFacts, ...]:
-    """`start_of` gives the command that starts a member; it is called for silent ones and those of older releases."""
-    found = [_member(one) for one in seen]
-    if start_of is not None:
-        newest = max((one.line for one in found), default=())
-        for at, one in enumerate(found):
-            if not one.answers or one.line != newest:
-                found[at] = replace(one, start=start_of(seen[at]))
-    return tuple(found)
+def members_of(seen: Sequence[Seen]) -> tuple[MemberFacts, ...]:
+    return tuple(map(_member, seen))
 
 
 def _member(seen: Seen) -> MemberFacts:
@@ -135,49 +126,41 @@ class Gatherer:
         """Each member's own page, and what its clock says meanwhile."""
         from balsad.doctor import pages
 
-        answering = self.facts.answering
-        pages_ = iter(pages.ask_each(answering, lambda member: pages.read_metrics(member.endpoint, tls)))
-        members = []
-        for member in self.facts.members:
-            page = next(pages_) if member.answers else ""
-            if isinstance(page, pages.Page):
-                member = replace(member, metrics=Metrics(page.text), clock=page.clock)
-            elif page:
+        read = {}
+        for member, page in pages.ask_each(self.facts.answering, lambda member: pages.read_metrics(member, tls)):
+            if isinstance(page, str):
                 self.unread("metrics", member.name, page)
-            members.append(member)
+            else:
+                read[member.id] = page
+        members = [read.get(member.id, member) for member in self.facts.members]
         self.facts = replace(self.facts, members=tuple(members))
 
-    def certificates(self, tls: SSLContext, files: Iterable[str]) -> None:
+    def certificates(self, tls: SSLContext, files: Sequence[str]) -> None:
         """Read the certificates that members show to clients and to each other, and files. `tls` has to take any.
 
         Peer URLs need not lead anywhere from here. A member that cannot join the others answers nowhere else.
         """
         from balsad.doctor import pages
 
-        urls = {url: member.name for member in self.facts.members for url in member.client_urls}
-        if not urls:
-            urls = {url: address(url) for url in self.facts.endpoints}
-        asked = [url for url in urls if url.startswith("https://")]
-        shown = pages.ask_each(asked, lambda url: pages.shown_certificate(urls[url], url, tls))
-        read = pages.ask_each(list(files), pages.stored_certificate)
-        silent = {member.name for member in self.facts.members if not member.answers}
+        members = self.facts.members
+        clients = [(one.name, url) for one in members for url in one.client_urls]
+        clients = clients or [(address(url), url) for url in self.facts.endpoints]
+        peers = [(one.name, url) for one in members for url in one.peer_urls]
+        if not members:
+            # Nobody says where the peers are: by etcd's own ports, beside the clients' one.
+            usual = [(about, url) for about, url in clients if url.endswith(_CLIENT_PORT)]
+            peers = [(about, url.removesuffix(_CLIENT_PORT) + _PEER_PORT) for about, url in usual]
+        silent = {one.name for one in members if not one.answers}
         found, unread = [], {}
-        for about, one in zip([*(urls[url] for url in asked), *files], [*shown, *read], strict=True):
+        for about, one in [*pages.shown_certificates(clients, tls), *pages.ask_each(files, pages.stored_certificate)]:
             if isinstance(one, CertificateFacts):
                 found.append(one)
             elif about not in silent:
                 unread[about] = one
-        peers = [(member.name, url) for member in self.facts.members for url in member.peer_urls]
-        if not self.facts.members:
-            # Nobody says where the peers are: by etcd's own ports, beside the clients' one.
-            peers = [
-                (address(url), url[: -len(_CLIENT_PORT)] + _PEER_PORT) for url in urls if url.endswith(_CLIENT_PORT)
-            ]
-        peers = [(about, url) for about, url in peers if url.startswith("https://")]
-        for one in pages.ask_each(peers, lambda peer: pages.shown_certificate(peer[0], peer[1], tls)):
+        for about, one in pages.shown_certificates(peers, tls):
             if isinstance(one, CertificateFacts):
                 found.append(replace(one, is_for_host=True))  # how peers check names is their own affair
-                unread.pop(one.about, None)
+                unread.pop(about, None)
         for about, reason in unread.items():
             self.unread("certificates", about, reason)
         self.facts = replace(self.facts, certificates=tuple(found))

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import replace
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
@@ -15,8 +15,9 @@ from ssl import SSLContext
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
-from balsad.doctor.facts import CertificateFacts
+from balsad.doctor.facts import CertificateFacts, MemberFacts
 from balsad.doctor.gather import PAGE_S
+from balsad.doctor.metrics import Metrics
 from balsad.ops.members import why_unreachable
 from balsad.transport.tls.names import is_for_host
 
@@ -25,8 +26,8 @@ T = TypeVar("T")
 _PAGE_BYTES_MAX: Final = 16 << 20
 
 
-def ask_each(items: Sequence[S], ask: Callable[[S], T]) -> list[T | str]:
-    """The answer for each item, or the reason why there is none; all at once."""
+def ask_each(items: Sequence[S], ask: Callable[[S], T]) -> list[tuple[S, T | str]]:
+    """Each item with its answer, or the reason why there is none; all are asked at once."""
 
     def one(item: S) -> T | str:
         try:
@@ -35,18 +36,12 @@ def ask_each(items: Sequence[S], ask: Callable[[S], T]) -> list[T | str]:
             return why_unreachable(error)
 
     with ThreadPoolExecutor(max_workers=max(1, len(items))) as threads:
-        return list(threads.map(one, items))
+        return list(zip(items, threads.map(one, items), strict=True))
 
 
-@dataclass(frozen=True, slots=True)
-class Page:
-    text: str
-    clock: tuple[float, float] | None
-    """As `MemberFacts` has it."""
-
-
-def read_metrics(endpoint: str, tls: SSLContext | None) -> Page:
-    """A server's `/metrics`. Raises OSError, HTTPException; ValueError for an answer that is no page."""
+def read_metrics(member: MemberFacts, tls: SSLContext | None) -> MemberFacts:
+    """The member with its `/metrics` and its clock. Raises OSError, HTTPException; ValueError for what is no page."""
+    endpoint = member.endpoint
     url = urlsplit(endpoint if "://" in endpoint else f"{'https' if tls else 'http'}://{endpoint}")
     host, port = url.hostname or "", url.port
     connection: HTTPConnection
@@ -62,7 +57,7 @@ def read_metrics(endpoint: str, tls: SSLContext | None) -> Page:
         clock = _clock(answer.getheader("Date", ""), asked, time.monotonic())
         if answer.status != HTTPStatus.OK:
             raise ValueError(f"HTTP {answer.status}")
-        return Page(answer.read(_PAGE_BYTES_MAX).decode(errors="replace"), clock)
+        return replace(member, metrics=Metrics(answer.read(_PAGE_BYTES_MAX).decode(errors="replace")), clock=clock)
 
 
 def _clock(date: str, asked: float, answered: float) -> tuple[float, float] | None:
@@ -74,7 +69,13 @@ def _clock(date: str, asked: float, answered: float) -> tuple[float, float] | No
     return told - answered, told + 1 - asked
 
 
-def shown_certificate(about: str, endpoint: str, tls: SSLContext) -> CertificateFacts:
+def shown_certificates(places: Sequence[tuple[str, str]], tls: SSLContext) -> list[tuple[str, CertificateFacts | str]]:
+    """The certificates at the places with TLS, each a name and a URL, by that name."""
+    secure = [(about, url) for about, url in places if url.startswith("https://")]
+    return [(about, found) for (about, _), found in ask_each(secure, lambda place: _shown(*place, tls))]
+
+
+def _shown(about: str, endpoint: str, tls: SSLContext) -> CertificateFacts:
     """The certificate that a server shows. Raises OSError."""
     url = urlsplit(endpoint)
     host = url.hostname or ""

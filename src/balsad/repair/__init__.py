@@ -16,7 +16,7 @@ What they need
     hosts.py           work on a member's host: stop, fetch, replace, start
     host_lock.py       one repair of a host at a time, from whatever machine
     host_script.py     the script that does it there, or that a person carries there
-    new_data.py        data dirs of a new cluster, packed
+    new_data.py        data dirs that are made for members, packed
     same_keys.py       whether a member has the keys of the leader
     contents.py        which prefix fills a db file
     leftovers.py       what finished repairs left, and its size

@@ -23,7 +23,8 @@ from balsad.ops.problem import FAILED, Problem
 from balsad.ops.sizes import humanize_bytes
 from balsad.repair.journal import END, Journal
 from balsad.repair.living import LONG_S, Living, refuse_silent
-from balsad.repair.steps import Facts, Outcome, Repair, Sentence, Step
+from balsad.repair.steps import Facts, Outcome, Repair, Step
+from balsad.texts import Note
 
 BACKUP: Final = "before.db"
 _PROBE_TTL_S: Final = 60
@@ -87,8 +88,8 @@ class FreeSpace(Repair[SpacePlan]):
             "before": humanize_bytes(plan.size_before),
             "after": humanize_bytes(plan.size_after),
         }
-        sentences = [Sentence("space.done" if plan.revision else "space.defragmented", places)]
-        sentences += [Sentence("space.then-member", {"member": name}) for name in plan.left_out]
+        sentences = [Note("space.done" if plan.revision else "space.defragmented", places)]
+        sentences += [Note("space.then-member", {"member": name}) for name in plan.left_out]
         result = {"size_before": plan.size_before, "size_after": plan.size_after}
         return Outcome(result=result, sentences=tuple(sentences))
 

@@ -54,21 +54,16 @@ class HostWork:
 
     def stop(self) -> None:
         """Returns once its member does not run any more, which then holds no lock on its data."""
-        self._send_script()
-        self._script("stop")
+        self._run("stop")
 
     def replace(self, archive: str) -> None:
         """Move the old data aside, put the new there, and start. Done again, it only starts."""
-        self._send_script()
         self._send(archive, archive_name(self.name))
-        self._script("start")
-        self._clean()
+        self._run("start", is_last=True)
 
     def retire(self) -> None:
         """Move its data aside, and see to it that etcd does not start there."""
-        self._send_script()
-        self._script("retire")
-        self._clean()
+        self._run("retire", is_last=True)
 
     def serves_at(self) -> tuple[str, ...]:
         """The client URLs of its etcd, by the process that runs; empty until it does."""
@@ -93,22 +88,21 @@ class HostWork:
             shutil.rmtree(os.path.join(folder, "wal"), ignore_errors=True)
             self.fetch("wal", os.path.join(folder, "wal"))
 
-    def _send_script(self) -> None:
-        data, folder = shlex.quote(self.host.data_dir), shlex.quote(self._folder)
-        self.host.machine.run(f"mkdir -m 700 -p {data} && mkdir -m 700 -p {folder}")
+    def _run(self, verb: str, *, is_last: bool = False) -> None:
+        """Send the script and run it; after the last verb its folder is removed."""
         with tempfile.NamedTemporaryFile("w") as file:
             file.write(script(self.host, self.stamp))
             file.flush()
-            self._send(file.name, script_name(self.name))
+            sent = self._send(file.name, script_name(self.name))
+        self.host.machine.run(f"sh {sent} {verb}")
+        if is_last:
+            self.host.machine.run(f"rm -rf {shlex.quote(self._folder)}")
 
-    def _send(self, path: str, name: str) -> None:
-        target, size = shlex.quote(f"{self._folder}/{name}"), os.path.getsize(path)
+    def _send(self, path: str, name: str) -> str:
+        """Gives the file's path on the host, quoted."""
+        folders, target = shlex.join([self.host.data_dir, self._folder]), shlex.quote(f"{self._folder}/{name}")
         # A connection that breaks ends the file, too.
-        whole = f'test "$(wc -c < {target}.$$)" -eq {size}'
-        self.host.machine.run(f"umask 077; cat > {target}.$$ && {whole} && mv {target}.$$ {target}", send=path)
-
-    def _script(self, verb: str) -> None:
-        self.host.machine.run(f"sh {shlex.quote(f'{self._folder}/{script_name(self.name)}')} {verb}")
-
-    def _clean(self) -> None:
-        self.host.machine.run(f"rm -rf {shlex.quote(self._folder)}")
+        whole = f'test "$(wc -c < {target}.$$)" -eq {os.path.getsize(path)}'
+        write = f"umask 077 && cat > {target}.$$ && {whole} && mv {target}.$$ {target}"
+        self.host.machine.run(f"mkdir -m 700 -p {folders} && {write}", send=path)
+        return target

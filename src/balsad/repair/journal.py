@@ -28,8 +28,13 @@ END: Final = "end"
 _STAMP: Final = "%Y%m%d-%H%M%S"
 
 
+def new_stamp() -> str:
+    """The time that names a repair and what it moves aside: 20261218-151200."""
+    return f"{datetime.now(UTC):{_STAMP}}"
+
+
 def time_of(stamp: str) -> datetime:
-    """The time that names a repair and what it moves aside: 20261218-151200. Raises ValueError."""
+    """Raises ValueError."""
     return datetime.strptime(stamp, _STAMP).replace(tzinfo=UTC)
 
 
@@ -67,7 +72,7 @@ class Journal:
         # Without a journal it is of a look that was killed before anybody agreed.
         remove_stale(above, lambda folder: not os.path.exists(os.path.join(folder, FILE)))
         name = re.sub("[^A-Za-z0-9.-]+", "-", cluster)[:60].strip("-")
-        return cls(new_dir(above, f"{datetime.now(UTC):{_STAMP}}-{name}"))
+        return cls(new_dir(above, f"{new_stamp()}-{name}"))
 
     def begin(self, **facts: object) -> None:
         """Write the plan: from now on the repair is under way. Raises Problem if another one of its cluster is."""

@@ -25,14 +25,15 @@ from balsad.ops.members import Seen
 from balsad.ops.problem import Problem
 from balsad.ops.v2_content import find_v2_content
 from balsad.repair.host_lock import HostLock
-from balsad.repair.host_script import archive_name, script_name
+from balsad.repair.host_script import archive_name
 from balsad.repair.hosts import HostWork
 from balsad.repair.journal import END, Journal
 from balsad.repair.living import Living
-from balsad.repair.new_data import write_hosts
+from balsad.repair.new_data import write_archives
 from balsad.repair.same_keys import check_same_keys
-from balsad.repair.steps import Outcome, Repair, Sentence, Step
+from balsad.repair.steps import Outcome, Repair, Step
 from balsad.repair.survivors import choose, db_of, survey
+from balsad.texts import Note
 
 SNAPSHOT: Final = "source.db"
 
@@ -64,14 +65,10 @@ class ClusterPlan:
     was_corrupt: bool = False
     """Whether the source had the alarm CORRUPT."""
 
-    @property
-    def new_hosts(self) -> list[MemberHost]:
-        return [host for host in self.hosts if host.name in self.members]
-
 
 def make_data(plan: ClusterPlan, snapshot: str, folder: str) -> ClusterPlan:
     """Write an archive for each member of the new cluster; gives the plan with what it will be. Raises Problem."""
-    made = write_hosts(snapshot, plan.new_hosts, folder, plan.token, plan.stamp)
+    made = write_archives(snapshot, [host for host in plan.hosts if host.name in plan.members], folder, plan.token)
     return replace(plan, revision=made.revision, made_id=f"{made.cluster_id:x}")
 
 
@@ -111,7 +108,7 @@ class NewCluster(Repair[ClusterPlan]):
         sentences, findings = [], []
         if plan.tail is not None:
             result |= {"source": plan.source, "tail": plan.tail}
-            sentences.append(Sentence("rebuild.tail", {"member": plan.source, "count": plan.tail}))
+            sentences.append(Note("rebuild.tail", {"member": plan.source, "count": plan.tail}))
         if plan.has_v2_keys:
             copy = {"path": self.journal.path("copy")}
             findings.append(Finding(id="v2-left", severity="info", about=plan.source, remedy="", facts=copy))
@@ -122,7 +119,7 @@ class NewCluster(Repair[ClusterPlan]):
         places = {"name": self.journal.cluster, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
         return Outcome(
             result=result,
-            sentences=(*sentences, Sentence("rebuild.done", places)),
+            sentences=(*sentences, Note("rebuild.done", places)),
             findings=tuple(findings),
             cluster_id=plan.new_cluster_id,
             known=plan.known,
@@ -202,6 +199,5 @@ class NewCluster(Repair[ClusterPlan]):
         # The source brought its alarms along. All have the same keys, so this one would only refuse every write.
         was_corrupt = "CORRUPT" in living.alarms().values()
         living.clear_alarm("CORRUPT")
-        made = (name(host.name) for host in self._hosts for name in (archive_name, script_name))
-        self.journal.discard(SNAPSHOT, *made)
+        self.journal.discard(SNAPSHOT, *map(archive_name, names))
         return replace(self.plan, new_cluster_id=f"{seen[0].cluster_id:x}", was_corrupt=was_corrupt)

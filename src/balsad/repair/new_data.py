@@ -1,4 +1,4 @@
-"""Data of a new cluster out of one snapshot: for each host an archive with its data dir, and a script.
+"""Data of a new cluster out of one snapshot: for each host an archive with its data dir.
 
 All members start as one new cluster, under their names and peer URLs. Revisions go on far above the old ones, which
 count as compacted: whoever still holds an old revision is told to read anew, and takes no old answer for a new one.
@@ -10,7 +10,9 @@ import json
 import os
 import shutil
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
 from typing import Final
 
 from balsad.env.real import UnsyncedDisk
@@ -20,7 +22,7 @@ from balsad.ops.db_store import open_buckets
 from balsad.ops.errors import OpsError
 from balsad.ops.problem import Problem, reason
 from balsad.ops.restore import Restored, RestoreOptions, snapshot_restore
-from balsad.repair.host_script import archive_name, file_stem, write_script
+from balsad.repair.host_script import archive_name
 from balsad.storage import schema
 
 REVISIONS_AHEAD: Final = 1_000_000_000
@@ -38,43 +40,47 @@ def membership_in(path: str) -> Membership:
     return Membership(index=index, members=tuple(named), source=path)
 
 
-def has_hash(path: str) -> bool:
-    """A snapshot ends with a hash, the db file of a data dir does not."""
-    return os.path.getsize(path) % 512 == 32
+def restore_options(snapshot: str, name: str, members: Mapping[str, Sequence[str]], data_dir: str) -> RestoreOptions:
+    """The options for one of the members, whose peer URLs are given by name."""
+    return RestoreOptions(
+        snapshot_path=snapshot,
+        name=name,
+        data_dir=data_dir,
+        initial_cluster=",".join(f"{one}={url}" for one, urls in members.items() for url in urls),
+        initial_advertise_peer_urls=",".join(members[name]),
+        # A snapshot ends with a hash. The db file of a data dir does not: all its pages are looked at instead.
+        skip_hash_check=os.path.getsize(snapshot) % 512 != 32,
+    )
 
 
-def write_hosts(snapshot: str, hosts: Sequence[MemberHost], folder: str, token: str, stamp: str) -> Restored:
-    """Write an archive and a script for each host into `folder`; gives what the new cluster is. Raises Problem."""
-    initial = ",".join(f"{host.name}={url}" for host in hosts for url in host.peer_urls)
+def write_archives(snapshot: str, hosts: Sequence[MemberHost], folder: str, token: str) -> Restored:
+    """Write an archive for each host into `folder`; gives what the new cluster is. Raises Problem."""
+    members = {host.name: host.peer_urls for host in hosts}
     try:
-        for host in hosts:
-            scratch = os.path.join(folder, f"data-{file_stem(host.name)}")
-            shutil.rmtree(scratch, ignore_errors=True)  # of a run that was killed
-            try:
-                done = snapshot_restore(
-                    RestoreOptions(
-                        snapshot_path=snapshot,
-                        name=host.name,
-                        data_dir=scratch,
-                        initial_cluster=initial,
-                        initial_advertise_peer_urls=",".join(host.peer_urls),
-                        initial_cluster_token=token,
-                        bump_revision=REVISIONS_AHEAD,
-                        mark_compacted=True,
-                        # The db file of a data dir has no hash behind it: all its pages are looked at instead.
-                        skip_hash_check=not has_hash(snapshot),
-                    ),
-                    disk=UnsyncedDisk(),
+        for name in members:
+            with packed(os.path.join(folder, archive_name(name))) as data_dir:
+                options = restore_options(snapshot, name, members, data_dir)
+                options = replace(
+                    options, initial_cluster_token=token, bump_revision=REVISIONS_AHEAD, mark_compacted=True
                 )
-                pack(scratch, os.path.join(folder, archive_name(host.name)))
-            finally:
-                shutil.rmtree(scratch, ignore_errors=True)
-            write_script(host, folder, stamp)
+                done = snapshot_restore(options, disk=UnsyncedDisk())
     except OSError as error:
         raise Problem("system", path=error.filename or folder, reason=reason(error)) from error
     except OpsError as error:
         raise Problem("does-not-restore", member=snapshot, reason=str(error)) from error
     return done
+
+
+@contextmanager
+def packed(archive: str) -> Iterator[str]:
+    """A path for a data dir, which the block makes; it is packed then, and removed."""
+    data_dir = f"{archive}.data"
+    shutil.rmtree(data_dir, ignore_errors=True)  # of a run that was killed
+    try:
+        yield data_dir
+        pack(data_dir, archive)
+    finally:
+        shutil.rmtree(data_dir, ignore_errors=True)
 
 
 def pack(data_dir: str, path: str) -> None:

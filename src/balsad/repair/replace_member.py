@@ -9,12 +9,13 @@ that does not answer yet would take the quorum from a cluster of one.
 
 from __future__ import annotations
 
-import os
 import re
 import shlex
 import shutil
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Final
 
 from balsad.client.messages import Member
@@ -28,13 +29,15 @@ from balsad.ops.seed import NotYetMemberError, seed_member
 from balsad.repair.host_lock import HostLock
 from balsad.repair.host_script import archive_name, script_name
 from balsad.repair.hosts import HostWork
-from balsad.repair.new_data import pack
+from balsad.repair.new_data import packed
 from balsad.repair.same_keys import check_same_keys
-from balsad.repair.steps import Outcome, Repair, Sentence, Step
+from balsad.repair.steps import Outcome, Repair, Step
 from balsad.repair.survivors import term_at
 from balsad.storage import StorageError
+from balsad.texts import Note
 
 BACKUP: Final = "before.db"
+_SEED: Final = "seed.db"
 
 
 def find_member(seen: Sequence[Seen], name: str, peer_url: str = "") -> tuple[Seen, list[Seen]]:
@@ -165,10 +168,10 @@ class ReplaceMember(Repair[MemberPlan]):
 
     def outcome(self) -> Outcome:
         plan, host = self.plan, self._host
-        done = Sentence("member.done", {"name": plan.member, "aside": host.aside, "host": host.place})
+        done = Note("member.done", {"name": plan.member, "aside": host.aside, "host": host.place})
         if plan.print:
             script = shlex.quote(script_name(plan.member))
-            done = Sentence("member.printed", {"name": plan.member, "path": plan.print, "script": script})
+            done = Note("member.printed", {"name": plan.member, "path": plan.print, "script": script})
         return Outcome(result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.aside}, sentences=(done,))
 
     def _others(self) -> list[Seen]:
@@ -198,10 +201,8 @@ class ReplaceMember(Repair[MemberPlan]):
 
         def remove() -> bool | None:
             if any(self.plan.old_id == one.ID for one in self._members()):
-                try:
+                with suppress(MemberNotFoundError):
                     living.run(cluster.remove(self.plan.old_id, timeout=living.timeout_s))
-                except MemberNotFoundError:
-                    pass
             return True
 
         def add() -> int | None:
@@ -217,28 +218,22 @@ class ReplaceMember(Repair[MemberPlan]):
 
     def _make_data(self) -> None:
         """A data dir out of the leader's snapshot, packed."""
-        new_id = self.plan.new_id
-        scratch, snapshot = self.journal.path("data"), self.journal.path("seed.db")
+        snapshot = self.journal.path(_SEED)
 
         def make() -> int | None:
-            shutil.rmtree(scratch, ignore_errors=True)
             leader = self.living.leader()
-            assert leader.status is not None
             self.living.save(leader, snapshot)
             try:
-                cluster_id = leader.status.header.cluster_id
-                return seed_member(
-                    snapshot, scratch, new_id, cluster_id, term_of=lambda index: self._term_of(leader.name, index)
-                )
+                with packed(self._archive) as data_dir:
+                    term_of = partial(self._term_of, leader.name)
+                    return seed_member(snapshot, data_dir, self.plan.new_id, leader.cluster_id, term_of=term_of)
             except NotYetMemberError:
                 return None
             except OpsError as error:
                 raise Problem("does-not-restore", member=leader.name, reason=str(error)) from error
 
         self.living.until("snapshot", make)
-        pack(scratch, self._archive)
-        shutil.rmtree(scratch)
-        os.unlink(snapshot)
+        self.journal.discard(_SEED)
 
     def _term_of(self, leader: str, index: int) -> int:
         """The term of an entry, from the log on the leader's host; 0 where that host is not known."""
@@ -258,10 +253,8 @@ class ReplaceMember(Repair[MemberPlan]):
         living, new_id = self.living, self.plan.new_id
 
         def promote() -> bool:
-            try:
+            with suppress(MemberNotLearnerError):  # done by a run that was killed
                 living.run(living.client.cluster.promote(new_id, timeout=living.timeout_s))
-            except MemberNotLearnerError:
-                pass  # done by a run that was killed
             return True
 
         living.until("promote", promote)

@@ -23,6 +23,7 @@ from balsad.ops.problem import REFUSED, Problem, reason
 from balsad.repair.host_lock import HostLock
 from balsad.repair.journal import END, Journal
 from balsad.repair.living import Living
+from balsad.texts import Note
 
 P = TypeVar("P")
 Facts = Mapping[str, Any]
@@ -38,20 +39,12 @@ class Step:
     """Values for its text, `step.ID`."""
 
 
-@dataclass(frozen=True, slots=True)
-class Sentence:
-    """A text by its id, with the values for its places."""
-
-    id: str
-    places: Facts = field(default_factory=dict)
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
     """The end of a repair, for people and for programs."""
 
     result: Facts
-    sentences: tuple[Sentence, ...]
+    sentences: tuple[Note, ...]
     findings: tuple[Finding, ...] = ()
     cluster_id: str = ""
     """The new id of a cluster that was made anew."""

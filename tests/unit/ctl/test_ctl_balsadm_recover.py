@@ -1,4 +1,4 @@
-"""`balsadm recover space --keep`: how much history stays."""
+"""`balsadm recover space --keep`: how much history stays. `recover clean`: which old data does."""
 
 from __future__ import annotations
 
@@ -45,3 +45,22 @@ def test_a_cluster_that_tells_no_times_keeps_none_by_time() -> None:
         answer = balsadm("recover", "space", "--keep", "10m", "--yes", "--endpoints", member.endpoint)
 
     assert (answer.code, "--keep" in answer.error) == (2, True)
+
+
+def test_all_old_data_is_removed_unless_somebody_repairs_the_host(tmp_path: Path) -> None:
+    aside, lock = tmp_path / "data" / "member.20201218-151200", tmp_path / "data" / "repair.lock"
+    aside.mkdir(parents=True)
+    lock.symlink_to("alice@ops1 2020-12-18 15:12:00 UTC")
+    with Member(name="m1") as member:
+        (tmp_path / "clusters.toml").write_text(
+            f'[clusters.prod]\nendpoints = ["{member.url}"]\nhosts.m1 = {{ data-dir = "{aside.parent}" }}\n'
+        )
+
+        kept = balsadm("recover", "clean", "--older-than", "0s", "--yes")
+        assert (kept.code, "alice@ops1" in kept.error, aside.exists()) == (0, True, True), kept.error
+
+        lock.unlink()
+        assert balsadm("recover", "clean", "--older-than", "0s", "--dry-run").code == 0
+        assert aside.exists()
+        assert balsadm("recover", "clean", "--older-than", "0s", "--yes").code == 0
+        assert not aside.exists()

@@ -14,7 +14,7 @@ from balsad.client.messages import Member
 from balsad.ctl.balsadm.connection import page_tls
 from balsad.ctl.balsadm.frame import Run
 from balsad.doctor.checks import BACKUPS, CERTIFICATES, HASHES, MACHINE, METRICS, USERS, diagnose
-from balsad.doctor.facts import Facts, OpenRepair, address
+from balsad.doctor.facts import Facts, MemberFacts, OpenRepair, address
 from balsad.doctor.gather import Gatherer, members_of
 from balsad.errors import RequestError
 from balsad.ops.members import Seen, alarms
@@ -30,11 +30,7 @@ def look(run: Run, *, restarts: bool = False) -> tuple[Facts, list[Seen]]:
     """Ask all members; with `restarts` also what restarts those of older releases. Raises Problem without an answer."""
     run.needs_login = False
     seen = run.look()
-
-    def start_of(one: Seen) -> str:
-        return _start_command(run, one) if restarts or one.status is None else ""
-
-    facts = replace(first_facts(run), members=members_of(seen, start_of))
+    facts = replace(first_facts(run), members=_with_starts(run, seen, restarts=restarts))
     if any(member.leader_id for member in facts.members):
         raised = run.call(alarms(run.client))
         facts = replace(facts, alarms={f"{id:x}": alarm for id, alarm in raised.items()})
@@ -47,7 +43,7 @@ def silent_facts(run: Run, silence: Problem) -> Facts:
     if silence.id not in ("unreachable", "no-answer"):
         return facts
     seen = noted_members(run, str(silence.facts.get("reason", "-")))
-    return replace(facts, members=members_of(seen, lambda one: _start_command(run, one)))
+    return replace(facts, members=_with_starts(run, seen))
 
 
 def noted_members(run: Run, error: str) -> list[Seen]:
@@ -91,13 +87,23 @@ def _open_repair(run: Run) -> OpenRepair | None:
     return OpenRepair(id=known[0].id, is_running=known[0].is_held) if known else None
 
 
-def _start_command(run: Run, one: Seen) -> str:
+def _with_starts(run: Run, seen: Sequence[Seen], *, restarts: bool = False) -> tuple[MemberFacts, ...]:
+    """The members, with the command that starts each silent one; with `restarts`, each of an older release, too."""
+    members = members_of(seen)
+    newest = max((one.line for one in members), default=())
+    return tuple(
+        replace(one, start=_start_command(run, one)) if not one.answers or (restarts and one.line != newest) else one
+        for one in members
+    )
+
+
+def _start_command(run: Run, one: MemberFacts) -> str:
     """The command that starts a member from this machine, or restarts it; empty where it is not known what runs it."""
     # `status` seldom asks, and what looks at hosts takes a third of its start.
     from balsad.inventory.hosts import start_of
 
-    settings, runs = run.connection.host_settings(one.name), one.status is not None
-    return start_of(one.name, one.member.peerURLs, settings, are_pods=lambda: _are_pods(run), runs=runs)
+    settings = run.connection.host_settings(one.name)
+    return start_of(one.name, one.peer_urls, settings, are_pods=lambda: _are_pods(run), runs=one.answers)
 
 
 def _are_pods(run: Run) -> bool:

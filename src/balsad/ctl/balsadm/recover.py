@@ -20,7 +20,8 @@ from balsad.ops.state_dir import state_dir
 from balsad.ops.times import seconds_of, time_of
 from balsad.repair.contents import shares
 from balsad.repair.free_space import FreeSpace, plan_space
-from balsad.repair.journal import refuse_second, unfinished
+from balsad.repair.host_lock import HostLock
+from balsad.repair.journal import new_stamp, refuse_second, unfinished
 from balsad.repair.leftovers import Leftover, of_journals, on_host
 from balsad.repair.replace_member import MemberPlan, ReplaceMember, find_member, old_version, refuse_host_of_another
 from balsad.states.moments import revision_at
@@ -151,7 +152,8 @@ def clean(run: Run) -> None:
     """Raises Problem while a repair of the cluster is not over: it may need that data."""
     repairs, now = state_dir(os.environ, "repairs"), datetime.now(UTC)
     refuse_second(repairs, run.connection.title)
-    keep = timedelta(seconds=seconds_of(run.flags.text("older-than")))
+    age = run.flags.text("older-than")
+    keep = timedelta(seconds=0 if age == "0s" else seconds_of(age))
     run.check_cluster()
     found = of_journals(repairs, run.connection.title)
     found += [one for each in on_all(run.look(), lambda seen: _leftovers(run, seen)) for one in each]
@@ -168,7 +170,7 @@ def clean(run: Run) -> None:
     run.table(("host", "file", "bytes", "state"), rows, header=True)
     total = humanize_bytes(sum(one.size for one in old))
     if not old:
-        run.say("clean.all-new", age=run.flags.text("older-than"))
+        run.say("clean.all-new", age=age)
         return
     run.agree([run.text("step.clean", count=len(old), size=total)])
     for one in old:
@@ -177,10 +179,12 @@ def clean(run: Run) -> None:
 
 
 def _leftovers(run: Run, seen: Seen) -> list[Leftover]:
-    """A host that cannot be asked keeps what it has, and is named."""
+    """A host that cannot be asked keeps what it has, and is named; so does one that somebody else repairs."""
     settings = {"stop": "true", "start": "true", **run.connection.host_settings(seen.name)}  # nothing is stopped
     try:
-        return on_host(find_host(seen.name, seen.member.peerURLs, settings))
+        host = find_host(seen.name, seen.member.peerURLs, settings)
+        HostLock(host, new_stamp()).refuse_taken()
+        return on_host(host)
     except Problem as problem:
         run.note(f"problem.{problem.id}", **problem.facts)
         return []

@@ -11,7 +11,6 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
 
 from balsad.client.messages import Member
 from balsad.ctl.balsadm import repairs
@@ -24,12 +23,12 @@ from balsad.inventory.members import KnownMember, Membership, newest
 from balsad.ops.members import Seen
 from balsad.ops.problem import REFUSED, USAGE, Problem
 from balsad.ops.times import time_words
-from balsad.repair.host_script import archive_name, script_name
+from balsad.repair.host_script import archive_name, script_name, write_script
 from balsad.repair.hosts import HostWork
-from balsad.repair.journal import Journal
+from balsad.repair.journal import Journal, new_stamp
 from balsad.repair.living import Living
 from balsad.repair.new_cluster import ClusterPlan, NewCluster, make_data
-from balsad.repair.new_data import membership_in, write_hosts
+from balsad.repair.new_data import membership_in, write_archives
 from balsad.repair.search import HostSearch, is_outdated, newest_log, with_strays
 from balsad.repair.survivors import Survivor
 
@@ -236,6 +235,7 @@ def _known_members(run: Run, living: Living, elsewhere: HostSearch | Membership)
     answers = living.memberships([*run.connection.endpoints, *run.other_urls])
     found = newest([*answers, *noted], run.noted_id)
     if found is not None:
+        _refuse_gone_that_answers(run, found, answers)
         found = with_strays(found, answers)
     elif isinstance(elsewhere, Membership):
         found = elsewhere
@@ -247,6 +247,14 @@ def _known_members(run: Run, living: Living, elsewhere: HostSearch | Membership)
     if found is None or not found.members:
         raise Problem("no-members-known", code=USAGE, name=run.connection.title)
     return found
+
+
+def _refuse_gone_that_answers(run: Run, known: Membership, answers: Sequence[Membership]) -> None:
+    """Its log may be the newest, and it would go on serving beside the new cluster. Raises Problem."""
+    places = {one.told_by: one.source for one in answers if one.cluster_id == known.cluster_id}
+    for one in known.members:
+        if one.name in run.flags.texts("gone") and one.id in places:
+            raise Problem("gone-answers", code=REFUSED, name=one.name, endpoint=places[one.id])
 
 
 def _hosts(run: Run, known: Membership) -> tuple[list[MemberHost], list[str]]:
@@ -285,8 +293,10 @@ def print_hosts(run: Run, path: str) -> None:
         run.agree([run.text("step.print-data", member=one.name, path=folder) for one in members])
     os.makedirs(folder, mode=0o700, exist_ok=True)
     hosts = [noted_host(one.name, one.peer_urls, run.connection.host_settings(one.name)) for one in members]
-    stamp = datetime.now(UTC).strftime("%Y%m%d-%H%M%S")
-    made = write_hosts(path, hosts, folder, f"restored-{stamp}", stamp)
+    stamp = new_stamp()
+    made = write_archives(path, hosts, folder, f"restored-{stamp}")
+    for host in hosts:
+        write_script(host, folder, stamp)
     run.result.update(path=folder, revision=made.revision, members=[one.name for one in members])
     run.say("restore.printed", count=len(hosts), path=folder, revision=made.revision)
     unknown_dir = run.text("restore.data-there")

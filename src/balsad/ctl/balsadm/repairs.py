@@ -124,7 +124,7 @@ def _end(run: Run, outcome: Outcome, living: Living) -> None:
     run.result.update(outcome.result)
     run.report(*outcome.findings)
     for sentence in outcome.sentences:
-        run.say(sentence.id, **sentence.places)
+        run.say(sentence.text_id, **sentence.facts)
     with suppress(RequestError):
         _note_members(run, living, outcome)
 

@@ -14,8 +14,8 @@ from balsad.ctl.balsadm.stored import snapshot_file
 from balsad.ctl.go_text import bytes_of
 from balsad.ops.errors import OpsError
 from balsad.ops.problem import USAGE, Problem
-from balsad.ops.restore import RestoreOptions, snapshot_restore
-from balsad.repair.new_data import has_hash
+from balsad.ops.restore import snapshot_restore
+from balsad.repair.new_data import restore_options
 from balsad.states import FileState
 
 _WAYS = ("to-dir", "prefix", "print")
@@ -51,16 +51,8 @@ def _to_dir(run: Run, path: str) -> None:
         raise Problem("folder-not-empty", code=USAGE, path=data_dir)
     if run.flags.on("dry-run"):  # a new folder needs no consent
         run.agree([run.text("step.to-dir", member=name, path=data_dir)])
-    options = RestoreOptions(
-        snapshot_path=path,
-        name=name,
-        data_dir=data_dir,
-        initial_cluster=",".join(f"{one}={url}" for one, urls in members.items() for url in urls),
-        initial_advertise_peer_urls=",".join(members[name]),
-        skip_hash_check=not has_hash(path),
-    )
     try:
-        done = snapshot_restore(options)
+        done = snapshot_restore(restore_options(path, name, members, data_dir))
     except OpsError as error:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error
     run.result.update(path=data_dir, revision=done.revision, name=name)

@@ -139,5 +139,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.keys-differ": "The members of {name} do not have the same keys, and their logs do not tell whose are right. Nothing was changed. See who differs: balsadm doctor hash-differs. Then name a member with the right keys: --from NAME",
     "problem.source-broken": "The data of {member} does not restore: {reason}. No data was replaced, and etcd stays stopped on all hosts. Run the command again with another source: --from NAME, for the member with the next best log, or --from latest",
     "problem.host-silent": "The host of {member}, {host}, does not answer: {reason}. Its etcd may still run beside the new cluster, so nothing was changed. If it will not come back: --gone {member}",
+    "problem.gone-answers": "{name} is not gone: it answers at {endpoint}, and may have the newest data. Nothing was changed. To leave it out of the new cluster, name the others with --only; if its host cannot be reached, stop its etcd first.",
     "problem.no-members-known": "No member of {name} answers, and no host is known that could tell who they are. Name them: --members NAME=http://HOST:2380,...",
 }

@@ -139,5 +139,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.keys-differ": "{name} 各成员的键不一致，而日志无法说明哪一个是正确的。未做任何更改。查看哪些成员不一致：balsadm doctor hash-differs。然后指定键正确的成员：--from NAME",
     "problem.source-broken": "{member} 的数据无法恢复：{reason}。没有替换任何数据，所有主机上的 etcd 仍处于停止状态。请换一个数据来源再次运行该命令：--from NAME（日志次新的成员），或 --from latest",
     "problem.host-silent": "{member} 的主机 {host} 没有响应：{reason}。它的 etcd 可能仍在新集群旁运行，因此未做任何更改。如果它不会恢复：--gone {member}",
+    "problem.gone-answers": "{name} 并未丢失：它在 {endpoint} 有响应，而且可能拥有最新的数据。未做任何更改。如果不希望它加入新集群，请用 --only 列出其余成员；如果无法连接其主机，请先停止它的 etcd。",
     "problem.no-members-known": "{name} 没有成员响应，也没有已知主机能说明成员。请指明：--members NAME=http://HOST:2380,...",
 }
