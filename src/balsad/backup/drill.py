@@ -10,6 +10,7 @@ the member's memory is given back. Requests and the answer are lines of JSON:
 
 from __future__ import annotations
 
+import errno
 import gc
 import json
 import logging
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 PAGE_KEYS: Final = 2000
 LOOKS_MAX: Final = 2000
 _EVERYTHING: Final = b"\0"
+_FULL: Final = os.strerror(errno.ENOSPC).lower()
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +71,7 @@ class Drill:
         pages: bool = True,
         read_all: bool = False,
     ) -> Verdict:
-        """Restore a db file beside itself. Raises Problem if it does not restore.
+        """Restore a db file beside itself. Raises Problem: `does-not-restore`, or `system` if the disk is full.
 
         `ask_live` is called meanwhile: the restored keys are compacted as far as its hash was.
         `pages`: look at every page of the file, in use or not. `read_all`: ask for every key.
@@ -79,6 +81,8 @@ class Drill:
         self._send(0 if live is None else live.compacted)
         lines = self._process.communicate()[0].splitlines()
         answer = json.loads(lines[-1]) if lines else {"problem": f"exit code {self._process.returncode}"}
+        if _FULL in answer.get("problem", "").lower():  # says nothing about the file
+            raise Problem("system", path=os.path.dirname(path), reason=_FULL)
         if "problem" in answer:
             raise Problem("does-not-restore", member="-", reason=answer["problem"])
         return Verdict(**answer)

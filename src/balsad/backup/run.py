@@ -243,6 +243,8 @@ class BackupRun:
             return drill.run(path, draft.revision, ask_live, expect, pages=thorough, read_all=thorough)
         except Problem as problem:
             self._spool.clear()
+            if problem.id == "system":
+                raise Problem("spool", path=self._spool.folder, reason=problem.facts["reason"]) from problem
             raise Problem("does-not-restore", member=member, reason=problem.facts["reason"]) from problem
 
     def _send_parts(self, draft: Manifest) -> list[FileFacts]:

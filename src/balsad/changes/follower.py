@@ -232,6 +232,7 @@ class Follower:
     def _work(self, client: Client, loop: SmallLoop, number: int) -> None:
         """Follow until `stop`, or until another follower takes the turn."""
         options, store = self._options, self._store
+        self._trouble = ""  # it is about to say that it follows: an error that is still there must come after that
         is_over, replaced = threading.Event(), threading.Event()
         outbox = Outbox(options.folder, store, options.packer, self._tell, options.limit_bytes)
         chores = self._save_full, self._prove, self._tell

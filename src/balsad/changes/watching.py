@@ -173,7 +173,9 @@ class Watching:
                 elif ended.reason:
                     raise error_of_reason(ended.reason)
                 return
-            self._is_told = False
+            if self._is_told:
+                self._is_told = False
+                self._tell("back")
             if gathering.new_leases:
                 self._ask_ttls()
             if gathering.bytes > _BYTES_MAX:

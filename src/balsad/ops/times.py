@@ -6,6 +6,8 @@ from datetime import UTC, datetime, time, timedelta
 
 from balsad.ops.problem import USAGE, Problem
 
+_SECONDS_MAX = 1000 * 365 * 86400
+
 
 def seconds_of(text: str) -> float:
     """A stretch of time: `90s`, `2h`, `7d`, `2w`. Raises Problem."""
@@ -16,7 +18,7 @@ def seconds_of(text: str) -> float:
         seconds = float(text[:-1]) * unit if unit else parse_duration(text) / 1e9
     except ValueError:
         seconds = -1
-    if seconds <= 0:
+    if not 0 < seconds < _SECONDS_MAX:
         raise Problem("time", code=USAGE, text=text)
     return seconds
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final
 
 from balsad.client.codec import decode
@@ -41,19 +42,17 @@ class FileState:
         """Raises Problem, for what is no such file or a revision that it does not have."""
         self.source = os.path.abspath(path)
         self._path = db_path(path)
-        try:
-            # An unpacked copy has no name any more, and lasts as long as it is open.
-            with opened_snapshot(self._path) as plain:
-                self._database = open_db(real_env().disk, plain)
-        except OpsError as error:
-            raise Problem("no-db-file", code=USAGE, path=self._path, reason=str(error)) from error
+        # An unpacked copy has no name any more, and lasts as long as it is open.
+        with reading(self._path), opened_snapshot(self._path) as plain:
+            self._database = open_db(real_env().disk, plain)
         self._view = self._database.view
         if os.path.isdir(path) and _is_locked(self._path):
             self.close()
             raise Problem("runs-on-it", code=REFUSED, path=path)
         if schema.KEY not in self._view.buckets:
             raise Problem("no-db-file", code=USAGE, path=self._path, reason="it has no keys of etcd v3")
-        newest = max(last_revision(self._view), self.compacted, 1)
+        with reading(self._path):
+            newest = max(last_revision(self._view), self.compacted, 1)
         if revision > newest:
             raise Problem("future-revision", code=USAGE, revision=revision, newest=newest)
         if revision and revision < self.compacted:
@@ -73,11 +72,12 @@ class FileState:
 
     async def keys(self, prefix: bytes) -> dict[bytes, int]:
         found: dict[bytes, bytes] = {}
-        for key, row in self._pass(prefix):
-            if len(row) > _REVISION_BYTES:
-                found.pop(key, None)
-            else:
-                found[key] = row
+        with reading(self._path):
+            for key, row in self._pass(prefix):
+                if len(row) > _REVISION_BYTES:
+                    found.pop(key, None)
+                else:
+                    found[key] = row
         self._rows, self._prefix = found, prefix
         return {key: int.from_bytes(found[key][:8], "big") for key in sorted(found)}
 
@@ -90,7 +90,8 @@ class FileState:
         return {key: self._read(row) for key, row in rows if row is not None}
 
     async def history(self, key: bytes, limit: int) -> list[Version]:
-        rows = [row for found, row in self._pass(key, whole=True) if found == key]
+        with reading(self._path):
+            rows = [row for found, row in self._pass(key, whole=True) if found == key]
         # A compaction may leave rows for a while that nobody can read any more.
         gone = sum(1 for row in rows if int.from_bytes(row[:8], "big") <= self.compacted)
         if gone:
@@ -126,6 +127,15 @@ class FileState:
                         return
                     yield rows[start : start + size], row
                 at = value + value_size
+
+
+@contextmanager
+def reading(path: str) -> Iterator[None]:
+    """Raise what is broken in a db file as a Problem: a page is only looked at when it is needed."""
+    try:
+        yield
+    except (OpsError, StorageError) as error:
+        raise Problem("no-db-file", code=USAGE, path=path, reason=str(error)) from error
 
 
 def log_ahead(data_dir: str) -> int:

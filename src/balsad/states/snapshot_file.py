@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import bz2
 import gzip
+import hashlib
 import lzma
 import os
 import tarfile
@@ -30,6 +31,7 @@ _PIECE_BYTES: Final = 64 << 10
 _BOLT: Final = bytes.fromhex("edda0ced")
 _BOLT_AT: Final = 16
 _TAR_AT: Final = 257
+_HASH_BYTES: Final = 32
 _STREAMS: Final = {
     b"\x1f\x8b": "gzip",
     b"\x28\xb5\x2f\xfd": "zstd",
@@ -59,6 +61,19 @@ def opened_snapshot(path: str) -> Iterator[str]:
         yield _unpack(path, scratch)
 
 
+def check_hash(path: str, given: str) -> None:
+    """Compare a db file with the SHA-256 that `snapshot save` puts behind its pages, if it has one. Raises Problem."""
+    if _kind_of(path) != "db" or (left := os.path.getsize(path)) % _HEAD_BYTES != _HASH_BYTES:
+        return
+    digest = hashlib.sha256()
+    with open(path, "rb") as file:
+        while left > _HASH_BYTES and (piece := file.read(min(_PIECE_BYTES, left - _HASH_BYTES))):
+            digest.update(piece)
+            left -= len(piece)
+        if file.read() != digest.digest():
+            raise Problem("snapshot-damaged", path=given)
+
+
 def _unpack(path: str, scratch: str) -> str:
     """Layer by layer. What nobody knows stays as it is: whoever opens it says what is wrong. Raises Problem."""
     found = path
@@ -66,6 +81,8 @@ def _unpack(path: str, scratch: str) -> str:
         kind = _kind_of(found)
         if kind in _OTHERS.values():
             raise Problem(f"snapshot-{kind}", code=USAGE, path=path)
+        if not os.path.getsize(found):
+            raise Problem("no-db-file", code=USAGE, path=path, reason="it is empty")
         if kind in ("db", ""):
             break
         below = os.path.join(scratch, f"{layer}")

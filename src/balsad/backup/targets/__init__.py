@@ -11,8 +11,13 @@ from typing import Any, Final, Protocol
 
 from balsad.ops.problem import USAGE, Problem
 
-EMPTY: Final = frozenset((".", "..", "lost+found"))
-"""Names in the folder of a disk to which nobody wrote."""
+ASIDE: Final = ".aside-"
+"""The beginning of a file's name while it is written."""
+
+
+def is_listed(name: str) -> bool:
+    """Whether a name in a folder counts: not a file that is being written, `lost+found` or a filer's `.snapshot`."""
+    return not name.startswith(".") and name != "lost+found"
 
 
 @dataclass(frozen=True, slots=True)

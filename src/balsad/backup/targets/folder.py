@@ -8,15 +8,16 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from balsad.backup.targets import EMPTY, Item
+from balsad.backup.targets import ASIDE, Item, is_listed
 from balsad.env.portable import sync
 from balsad.ops.problem import Problem, os_errors_as, reason
+from balsad.ops.state_dir import STALE_S
 
-_ASIDE: Final = ".aside-"
 # Some file systems have no hard links.
 _NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS)
 
@@ -32,7 +33,7 @@ class FolderTarget:
     def put_new(self, name: str, data: bytes) -> bool:
         path = os.path.join(self.path, name)
         folder = os.path.dirname(path)
-        aside = os.path.join(folder, _ASIDE + os.urandom(8).hex())
+        aside = os.path.join(folder, ASIDE + os.urandom(8).hex())
         with self._problems():
             os.makedirs(folder, mode=0o700, exist_ok=True)
             try:
@@ -58,11 +59,12 @@ class FolderTarget:
         start = os.path.join(self.path, os.path.dirname(prefix))
         with self._problems():
             os.stat(self.path)
-            for folder, _, names in os.walk(start, onerror=_raise_unless_gone):
-                for name in names:
+            for folder, below, names in os.walk(start, onerror=_raise_unless_gone):
+                below[:] = filter(is_listed, below)
+                for name in filter(is_listed, names):
                     path = os.path.join(folder, name)
                     relative = os.path.relpath(path, self.path)
-                    if relative.startswith(prefix) and not name.startswith(_ASIDE):
+                    if relative.startswith(prefix):
                         with contextlib.suppress(FileNotFoundError):
                             found.append(Item(relative, os.stat(path).st_size))
         return sorted(found, key=lambda item: item.name)
@@ -74,6 +76,9 @@ class FolderTarget:
                     os.unlink(os.path.join(self.path, name))
             for folder in sorted({os.path.dirname(name) for name in names} - {""}):
                 with contextlib.suppress(OSError):
+                    for left in Path(self.path, folder).glob(f"{ASIDE}*"):
+                        if time.time() - left.stat().st_mtime > STALE_S:  # of a run that was killed
+                            left.unlink()
                     os.rmdir(os.path.join(self.path, folder))  # only if it is empty
 
     def _give_name(self, aside: str, path: str) -> bool:
@@ -99,7 +104,7 @@ class FolderTarget:
                 os.makedirs(self.path, mode=0o700, exist_ok=True)
         if not os.path.isdir(self.path):
             raise Problem("no-folder", path=self.path)
-        if was_used and not set(os.listdir(self.path)) - EMPTY:
+        if was_used and not any(map(is_listed, os.listdir(self.path))):
             raise Problem("target-empty", url=self.path)
 
     @contextlib.contextmanager

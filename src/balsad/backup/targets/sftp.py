@@ -20,7 +20,7 @@ from functools import cache, cached_property
 from typing import Any, Final, TypeVar
 from urllib.parse import unquote, urlsplit
 
-from balsad.backup.targets import EMPTY, Item
+from balsad.backup.targets import ASIDE, Item, is_listed
 from balsad.ops.members import why_unreachable
 from balsad.ops.problem import USAGE, Problem, extra_package
 
@@ -31,7 +31,6 @@ ALIVE_S: Final = 15
 """Packing the next part takes a while: firewalls forget a connection on which nothing is said."""
 SYSTEM_KNOWN_HOSTS: Final = "/etc/ssh/ssh_known_hosts"
 _BLOCK_BYTES: Final = 4 << 20
-_ASIDE: Final = ".aside-"
 
 
 @cache
@@ -130,7 +129,7 @@ class SftpTarget:
     async def _put_new(self, client: Any, path: str, data: bytes) -> bool:
         ssh = self._ssh
         folder = posixpath.dirname(path)
-        aside = f"{folder}/{_ASIDE}{os.urandom(8).hex()}"
+        aside = f"{folder}/{ASIDE}{os.urandom(8).hex()}"
         if not await client.exists(folder):
             await self._make_folders(client, posixpath.relpath(folder, self._folder).split("/"))
         try:
@@ -188,7 +187,7 @@ class SftpTarget:
         found: Items = []
         for entry in entries:
             name = posixpath.join(folder, entry.filename)
-            if entry.filename in (".", "..") or entry.filename.startswith(_ASIDE):
+            if not is_listed(entry.filename):
                 continue
             if entry.attrs.type == self._ssh.FILEXFER_TYPE_DIRECTORY:
                 found += await self._walk(client, name)
@@ -216,7 +215,7 @@ class SftpTarget:
         names = self._run(look)
         if names is None:
             raise Problem("no-folder", path=self.url)
-        if was_used and not set(names) - EMPTY:
+        if was_used and not any(map(is_listed, names)):
             raise Problem("target-empty", url=self.url)
 
     def _at(self, name: str) -> str:

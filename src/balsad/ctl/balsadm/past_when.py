@@ -30,6 +30,7 @@ from balsad.states import FileState, LiveState, State, Version
 from balsad.states.file import log_ahead
 from balsad.states.moments import revision_at
 from balsad.states.objects import ROOT
+from balsad.states.snapshot_file import check_hash
 
 BACKUP: Final = "backup:"
 FILE: Final = "file:"
@@ -137,6 +138,8 @@ def _file(files: ExitStack, run: Run, when: str) -> State:
                 path = whole
             except Problem:
                 run.note("past.log-ahead", count=count, path=path)
+    else:
+        check_hash(path, path)
     return files.enter_context(closing(FileState(path, revision)))
 
 

@@ -17,10 +17,11 @@ from balsad.ctl.balsadm import backup_settings as settings
 from balsad.ctl.balsadm.frame import Run
 from balsad.env.real import real_env
 from balsad.ops.db_file import open_db
-from balsad.ops.errors import OpsError
 from balsad.ops.problem import USAGE, Problem
 from balsad.ops.state_dir import scratch_dir
 from balsad.ops.times import time_of, time_words
+from balsad.states.file import reading
+from balsad.states.snapshot_file import check_hash, opened_snapshot
 
 _LATEST: Final = ("", LATEST)
 _BROKEN: Final = ("part-missing", "part-altered", "backup-altered")
@@ -43,13 +44,10 @@ def snapshot_file(run: Run, name: str, when: str = "") -> Iterator[str]:
     if when and os.path.exists(name):
         raise Problem("at-of-file", code=USAGE, path=name)
     if os.path.isfile(name):
-        from balsad.states.snapshot_file import opened_snapshot
-
         with opened_snapshot(name) as path:
-            try:
+            with reading(name):
                 open_db(real_env().disk, path).close()
-            except OpsError as error:
-                raise Problem("no-db-file", code=USAGE, path=name, reason=str(error)) from error
+            check_hash(path, name)
             yield path
     elif os.path.isdir(os.path.join(name, "member")):
         with db_of_data_dir(name) as path:

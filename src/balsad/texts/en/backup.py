@@ -74,6 +74,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.snapshot-zip-password": "{path} is a zip file with a password. Unpack it first: unzip {path}",
     "problem.snapshot-changes": "{path} has changes only, by etcd-backup-restore. Take the full snapshot before it: its name begins with Full-",
     "problem.snapshot-none-inside": "There is no snapshot of an etcd in {path}, but: {names}",
+    "problem.snapshot-damaged": "{path} was damaged after it was saved: its SHA-256 is another. Take another snapshot. To read it all the same, cut the hash off a copy: truncate -s -32 COPY",
     "problem.snapshot-unpack": "{path} cannot be unpacked: {kind}: {reason}. Is it whole?",
     "problem.runs-here": "A backup is being made on this machine already.",
     "problem.member-silent": "{name} does not answer: {reason}. Without --from another member is taken.",

@@ -17,6 +17,7 @@ TEXTS: Final[dict[str, str]] = {
     "follow.ended-waiting": "Ended. The target lacks the last changes: they wait on this machine's disk until the next start.",
     "problem.service-ends": "{unit} is enabled, but it ends as soon as it starts. Mend the reason above, then run this command again.",
     "follow.trouble": "No changes are kept for the moment: {reason}",
+    "follow.back": "Changes are kept again.",
     "follow.target-away": "Changes wait on this machine's disk: {reason}",
     "follow.target-back": "The target has all changes again.",
     "follow.full-first": "Making the first full backup.",

@@ -74,6 +74,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.snapshot-zip-password": "{path} 是带密码的 zip 文件。请先解压：unzip {path}",
     "problem.snapshot-changes": "{path} 是 etcd-backup-restore 的增量文件，只包含变更。请使用它之前的完整快照：文件名以 Full- 开头",
     "problem.snapshot-none-inside": "{path} 中没有 etcd 快照，只有：{names}",
+    "problem.snapshot-damaged": "{path} 在保存之后已损坏：SHA-256 不一致。请换用其他快照。如仍要读取，可截掉副本末尾的哈希：truncate -s -32 COPY",
     "problem.snapshot-unpack": "无法解压 {path}：{kind}：{reason}。文件是否完整？",
     "problem.runs-here": "本机正在进行备份。",
     "problem.member-silent": "{name} 没有响应：{reason}。不加 --from 则使用其他成员。",

@@ -17,6 +17,7 @@ TEXTS: Final[dict[str, str]] = {
     "follow.ended-waiting": "已结束。目标中还缺少最后的变更：它们保存在本机磁盘上，下次启动时发送。",
     "problem.service-ends": "{unit} 已启用，但一启动就退出。请先排除上面的原因，再重新运行此命令。",
     "follow.trouble": "目前无法保存更改：{reason}",
+    "follow.back": "已恢复保存变更。",
     "follow.target-away": "更改暂存在本机磁盘上：{reason}",
     "follow.target-back": "备份位置已恢复，所有更改都已写入。",
     "follow.full-first": "正在做第一次完整备份。",
