@@ -12,7 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import ExitStack, closing, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, Generic, TypeVar
 
@@ -77,17 +77,27 @@ class _Threaded:
 class _File:
     """A db file, its states by the revision that was asked for (0: its newest), and what closes it."""
 
-    path: str
+    place: str
+    """Its lasting name: `backup:ID` or `file:PATH`."""
+    asked: str
+    """The name that it was asked for by, such as `backup:latest`."""
     notes: Sequence[Note]
     stack: ExitStack
-    newest: int
-    """The revision that was asked for when it was opened; later ones are not looked for in it."""
-    used: float = 0.0
-    states: dict[int, _Threaded] = field(default_factory=dict)
+    states: dict[int, _Threaded]
+    timer: asyncio.TimerHandle | None = None
+
+    def revision_of(self, when: str) -> int | None:
+        """The revision in this file that `when` means: 0 for the one it was opened for, None if it has none."""
+        if when in (self.place, self.asked):
+            return 0
+        name, revision = _split(when)
+        is_own = name in (self.asked, _split(self.place)[0])
+        # Later revisions than the one that it was opened for are not looked for in it.
+        return revision if is_own and 0 < revision <= self.states[0].revision else None
 
     async def at(self, revision: int) -> _Threaded:
         if revision not in self.states:
-            state = await asyncio.to_thread(FileState, self.path, revision)
+            state = await asyncio.to_thread(FileState, self.states[0].source, revision)
             self.stack.callback(state.close)
             self.states[revision] = _Threaded(state)
         return self.states[revision]
@@ -100,14 +110,12 @@ def _split(when: str) -> tuple[str, int]:
 
 
 class Past:
-    """Open files by their lasting names: `backup:ID` or `file:PATH`."""
+    """The files that are open, the one that was used last at the end."""
 
     def __init__(self, run: Run, client: Client) -> None:
         self._run = run
         self._client = client
-        self._files: dict[str, _File] = {}
-        self._names: dict[str, str] = {}
-        """Lasting names by the names that were asked for, such as `backup:latest`."""
+        self._files: list[_File] = []
         self._opening = asyncio.Lock()
 
     async def open(self, when: str, about: bytes) -> Opened:
@@ -117,32 +125,18 @@ class Past:
 
     async def _open(self, when: str, about: bytes) -> Opened:
         async with self._opening:
-            found = self._place_of(when)
-            if found is None:
+            file = next((one for one in reversed(self._files) if one.revision_of(when) is not None), None)
+            if file is None:
                 opened, stack = await asyncio.to_thread(self._open_now, when, about)
                 if not isinstance(opened.state, FileState):
                     stack.close()
                     living = opened.state.revision
                     return Opened(LiveState(self._client, living), opened.notes, str(living))
-                newest = opened.state.revision
-                file = _File(opened.state.source, opened.notes, stack, newest, states={0: _Threaded(opened.state)})
-                self._keep(opened.when, file, when)
-                found = opened.when, 0
-            place, revision = found
-            file = self._files[place]
-            file.used = time.monotonic()
-            return Opened(await file.at(revision), file.notes, f"{_split(place)[0]}@{revision}" if revision else place)
-
-    def _place_of(self, when: str) -> tuple[str, int] | None:
-        """The place of an open file that has this state, and the revision in it: 0 for the one it was opened for."""
-        place = self._names.get(when, when)
-        if place in self._files:
-            return place, 0
-        name, revision = _split(when)
-        name = self._names.get(name, name)
-        fitting = (place for place, one in self._files.items() if _split(place)[0] == name and revision <= one.newest)
-        place = next(fitting, "") if revision else ""
-        return (place, revision) if place else None
+                file = _File(opened.when, when, opened.notes, stack, {0: _Threaded(opened.state)})
+            self._use(file)
+            revision = file.revision_of(when) or 0
+            place = f"{_split(file.place)[0]}@{revision}" if revision else file.place
+            return Opened(await file.at(revision), file.notes, place)
 
     def _open_now(self, when: str, about: bytes) -> tuple[Opened, ExitStack]:
         with closing(Aside(self._run)) as aside, ExitStack() as files:
@@ -153,29 +147,22 @@ class Past:
             return Opened(state, aside.notes, place), files.pop_all()
         raise AssertionError("a state or an error")
 
-    def _keep(self, place: str, file: _File, asked: str) -> None:
-        self._drop(place)
-        while len(self._files) >= FILES_MAX:
-            self._drop(min(self._files, key=lambda name: self._files[name].used))
-        self._files[place] = file
-        self._names[asked] = place
-        asyncio.get_running_loop().call_later(STAY_S + 1, self._forget)
+    def _use(self, file: _File) -> None:
+        """Keep a file open for STAY_S from now, in place of the one that was not used for longest."""
+        if file.timer is not None:
+            file.timer.cancel()
+        file.timer = asyncio.get_running_loop().call_later(STAY_S, self._drop, file)
+        self._files = [*(one for one in self._files if one is not file), file]
+        for old in self._files[:-FILES_MAX]:
+            self._drop(old)
 
-    def _drop(self, place: str) -> None:
-        if place in self._files:
-            self._files.pop(place).stack.close()
-            self._names = {asked: name for asked, name in self._names.items() if name != place}
-
-    def _forget(self) -> None:
-        before = time.monotonic() - STAY_S
-        for place in [place for place, file in self._files.items() if file.used < before]:
-            self._drop(place)
-        if self._files:
-            asyncio.get_running_loop().call_later(STAY_S, self._forget)
+    def _drop(self, file: _File) -> None:
+        self._files = [one for one in self._files if one is not file]
+        file.stack.close()
 
     def close(self) -> None:
-        for place in list(self._files):
-            self._drop(place)
+        for file in self._files:
+            self._drop(file)
 
 
 class _Slow(Generic[T]):
