@@ -76,8 +76,7 @@ def _recover(run: Run, living: Living) -> None:
         if not wanted or wanted in known.names:
             _from_survivor(run, living, journal, search, known)
             return
-    with snapshot_file(run, wanted) as path:
-        rebuild(run, path, wanted)
+    rebuild(run, wanted)
 
 
 def _from_survivor(run: Run, living: Living, journal: Journal, search: HostSearch, known: Membership) -> None:
@@ -119,8 +118,19 @@ def _refuse_well(run: Run, living: Living, known: Membership) -> None:
     refuse_ended(run, living.client, seen)
 
 
-def rebuild(run: Run, snapshot: str, name: str) -> None:
-    """All members get the keys of a snapshot. It is restored before anything is stopped. Raises Problem."""
+def rebuild(run: Run, source: str, when: str = "") -> None:
+    """All members get the keys of a backup, a file or a data dir. Raises Problem."""
+    try:
+        with snapshot_file(run, source, when) as path:
+            _from_snapshot(run, path, str(run.result["backup"]))
+    except Problem as problem:
+        if problem.id == "snapshot-damaged":
+            problem.code = REFUSED  # like every source that does not restore
+        raise
+
+
+def _from_snapshot(run: Run, snapshot: str, name: str) -> None:
+    """It is restored before anything is stopped. Raises Problem."""
     in_snapshot = membership_in(snapshot)
     try:
         run.check_cluster()

@@ -30,10 +30,11 @@ def run(run: Run) -> None:
     when = run.flags.text("at")
     if not run.args and not when:
         raise Problem("arguments", code=USAGE, use="balsadm restore BACKUP | --at TIME")
-    with snapshot_file(run, run.args[0] if run.args else "latest", when) as path:
-        if not chosen:
-            rebuild(run, path, str(run.result["backup"]))
-            return
+    source = run.args[0] if run.args else "latest"
+    if not chosen:
+        rebuild(run, source, when)
+        return
+    with snapshot_file(run, source, when) as path:
         {"to-dir": _to_dir, "prefix": _prefix, "print": print_hosts}[chosen[0]](run, path)
 
 
