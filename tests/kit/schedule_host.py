@@ -83,6 +83,11 @@ def follower_that_fails(host: SystemdHost) -> None:
     assert "AWS_ACCESS_KEY_ID" in said
 
 
+def guard(host: SystemdHost) -> None:
+    assert "Enabled balsad-guard-prod.service" in host.run(f"{BALSADM} guard install")
+    host.run(f"{BALSADM} guard install --remove")
+
+
 def main() -> None:
     folder = Path(sys.argv[2])
     command("mount", "-t", "tmpfs", "tmpfs", "/run")
@@ -93,7 +98,7 @@ def main() -> None:
         host = SystemdHost(folder, "m1", "127.0.0.1", ())
         try:
             host.run(f"{BALSADM} cluster add prod --endpoints {etcd.endpoint}")
-            for trial in (timer, failure, credentials, follower_that_fails):
+            for trial in (timer, failure, credentials, guard, follower_that_fails):
                 trial(host)
         finally:
             print(host.run("journalctl --no-pager -u 'balsad*'", check=False))
