@@ -38,10 +38,17 @@ class World:
 
     def read(self, name: str) -> None:
         self.reads.read(lambda error: self.heard.append((name, error)), self.now)
+        self.end_turn()
+
+    def end_turn(self) -> None:
+        """As the driver does."""
+        if self.reads.is_due:
+            self.reads.ask(self.now)
 
     def confirm(self, index: int, context: bytes | None = None) -> None:
         asked = self.node.asked[-1] if context is None else context
         self.reads.on_read_states([ReadState(index, asked)])
+        self.end_turn()
 
     def names(self) -> list[str]:
         return [name for name, _ in self.heard]
@@ -71,6 +78,7 @@ class Insistent:
 
     def read(self) -> None:
         self.world.reads.read(self.told, self.world.now)
+        self.world.end_turn()
 
     def told(self, error: RequestError | None) -> None:
         self.world.heard.append((self.name, error))
@@ -132,6 +140,29 @@ def test_reads_that_come_after_the_question_wait_for_the_next_one() -> None:
     world.confirm(6)
     assert world.names() == ["a", "b", "c"]
     assert world.reads.is_idle
+
+
+def test_reads_of_one_turn_share_a_question() -> None:
+    world = World()
+    for name in ("a", "b", "c"):
+        world.reads.read(lambda error, name=name: world.heard.append((name, error)), world.now)
+    world.end_turn()
+
+    world.confirm(0)
+
+    assert (world.names(), len(world.node.asked), world.woken) == (["a", "b", "c"], 1, 1)
+
+
+def test_questions_that_follow_each_other_without_a_pause_are_not_slow() -> None:
+    """Source: etcd_server_slow_read_indexes_total counts questions without an answer, and alerts hang on it."""
+    world = World()
+    world.read("first")
+    for _ in range(30):
+        world.read("next")
+        world.now += 0.1
+        world.confirm(0)
+        world.reads.tick(world.now)
+    assert (world.reads.slow, len(world.node.asked)) == (0, 31)
 
 
 def test_rounds_are_answered_as_the_apply_reaches_them() -> None:
@@ -262,6 +293,7 @@ def test_a_reader_may_read_again_at_once() -> None:
     world = World()
     world.reads.on_applied(100)
     world.reads.read(lambda _: world.read("again"), world.now)
+    world.end_turn()
     world.confirm(3)
     world.confirm(4)
     assert world.names() == ["again"]
@@ -298,6 +330,7 @@ class ReadsMachine(RuleBasedStateMachine):
             assert self.applied >= wanted
 
     def note_questions(self) -> None:
+        self.world.end_turn()
         for context in self.world.node.asked:
             # The leader answers with what is committed when the question reaches it.
             self.asked_at.setdefault(context, self.committed)

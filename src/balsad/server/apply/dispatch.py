@@ -23,7 +23,8 @@ from balsad.errors import (
     UnknownError,
 )
 from balsad.proto import raft_internal_pb2, rpc_pb2
-from balsad.raft import ConfChange, ConfChangeV2, ConfState, Entry, EntryType, Snapshot, codec
+from balsad.raft import ConfChange, ConfChangeV2, ConfState, Entry, Snapshot, codec
+from balsad.raft.kinds import ENTRY_CONF_CHANGE, ENTRY_NORMAL
 from balsad.server.apply import alarm
 from balsad.server.apply.auth import AuthApplier
 from balsad.server.apply.cluster import ClusterApplier
@@ -230,7 +231,7 @@ class Applier:
                     break
                 request_id, request, who = proposed.id, proposed.request, proposed.identity
             if request is None:
-                if not is_put or entry.type != EntryType.NORMAL or (found := read(entry.data)) is None:
+                if not is_put or entry.type != ENTRY_NORMAL or (found := read(entry.data)) is None:
                     break
                 request_id, request, who = found
             # The log keeps the entry for a long time, but the request is no longer needed.
@@ -296,7 +297,7 @@ class Applier:
     def _apply_entry(self, entry: Entry, waiting: dict[int, Pending]) -> None:
         is_new = self._mark(entry)
         self._entry = entry
-        if entry.type != EntryType.NORMAL:
+        if entry.type != ENTRY_NORMAL:
             self._apply_conf_change(entry, is_new, waiting)
             return
         carried: Pending | None = entry.context
@@ -459,7 +460,7 @@ class Applier:
 
     def _apply_conf_change(self, entry: Entry, is_new: bool, waiting: dict[int, Pending]) -> None:
         change: ConfChange | ConfChangeV2
-        if entry.type == EntryType.CONF_CHANGE:
+        if entry.type == ENTRY_CONF_CHANGE:
             change = codec.decode_conf_change(entry.data)
             request_id = change.id
         else:

@@ -36,9 +36,7 @@ from balsad.raft import (
     NO_TURN,
     ConfChange,
     Entry,
-    EntryType,
     HardState,
-    MessageType,
     ProposalDroppedError,
     RaftPanic,
     RawNode,
@@ -46,6 +44,7 @@ from balsad.raft import (
     StepLocalMessageError,
     StepPeerNotFoundError,
 )
+from balsad.raft.kinds import ENTRY_NORMAL, MSG_SNAP
 from balsad.server.log.apply_steps import ApplySteps
 from balsad.server.log.propose import Pending, plain_part
 from balsad.server.log.raft_log_lines import leader_sentence, tell, warn_of_late_heartbeats
@@ -147,7 +146,7 @@ class Driver:
 
     # Input: requests, messages, ticks.
 
-    def propose(self, data: bytes, pending: Pending, *, only_as_leader: bool = False) -> None:
+    def propose(self, data: bytes, pending: Pending, only_as_leader: bool = False) -> None:
         """Propose `data` (an InternalRaftRequest or a v2 Request) for `pending`.
 
         `only_as_leader`: refuse it rather than forward it to another leader.
@@ -349,6 +348,9 @@ class Driver:
     def _work(self) -> None:
         node = self.node
         while True:
+            if self.read_index.is_due:
+                self.read_index.ask(self._clock.monotonic())
+                self._stirred = True
             if self._stirred and node.has_ready():
                 # With a slow disk, propose first: followers get the new commit index together with the new entries,
                 # and committed entries are applied during the save. With a fast disk, apply and answer first.
@@ -516,7 +518,7 @@ class Driver:
         late_messages = ready.messages if not self.is_leader or ready.only_commits else []
         # A leader answers its clients before followers hear what is committed, but a removed member has to hear of it.
         # A follower applies changes of members first, or votes of removed ones could count.
-        if late_messages and self.is_leader != all(entry.type == EntryType.NORMAL for entry in committed):
+        if late_messages and self.is_leader == _changes_members(committed):
             self._send(late_messages)
             late_messages = []
         self._apply(committed)
@@ -536,7 +538,7 @@ class Driver:
         for message in messages:
             if self.is_removed(message.to):
                 continue
-            if message.type == MessageType.SNAP:
+            if message.type == MSG_SNAP:
                 self._listener.on_snapshot_wanted(message)
             else:
                 outgoing.append(message)
@@ -587,3 +589,10 @@ class Driver:
             self.flush()
             if self.hard_state != self._written and self._saving is None:
                 self.wal.save(self.hard_state, [], True, None)
+
+
+def _changes_members(entries: list[Entry]) -> bool:
+    for entry in entries:  # noqa: SIM110 - a generator takes longer, compiled or not
+        if entry.type != ENTRY_NORMAL:
+            return True
+    return False

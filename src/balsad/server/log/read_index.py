@@ -3,6 +3,8 @@
     read(done) --> gathering --ask--> asked (a context) --ReadState--> confirmed (an index)
                --applied >= index--> done(None)
 
+The driver calls `ask` once it has all input of a turn of the event loop, so reads that come together share a request.
+
 Without an answer it is sent again every 500 ms, and as soon as there is a leader again: each time with a new context,
 and an answer to any of them counts. The context has to be new because etcd's leaders queue reads by it: the answers to
 the first request would also confirm a repeated one, and with it reads that came in between.
@@ -52,6 +54,8 @@ class ReadIndex:
         self._round: _Round | None = None
         self._confirmed: list[tuple[int, list[tuple[float, ReadDone]]]] = []
         self._applied_index = 0
+        self.is_due = False
+        """Whether reads may wait for `ask`."""
         self.slow = 0
         self.failed = 0
 
@@ -62,38 +66,38 @@ class ReadIndex:
     def read(self, done: ReadDone, now: float) -> None:
         """Call `done(None)` as soon as a local read sees every write that was acknowledged before this call."""
         self._gathering.append((now + self._timeout_s, done))
-        if self._round is None:
-            self._ask(now)
+        if self._round is None and not self.is_due:
+            self.is_due = True
+            self._wake()
 
-    def _ask(self, now: float) -> None:
-        readers, self._gathering = self._gathering, []
-        self._round = _Round(readers, now)
-        self._send(self._round, now)
+    def ask(self, now: float) -> None:
+        """Hand raft a request for the gathered reads, unless one is under way."""
+        self.is_due = False
+        if self._round is None and self._gathering:
+            readers, self._gathering = self._gathering, []
+            self._round = _Round(readers, now)
+            self._send(self._round, now)
 
     def _send(self, current: _Round, now: float) -> None:
         context = self._ids.next().to_bytes(8, "big")
         current.contexts.append(context)
         current.asked_at = now
         self._node.read_index(context)
-        self._wake()
+
+    def _end_round(self) -> None:
+        self._round = None
+        self.is_due = bool(self._gathering)
 
     def on_read_states(self, states: list[ReadState]) -> None:
         for state in states:
             current = self._round
             if current is None or state.context not in current.contexts:
                 continue  # an answer to an older round
-            self._round = None
+            self._end_round()
             if self._applied_index >= state.index:
                 _finish(current.readers, None)
             else:
                 self._confirmed.append((state.index, current.readers))
-            # A reader that was called back may have started the next round already.
-            if self._gathering and not self._is_asking():
-                self._ask(current.asked_at)
-
-    def _is_asking(self) -> bool:
-        # A method, because mypyc would assume that `_round` still has the value last assigned, despite calls between.
-        return self._round is not None
 
     def on_applied(self, index: int) -> None:
         self._applied_index = index
@@ -103,7 +107,7 @@ class ReadIndex:
     def on_leader_changed(self) -> None:
         """Refuse the reads that were sent to the previous leader, which will not answer them."""
         readers = self._round.readers if self._round is not None else []
-        self._round = None
+        self._end_round()
         self.failed += len(readers)
         _finish(readers, LeaderChangedError())
 
@@ -111,6 +115,7 @@ class ReadIndex:
         """Send the request again at once, as there is a leader again."""
         if self._round is not None:
             self._send(self._round, now)
+            self._wake()
 
     def tick(self, now: float) -> None:
         """Repeat a request without an answer, and refuse reads that have waited too long."""
@@ -132,8 +137,8 @@ class ReadIndex:
         self._confirmed = [
             (index, left) for index, readers in self._confirmed if (left := _without_late(readers, now, late))
         ]
-        if self._round is None and self._gathering:
-            self._ask(now)
+        self.ask(now)
+        self._wake()
         self.failed += len(late)
         if late:
             log.warning(
