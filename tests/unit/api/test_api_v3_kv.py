@@ -83,8 +83,9 @@ def test_the_short_way_of_a_range_answers_like_the_long_one(requests: list[rpc.R
                 await api.ask("put", rpc.PutRequest(key=key, value=key * 2).SerializeToString())
             for request in requests:
                 for raw in (request.SerializeToString(), request.SerializeToString() + tail):
-                    # What is refused is left to the long way.
-                    assert api.at_once(raw) == (await api.ask("range", raw))[1], raw
+                    # What is refused is left to the long way. An unknown field in front has the request decoded.
+                    decoded = (await api.ask("range", b"\xf8\x07\x01" + raw))[1]
+                    assert api.at_once(raw) == decoded == (await api.ask("range", raw))[1], raw
 
     in_loop(scenario())
 

@@ -49,7 +49,7 @@ class Interceptor:
         self.client_requests: dict[tuple[str, str], Counter] = {}
         self._led = LedStreams(service.driver, service.parts.config.election_timeout_s)
 
-    def admit(self, headers: Headers, *, kind: str = "unary", serves_learner: bool = False) -> Caller:
+    def admit(self, headers: Headers, serves_learner: bool = False, kind: str = "unary") -> Caller:
         """Raises: NoLeaderError, NotSupportedForLearnerError."""
         caller: Caller | None = headers.memo
         if caller is None:

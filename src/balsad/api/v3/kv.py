@@ -2,29 +2,29 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
 
 from balsad.api.v3.interceptor import Caller, Interceptor, decode
 from balsad.api.v3.range_stream import RangeStreamCall
 from balsad.errors import AuthOldRevisionError, RequestError
 from balsad.proto import rpc_pb2
-from balsad.server.access import unless_refused
 from balsad.server.kv import execute
-from balsad.server.kv.answers import KV_HEADS, KV_HEADS_MAX
+from balsad.server.kv.answers import get_answer
 from balsad.server.kv.checks import check_key, check_operation, check_sorting, check_txn
 from balsad.server.kv.ranges import LargeAnswers
-from balsad.server.kv.read import known_bytes, read_put, read_txn
+from balsad.server.kv.read import known_bytes, read_get, read_put, read_txn
 from balsad.server.kv.requests import PUT, Txn, put_of, txn_of
 from balsad.server.reads.long_ranges import LongRanges
 from balsad.server.reads.long_txns import LongTxns
-from balsad.wire import uvarint
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
     from balsad.auth import Identity
     from balsad.server.service import Service
     from balsad.transport import Call, Headers, RpcServer, StreamHandler
+
+_Read: TypeAlias = "bytes | rpc_pb2.RangeRequest | Txn"
+"""A read: the key of a plain get, any other range, or a txn without writes."""
 
 
 class KvApi:
@@ -61,24 +61,15 @@ class KvApi:
         caller: Caller | None = headers.memo
         if caller is None or not self._proposals.reads_are_local:
             return None
-        store = self._store
-        size = len(raw)
         try:
-            if size > 2 and raw[0] == 0x0A:
-                # One key, linearizable or serializable (0x38 0x01): on an only voter both are the same.
-                end = raw[1] + 2
-                if 2 < end < 130 and (end == size or (end + 2 == size and raw[end] == 0x38 and raw[end + 1] == 1)):
-                    key = raw[2:end]
-                    if self._auth.enabled:
-                        self._auth.check_range(self._known(headers, certificate_name), key, b"")
-                    caller.requests.value += 1
-                    self.ranges += 1
-                    kv = store.get(key)
-                    if kv is None:
-                        return self._header_at(store.current_revision)
-                    size = len(kv)
-                    head = KV_HEADS[size] if size < KV_HEADS_MAX else b"\x12" + uvarint(size)
-                    return b"%b%b%b\x20\x01" % (self._header_at(store.current_revision), head, kv)
+            key = read_get(raw)
+            if key:
+                if self._auth.enabled:
+                    self._auth.check_range(self._known(headers, certificate_name), key, b"")
+                caller.requests.value += 1
+                self.ranges += 1
+                store = self._store
+                return get_answer(self._header_at(store.current_revision), store.get(key))
             answer = None if self._auth.enabled else self._large.find(raw)
             if answer is None:
                 request = decode(rpc_pb2.RangeRequest, raw)
@@ -107,48 +98,65 @@ class KvApi:
             check_sorting(request)
 
     def range(self, call: Call, raw: bytes) -> None:
-        request = decode(rpc_pb2.RangeRequest, raw)
-        self._interceptor.admit(call.headers, serves_learner=request.serializable)
-        self._check_range(request)
+        key = read_get(raw)
+        if key:
+            read: _Read = key
+            is_serializable = len(raw) > len(key) + 2
+            self._interceptor.admit(call.headers, is_serializable)
+        else:
+            read = request = decode(rpc_pb2.RangeRequest, raw)
+            is_serializable = request.serializable
+            self._interceptor.admit(call.headers, is_serializable)
+            self._check_range(request)
         self.ranges += 1
-        self._read(
-            call,
-            request.serializable,
-            lambda who: self._auth.check_range(who, request.key, request.range_end),
-            lambda: self._answer_range(call, raw, request),
-        )
+        if is_serializable:
+            self._serve(call, raw, read, None)
+        else:
+            self._proposals.linearize(partial(self._serve, call, raw, read))
 
     def range_stream(self, call: Call) -> StreamHandler:
         handler = self._interceptor.open_stream(call, lambda: RangeStreamCall(self._service, call))
         self.ranges += 1
         return handler
 
-    def _answer_range(self, call: Call, raw: bytes, request: rpc_pb2.RangeRequest) -> bytes | None:
+    def _serve(self, call: Call, raw: bytes, read: _Read, error: RequestError | None) -> None:
+        """Answer a read from this member's state, or with the `error` that ended its wait for a quorum."""
+        if error is not None:
+            call.fail(error.code, error.text)
+            return
+        try:
+            if self._auth.enabled:
+                self._access.read(call, partial(self._permit, read), partial(self._answer, call, raw, read))
+            elif (answer := self._answer(call, raw, read)) is not None:
+                call.respond(answer)
+        except RequestError as refusal:
+            call.fail(refusal.code, refusal.text)
+
+    def _permit(self, read: _Read, who: Identity) -> None:
+        if isinstance(read, bytes):
+            self._auth.check_range(who, read, b"")
+        elif isinstance(read, Txn):
+            self._permission.check_txn(who, read)
+        else:
+            self._auth.check_range(who, read.key, read.range_end)
+
+    def _answer(self, call: Call, raw: bytes, read: _Read) -> bytes | None:
+        """The response; None for a long read, which responds later itself."""
+        store = self._store
+        if isinstance(read, bytes):
+            return get_answer(self._header_at(store.current_revision), store.get(read))
+        if isinstance(read, Txn):
+            if not self._long_txns.is_long(read):
+                return execute.read(store, read, self._header_at, self._tally)
+            self._long_txns.begin(call, read)
+            return None
         found = self._large.find(raw)
         if found is not None:
             return found
-        if self._long.is_long(request):
-            self._long.begin(call, raw, request)
-            return None
-        return self._large.answer(raw, request)
-
-    def _read(
-        self, call: Call, serializable: bool, check: Callable[[Identity], None], answer: Callable[[], bytes | None]
-    ) -> None:
-        """`answer` returns the response, or None if it responds later itself."""
-
-        def go_on() -> None:
-            if self._auth.enabled:
-                self._access.read(call, check, answer)
-                return
-            message = answer()
-            if message is not None:
-                call.respond(message)
-
-        if serializable:
-            go_on()
-        else:
-            self._proposals.linearize(unless_refused(call, go_on))
+        if not self._long.is_long(read):
+            return self._large.answer(raw, read)
+        self._long.begin(call, raw, read)
+        return None
 
     # Writes.
 
@@ -198,21 +206,12 @@ class KvApi:
             raw = known_bytes(request)
             txn = txn_of(request)
         check_txn(txn, self._operations_max, self._checks_sorting)
-        if txn.is_readonly:
-            self._read(
-                call,
-                txn.is_serializable,
-                lambda who: self._permission.check_txn(who, txn),
-                lambda: self._answer_txn(call, txn),
-            )
-        else:
+        if not txn.is_readonly:
             self._service.txn(call, raw, txn)
-
-    def _answer_txn(self, call: Call, txn: Txn) -> bytes | None:
-        if self._long_txns.is_long(txn):
-            self._long_txns.begin(call, txn)
-            return None
-        return execute.read(self._store, txn, self._header_at, self._tally)
+        elif txn.is_serializable:
+            self._serve(call, raw, txn, None)
+        else:
+            self._proposals.linearize(partial(self._serve, call, raw, txn))
 
     def compact(self, call: Call, raw: bytes) -> None:
         self._interceptor.admit(call.headers)

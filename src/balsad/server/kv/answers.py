@@ -106,6 +106,14 @@ def delete_rows(previous: Sequence[bytes]) -> bytes:
     return b"".join(parts)
 
 
+def get_answer(header: bytes, kv: bytes | None) -> bytes:
+    """The RangeResponse for one key; `kv` is None if there is no such key."""
+    if kv is None:
+        return header
+    size = len(kv)
+    return b"%b%b%b\x20\x01" % (header, KV_HEADS[size] if size < KV_HEADS_MAX else b"\x12" + uvarint(size), kv)
+
+
 def range_rows(kvs: Sequence[bytes]) -> bytes:
     """KeyValues, as fields of a RangeResponse."""
     parts = [b""] * (2 * len(kvs))

@@ -1,4 +1,4 @@
-"""Reader of puts and transactions from their bytes, without a message object, for the usual forms.
+"""Reader of puts, gets and transactions from their bytes, without a message object, for the usual forms.
 
     TxnRequest   0a compare ...   12 success ...   1a failure ...
     Compare      [08 result] [10 target] 1a key [20 28 30 3a 40: version, create, mod, value, lease] [82 04 range_end]
@@ -97,6 +97,16 @@ def read_put(raw: bytes) -> Operation | None:
         return _put(raw, raw[at:pos], raw[:pos], pos, len(raw)) if size > 0 else None
     except IndexError:
         return None
+
+
+def read_get(raw: bytes) -> bytes:
+    """The key of a RangeRequest that has a short key and at most `serializable` (38 01); empty for any other form."""
+    size = len(raw)
+    if size > 2 and raw[0] == 0x0A:
+        end = raw[1] + 2
+        if end < 130 and (end == size or (end + 2 == size and raw[end] == 0x38 and raw[end + 1] == 1)):
+            return raw[2:end]
+    return b""
 
 
 def known_bytes(request: Message) -> bytes:
@@ -230,7 +240,11 @@ def _put(raw: bytes, key: bytes, key_field: bytes, pos: int, stop: int) -> Opera
         size = raw[start]
         pos += 2
         if size >= 128:
-            size, pos = _number(raw, start)
+            if 0 < raw[pos] < 128:  # two bytes, as for most values
+                size += (raw[pos] << 7) - 128
+                pos += 1
+            else:
+                size, pos = _number(raw, start)
         if size <= 0:
             return None
         pos += size
