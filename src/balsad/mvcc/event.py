@@ -66,16 +66,17 @@ class WatchBatch:
 
     Without events and compact_revision it is a progress notification: all events up to `revision`
     were sent. With a compact_revision the watcher has ended, as its start was compacted.
-    `encoded` caches the response's bytes of an event that is sent to many watchers.
+    `encoded` and `encoded_with_prev` cache the response's bytes of events that are sent to many watchers.
     """
 
-    __slots__ = ("compact_revision", "encoded", "events", "revision")
+    __slots__ = ("compact_revision", "encoded", "encoded_with_prev", "events", "revision")
 
     def __init__(self, revision: int, events: list[Event], compact_revision: int = 0) -> None:
         self.revision = revision
         self.events = events
         self.compact_revision = compact_revision
         self.encoded = b""
+        self.encoded_with_prev = b""
 
     def __repr__(self) -> str:
         return f"WatchBatch({self.revision}, {self.events}, compact_revision={self.compact_revision})"

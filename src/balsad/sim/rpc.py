@@ -99,6 +99,9 @@ class SimCall(Call):
         if not self.closed:
             self._queue(lambda: self.answers.on_message(message))
 
+    def send_shared(self, head: bytes, body: bytes) -> None:
+        self.send(head + body)
+
     def _end(self, code: int, text: str, answer: bytes = b"") -> None:
         self.closed = True
         self.endpoint.calls.pop(self, None)

@@ -69,13 +69,14 @@ class WatchApi:
 class _Wishes:
     """The options of a watcher."""
 
-    __slots__ = ("elide_progress", "fragment", "key_bytes", "previous", "progress")
+    __slots__ = ("elide_progress", "fragment", "id_field", "key_bytes", "previous", "progress")
 
     def __init__(self, request: rpc_pb2.WatchCreateRequest) -> None:
         self.previous = request.prev_kv
         self.fragment = request.fragment
         self.progress = request.progress_notify
         self.elide_progress = False
+        self.id_field = b""
         self.key_bytes = len(request.key) + len(request.range_end)
 
 
@@ -190,6 +191,7 @@ class _WatchCall:
             reason = error.text
         self._send_created(revision, watch_id, reason)
         if not reason:
+            wishes.id_field = _id_field(watch_id)
             self._wishes[watch_id] = wishes
             self._api.watched_bytes += wishes.key_bytes
             self._api.parts.late_watchers.look()
@@ -198,10 +200,7 @@ class _WatchCall:
 
     def _send_created(self, revision: int, watch_id: int, reason: str) -> None:
         """Confirm a watcher; with a `reason` it was not created."""
-        parts = [self._header.at(revision)]
-        if watch_id:
-            parts.append(b"\x10" + varint(watch_id))
-        parts.append(b"\x18\x01")
+        parts = [self._header.at(revision), _id_field(watch_id), b"\x18\x01"]
         if reason:
             text = reason.encode()
             parts.append(b"\x20\x01\x32" + uvarint(len(text)) + text)
@@ -219,10 +218,7 @@ class _WatchCall:
         self._send_canceled(watch_id, self._store.current_revision, 0)
 
     def _send_canceled(self, watch_id: int, revision: int, compact_revision: int) -> None:
-        parts = [self._header.at(revision)]
-        if watch_id:
-            parts.append(b"\x10" + varint(watch_id))
-        parts.append(b"\x20\x01")
+        parts = [self._header.at(revision), _id_field(watch_id), b"\x20\x01"]
         if compact_revision:
             parts.append(b"\x28" + varint(compact_revision))
         self._call.send(b"".join(parts))
@@ -250,33 +246,34 @@ class _WatchCall:
             self._forget(watch_id)
             self._send_canceled(watch_id, batch.revision, batch.compact_revision)
             return True
-        if len(batch.events) == 1 and wishes is not None and not wishes.previous:
-            # The usual case: the same bytes for every watcher.
-            wishes.elide_progress = True
-            encoded = batch.encoded
-            if not encoded:
-                encoded = batch.encoded = _with_events(b"", [batch.events[0].encoded])
-            head = self._header.at(batch.revision)
-            if len(encoded) > SHARED_MIN:
-                call.send_shared(head + b"\x10" + varint(watch_id) if watch_id else head, encoded)
-            else:
-                call.send(b"%b\x10%b%b" % (head, varint(watch_id), encoded) if watch_id else head + encoded)
-            return True
-        if wishes is not None and wishes.previous:
-            events = [event.encoded_with_prev(self._store) for event in batch.events]
-        else:
-            events = [event.encoded for event in batch.events]
         head = self._header.at(batch.revision)
-        if watch_id:
-            head += b"\x10" + varint(watch_id)
-        if wishes is not None:
-            if events:
-                wishes.elide_progress = True
-            if wishes.fragment and len(events) > 1:
-                self._send_fragments(head, events)
-                return True
-        call.send(_with_events(head, events))
+        if wishes is None or not batch.events:
+            # A progress notification, of a watcher or of the whole stream.
+            call.send(head + _id_field(watch_id))
+            return True
+        wishes.elide_progress = True
+        if wishes.fragment and len(batch.events) > 1:
+            self._send_fragments(head + wishes.id_field, self._events(batch, wishes))
+            return True
+        # All watchers of a batch get the same bytes.
+        if wishes.previous:
+            body = batch.encoded_with_prev
+            if not body:
+                body = batch.encoded_with_prev = _with_events(b"", self._events(batch, wishes))
+        else:
+            body = batch.encoded
+            if not body:
+                body = batch.encoded = _with_events(b"", self._events(batch, wishes))
+        if len(body) > SHARED_MIN:
+            call.send_shared(head + wishes.id_field, body)
+        else:
+            call.send(head + wishes.id_field + body)
         return True
+
+    def _events(self, batch: WatchBatch, wishes: _Wishes) -> list[bytes]:
+        if wishes.previous:
+            return [event.encoded_with_prev(self._store) for event in batch.events]
+        return [event.encoded for event in batch.events]
 
     def _send_fragments(self, head: bytes, events: list[bytes]) -> None:
         limit = self._api.parts.config.max_request_bytes
@@ -323,7 +320,13 @@ class _WatchCall:
             self._progress_retry = asyncio.get_running_loop().call_later(PROGRESS_RETRY_S, self._answer_progress)
 
 
+def _id_field(watch_id: int) -> bytes:
+    return b"\x10" + varint(watch_id) if watch_id else b""
+
+
 def _with_events(head: bytes, events: list[bytes]) -> bytes:
+    if len(events) == 1:
+        return b"%b\x5a%b%b" % (head, uvarint(len(events[0])), events[0])
     parts = [head]
     for event in events:
         parts.append(b"\x5a" + uvarint(len(event)))
