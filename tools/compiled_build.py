@@ -62,7 +62,9 @@ MODULES = """
     server/log/busy_poll server/log/driver server/log/propose server/log/proposals server/log/request_ids
     server/log/read_index server/log/apply_steps
     server/apply/dispatch server/apply/tally server/apply/put_entry server/apply/long_writes
-    peer/codec transport/http1_reader transport/http1_request
+    server/upkeep/late_watchers
+    peer/codec peer/exchange peer/remote_peer peer/stream_writer peer/transport
+    transport/http1_reader transport/http1_request
     api/v3/kv api/v3/interceptor api/v3/watch api/audit/entries
     sim/rpc
 """

@@ -15,7 +15,7 @@ Source: etcd rafthttp peer.go, remote.go.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from balsad.membership import format_id
 from balsad.observe.logs import get_logger
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 log = get_logger(__name__)
 
-REPETITION_S: Final = 0.02
+REPETITION_S = 0.02
 """Delay of a repeated answer."""
 
 

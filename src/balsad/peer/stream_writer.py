@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 log = get_logger(__name__)
 
-QUEUE_MAX: Final = 4096
+QUEUE_MAX = 4096
 BEAT_S: Final = 5.0 / 3
 _BATCH_BYTES: Final = 1 << 20
 
