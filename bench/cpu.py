@@ -34,14 +34,15 @@ def family(pid: int) -> list[int]:
 
 def cpu_seconds(pids: Sequence[int]) -> float:
     """User and system time of these and their families, ended and waited-for children included."""
-    ticks = 0
+    seconds = 0.0
     for pid in pids:
         for one in family(pid):
             try:
-                ticks += sum(int(field) for field in _stat(one)[11:15])
+                # The id of the process's CPU clock, as clock_getcpuclockid(3) makes it; /proc counts only hundredths.
+                seconds += time.clock_gettime(~one << 3 | 2) + sum(map(int, _stat(one)[13:15])) / _TICKS_PER_S
             except OSError:
                 continue
-    return ticks / _TICKS_PER_S
+    return seconds
 
 
 def memory_mib(pids: Sequence[int]) -> tuple[float, float]:

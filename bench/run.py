@@ -52,6 +52,9 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--generator", choices=("auto", "h2load", "own"), default="auto")
     parser.add_argument("--ours", default="", help="command of the server in our place")
     parser.add_argument("--theirs", default="", help="command of the server in etcd's place")
+    parser.add_argument(
+        "--at-once", action="store_true", help="load all servers at the same time: to compare two versions of balsad"
+    )
     parser.add_argument("--dir", default=None, help="where the data dirs go; must be on a disk, not in memory")
     parser.add_argument("--keep", default=None, help="where filled stores are kept for the next run")
     options = parser.parse_args(arguments)
@@ -105,6 +108,7 @@ def run(options: argparse.Namespace) -> list[Row]:
             keep=Path(options.keep) if options.keep else None,
             progress=progress,
             shared=stack.enter_context(contextlib.ExitStack()),
+            is_at_once=options.at_once,
         )
         if not options.json:
             generator = "h2load" if uses_h2load else "bench.load"

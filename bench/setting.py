@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import tempfile
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeVar, cast
@@ -38,12 +40,23 @@ class Setting:
     progress: Progress
     shared: contextlib.ExitStack
     made: dict[str, object] = field(default_factory=dict)
+    is_at_once: bool = False
+    _making: threading.RLock = field(default_factory=threading.RLock)
 
     def in_turn(self, measure: Callable[[Contender], Sample], rounds_max: int = 1 << 30) -> Samples:
-        """`measure` of each contender in each round: there and back again, so that what drifts hits all."""
+        """`measure` of each contender in each round: there and back again, so that what drifts hits all.
+
+        With `is_at_once` all are measured at the same time, so that even short disturbances hit all.
+        """
         rounds = min(self.pairs, rounds_max)
         samples: dict[str, list[Sample]] = {contender.form: [] for contender in self.contenders}
         for number in range(rounds):
+            if self.is_at_once:
+                self.progress.say(f"round {number + 1} of {rounds}")
+                with ThreadPoolExecutor(len(self.contenders)) as pool:
+                    for contender, sample in zip(self.contenders, pool.map(measure, self.contenders), strict=True):
+                        samples[contender.form].append(sample)
+                continue
             for contender in self.contenders if number % 2 == 0 else self.contenders[::-1]:
                 self.progress.say(f"round {number + 1} of {rounds}: {contender.form}")
                 samples[contender.form].append(measure(contender))
@@ -51,8 +64,9 @@ class Setting:
 
     def once(self, name: str, make: Callable[[], contextlib.AbstractContextManager[T]]) -> T:
         """What several cells share: made when the first asks for it, ended with the run."""
-        if name not in self.made:
-            self.made[name] = self.shared.enter_context(make())
+        with self._making:
+            if name not in self.made:
+                self.made[name] = self.shared.enter_context(make())
         return cast(T, self.made[name])
 
     @contextlib.contextmanager
