@@ -59,7 +59,7 @@ class SimCall(Call):
 
     def __init__(self, endpoint: Endpoint, headers: Headers, answers: Answers, line: Line) -> None:
         self.headers = headers
-        self.closed = self.recv_closed = self.headers_sent = False
+        self.begun = self.closed = self.recv_closed = self.headers_sent = False
         self.send_used = self.timer_tick = 0
         self.began = self.read_at = 0.0
         self.asked = None

@@ -65,7 +65,7 @@ class Call(Stream):
     on_deadline: Callable[[], None] | None = None
     """Called instead of the answer DEADLINE_EXCEEDED; it has to end the call."""
     headers_sent: bool
-    begun: bool = False
+    begun: bool
     """Whether the call was passed to the application, and counted as started."""
     chunks: bytearray | None = None
     """The received part of an incomplete message. In one buffer: a list of tiny pieces would take much more memory."""
@@ -95,11 +95,13 @@ class Call(Stream):
         message: bytes | None = None,
         prepared: Any = None,
     ) -> None:
+        """`recv_closed`: a unary call whose whole message came with its headers; it has begun."""
         self.connection = connection
         self.stream_id = stream_id
         self.headers = headers
         self.closed = False
         self.recv_closed = recv_closed
+        self.begun = recv_closed
         self.read_at = read_at
         self.message = message
         self.prepared = prepared
@@ -420,9 +422,3 @@ class Call(Stream):
     def _observe(self, method: Method, failed: bool) -> None:
         if method.observe is not None:
             method.observe(self.connection.server.stopwatch() - self.began, failed)
-
-
-class WholeCall(Call):
-    """A unary call whose message came in the same read."""
-
-    begun: bool = True

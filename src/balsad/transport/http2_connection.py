@@ -40,7 +40,7 @@ from balsad.http2_frames import (
     unpadded,
     window_update,
 )
-from balsad.transport.call import Call, WholeCall, whole_answer
+from balsad.transport.call import Call, whole_answer
 from balsad.transport.grpc_headers import parse_timeout, read_timeout
 from balsad.transport.header_block import (
     Field,
@@ -173,7 +173,7 @@ class Http2Connection(Http2Control):
                                 if len(streams) >= self.streams_limit:
                                     self._refuse_stream(stream_id)
                                     continue
-                                call = WholeCall(self, stream_id, headers, True, self.last_read_at, message, answer)
+                                call = Call(self, stream_id, headers, True, self.last_read_at, message, answer)
                                 streams[stream_id] = call
                                 method.calls += 1
                                 method.bytes_in += length
@@ -503,7 +503,7 @@ class Http2Connection(Http2Control):
             stream.on_half_close()
 
     def _answer_slowly(self, stream_id: int, headers: Headers, length: int, answer: bytes) -> None:
-        call = WholeCall(self, stream_id, headers, True, self.last_read_at)
+        call = Call(self, stream_id, headers, True, self.last_read_at)
         self.streams[stream_id] = call
         method = headers.unary
         assert method is not None
