@@ -15,7 +15,7 @@ PIP := $(BIN)/python -m pip install -q --disable-pip-version-check
 
 help:
 	@echo 'make run        serve a member: clients on localhost:2379, its data in ./default.etcd'
-	@echo 'make test       all tests, and with them ruff, mypy and import-linter'
+	@echo 'make test       the tests, and with them ruff, mypy and import-linter; BALSAD_LONG=1 adds the slowest, as in CI'
 	@echo 'make quick      the unit tests that start no members: under two minutes'
 	@echo 'make lint       ruff, mypy and import-linter alone'
 	@echo 'make judges     build the newest real etcds, which tests compare with: needs Go, once'

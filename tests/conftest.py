@@ -56,6 +56,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     change at hand. `make soak` is after the one in a thousand, and gives one try.
     """
     items.sort(key=lambda item: not item.nodeid.startswith(LONG))
+    if not (os.environ.get("BALSAD_LONG") or os.environ.get("BALSAD_SOAK")):
+        for item in items:
+            if item.get_closest_marker("long"):
+                item.add_marker(pytest.mark.skip(reason="takes long, and runs in CI: BALSAD_LONG=1"))
     if os.environ.get("BALSAD_SOAK") or not config.pluginmanager.hasplugin("rerunfailures"):
         return
     for item in items:

@@ -166,6 +166,7 @@ async def fall_behind(member: Member) -> tuple[grpc.RpcError, tuple[int, Any]]:
     pytest.fail("it was never behind")
 
 
+@pytest.mark.long
 def test_the_words_are_those_of_etcd_that_is_behind_with_applying(tmp_path: Path) -> None:
     with start(real(), tmp_path / "real") as member:
         for first in range(0, KEYS, 100):

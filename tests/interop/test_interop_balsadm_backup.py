@@ -117,6 +117,7 @@ class Trio:
 
 @pytest.mark.real
 @pytest.mark.parametrize("release", ["3.5", "balsad"])
+@pytest.mark.long
 def test_a_whole_cluster_comes_back_by_the_scripts_that_are_printed(release: str, tmp_path: Path) -> None:
     trio = Trio(program(release), tmp_path)
     try:

@@ -187,6 +187,7 @@ def test_this_machine_and_a_learner_are_looked_at(tmp_path: Path, monkeypatch: p
         assert seen["stale-dirs"]["remedy"] == f"rm -r {root}/data/etcd.20200101-0000"
 
 
+@pytest.mark.long
 def test_a_clock_that_is_wrong_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """etcd and balsad both tell their time with each page."""
     root = machine(tmp_path)

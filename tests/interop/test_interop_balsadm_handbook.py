@@ -69,6 +69,7 @@ def test_the_commands_of_the_handbook_work(book: str, tmp_path: Path, monkeypatc
     assert "balsad_backup_last_proven_timestamp_seconds" in (tmp_path / "metrics" / "balsad.prom").read_text()
 
 
+@pytest.mark.long
 def test_the_repairs_of_the_handbook_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each after its disaster; the handbook's etcd01 is m1 here."""
     lines = [line.replace("etcd0", "m") for line in commands(BOOKS[0]) if REPAIRS.match(line)]

@@ -478,17 +478,20 @@ def test_etcdctl_speaks_as_3_5(group: str, server: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("line", ["3.6", "3.7"])
+@pytest.mark.long
 def test_output_has_the_layout_of_the_servers_release(line: str, tmp_path: Path) -> None:
     with settled_pair(line, tmp_path) as servers:
         run_lines(*tools_of(line, tmp_path, servers), FORMATS.strip().splitlines())
 
 
+@pytest.mark.long
 def test_commands_of_later_releases_speak_as_3_7(tmp_path: Path) -> None:
     with settled_pair("3.7", tmp_path) as servers:
         run_lines(*tools_of("3.7", tmp_path, servers), LATER.strip().splitlines())
 
 
 @pytest.mark.parametrize("group", OLD_GROUPS)
+@pytest.mark.long
 def test_etcdctl_speaks_as_3_4(group: str, tmp_path: Path) -> None:
     """In these lines 3.4 says the same as 3.5, which it stands for where that was not built."""
     if find("3.5", "etcdctl") and not os.environ.get("BALSAD_SOAK"):

@@ -284,6 +284,7 @@ def two_members(name: str, folder: Path, ours: Tool, theirs: Tool) -> Iterator[t
         yield at(ours, first), at(theirs, second)
 
 
+@pytest.mark.long
 def test_v2_help_is_the_same(tools: tuple[Tool, Tool]) -> None:
     need_recent()
     for line in HELP:
@@ -291,6 +292,7 @@ def test_v2_help_is_the_same(tools: tuple[Tool, Tool]) -> None:
 
 
 @pytest.mark.parametrize("group", ["KEYS", "MEMBERS"])
+@pytest.mark.long
 def test_v2_commands_speak_as_3_5_1(group: str, tools: tuple[Tool, Tool], tmp_path: Path) -> None:
     with two_members("real", tmp_path, *tools) as (ours, theirs):
         for line in globals()[group]:
@@ -311,6 +313,7 @@ def test_v2_tls_to_a_plain_port_fails_as_with_3_5_1(tools: tuple[Tool, Tool], tm
 
 
 @pytest.mark.parametrize("name", programs() if os.environ.get("BALSAD_SOAK") else ["balsad"])
+@pytest.mark.long
 def test_v2_users_and_roles_on_either_server(name: str, tmp_path: Path) -> None:
     """3.4 says the same of them as 3.5."""
     judge = etcdctl_34() if name == "balsad" else real_etcdctl()

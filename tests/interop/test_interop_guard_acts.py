@@ -33,6 +33,7 @@ def lose(host: Host) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_lost_member_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "mixed", monkeypatch) as cluster, guarded(cluster, member="always") as guards:
         cluster.put("key", "kept")

@@ -40,6 +40,7 @@ def test_anyone_leads_anyone_follows(tmp_path: Path, kinds: str) -> None:
 
 
 @pytest.mark.parametrize(("leader", "follower"), [("o", "r"), ("r", "o")])
+@pytest.mark.long
 def test_a_follower_far_behind_gets_a_snapshot(tmp_path: Path, leader: str, follower: str) -> None:
     """A member of either kind sends its db to one of the other, who serves it and follows on."""
     # Entries that the log keeps for followers that are a little behind. Version 3.5.1 has no flag for that.

@@ -24,6 +24,7 @@ def new_host(cluster: Hosts, old: Host) -> Host:
     return made
 
 
+@pytest.mark.long
 def test_an_old_host_that_is_back_is_not_taken_for_the_member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "balsad", monkeypatch) as cluster:
         old = cluster[2]

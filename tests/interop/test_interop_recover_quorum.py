@@ -58,6 +58,7 @@ def test_a_lost_majority_costs_no_acknowledged_write(
 
 
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.long
 def test_members_of_different_clusters_become_one(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """While clients write: what the two that fit together acknowledged is there."""
     with operated(tmp_path, kind, monkeypatch) as cluster:

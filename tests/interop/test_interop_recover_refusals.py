@@ -56,6 +56,7 @@ def test_who_only_has_to_be_started_is_named(cluster: Hosts) -> None:
     assert "a majority has its logs: m1." in answer.out
 
 
+@pytest.mark.long
 def test_a_host_that_somebody_else_repairs(cluster: Hosts) -> None:
     """From another machine: the lock is on the host, and this machine knows of no repair."""
     cluster[0].kill()

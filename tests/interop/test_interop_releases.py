@@ -77,6 +77,7 @@ KINDS = {"o": ours, "r": newest}
 
 
 @pytest.mark.parametrize("kinds", ["orr", "oro", "ooo"] if SOAK else ["orr"])
+@pytest.mark.long
 def test_a_cluster_rolls_up_and_down_by_etcds_own_downgrade(tmp_path: Path, kinds: str) -> None:
     lines = LINES if SOAK else LINES[:2]
 

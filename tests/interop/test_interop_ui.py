@@ -81,6 +81,7 @@ def plain_look(browser: Browser) -> None:
 
 
 @pytest.mark.parametrize("script", [True, False])
+@pytest.mark.long
 def test_ui_every_page_works_with_and_without_script(browser: Browser, pages: Pages, script: bool) -> None:
     browser.set(script=script)
     for path in PAGES:
@@ -258,6 +259,7 @@ def test_ui_of_one_cluster_only_reads_by_default(member: Member, tmp_path: Path)
             assert pages.ask("/rollback", "POST", "plan=x", **headers).status == 403
 
 
+@pytest.mark.long
 def test_ui_shows_backups_and_what_was_in_them(member: Member, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))

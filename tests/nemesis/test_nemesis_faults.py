@@ -20,12 +20,14 @@ SOAK = bool(os.environ.get("BALSAD_SOAK"))
 TOGETHER = (
     "leader_killed,follower_killed",
     "leader_killed_and_back_at_once,all_killed",
+    "disk_full",
+)
+LONG = (
     "leader_paused,follower_paused,leader_paused_in_short",
     "leader_isolated,follower_isolated,leader_rejected",
     "leader_deaf,leader_mute,follower_deaf",
     "one_link_cut,all_apart,lossy",
     "slow,too_slow",
-    "disk_full",
     "replaced,leader_replaced",
     "left_behind,left_behind_and_killed",
 )
@@ -34,13 +36,15 @@ TOGETHER = (
 ONLY_SOAK = ("next_leader_killed,restless",)
 
 
-@pytest.mark.parametrize("faults", TOGETHER + (ONLY_SOAK if SOAK else ()))
+@pytest.mark.parametrize(
+    "faults", [*TOGETHER, *(pytest.param(one, marks=pytest.mark.long) for one in LONG), *(ONLY_SOAK if SOAK else ())]
+)
 def test_faults(faults: str, tmp_path: Path) -> None:
     run(faults, tmp_path, 150.0)
 
 
 def test_all_faults_are_met() -> None:
-    assert sorted(",".join(TOGETHER + ONLY_SOAK).split(",")) == sorted(FAULTS)
+    assert sorted(",".join(TOGETHER + LONG + ONLY_SOAK).split(",")) == sorted(FAULTS)
 
 
 @pytest.mark.timeout(3600)

@@ -13,5 +13,6 @@ pytestmark = [pytest.mark.real]
 
 
 @pytest.mark.parametrize("name", PLACES)
+@pytest.mark.long
 def test_a_mount_of_its_own(name: str, tmp_path: Path) -> None:
     run(name, tmp_path, 150.0, body="tests.kit.mounts")

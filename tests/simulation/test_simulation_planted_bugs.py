@@ -28,6 +28,7 @@ LONG = {
 
 
 @pytest.mark.parametrize("name", sorted(PLANTED_BUGS if SOAK else PLANTED_BUGS.keys() - LONG))
+@pytest.mark.long
 def test_a_planted_bug_is_found(name: str) -> None:
     planted = PLANTED_BUGS[name]
     for seed in range(1, SEEDS_MAX + 1):

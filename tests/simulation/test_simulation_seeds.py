@@ -45,6 +45,7 @@ def check(world: World) -> None:
 
 
 @pytest.mark.parametrize("seed", [158, 257, 391, 1536, 1779] if SOAK else [391])
+@pytest.mark.long
 def test_worlds_in_which_something_was_found_once(seed: int) -> None:
     """A caller whom nobody told that his token had ended (391); the others: judges and simulator."""
     # Repairs would make other worlds of them.
@@ -62,6 +63,7 @@ def test_seeds_are_of_many_kinds() -> None:
     assert sum(plan.guests > 0 for plan in plans) >= 8
 
 
+@pytest.mark.long
 def test_a_world_is_a_busy_place() -> None:
     """One of them, in figures: what happens in it is worth to be judged."""
     world = next(world for seed in range(1, 31) if (world := _changing(seed)) is not None).run()

@@ -23,6 +23,7 @@ LEFT_OUT = (
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_newer_python_finds_no_fault_in_their_types(tmp_path: Path) -> None:
     """mypyc refuses all for one error of types, and pip then installs without compiled modules. As in pip's own
     environment, where nothing is installed beside mypy."""

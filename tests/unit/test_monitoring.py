@@ -30,6 +30,7 @@ def panels() -> list[dict[str, Any]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("path", RULES, ids=lambda path: path.name)
+@pytest.mark.long
 def test_rules_are_right_and_do_what_their_tests_say(path: Path) -> None:
     promtool("check", "rules", path)
     promtool("test", "rules", path.with_name(path.name.replace(".rules.", ".rules.test.")))
