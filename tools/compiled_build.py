@@ -61,11 +61,11 @@ MODULES = """
     auth/permissions auth/store server/access server/service server/kv/* server/upkeep/quota
     server/log/busy_poll server/log/driver server/log/propose server/log/proposals server/log/request_ids
     server/log/read_index server/log/apply_steps
-    server/apply/dispatch server/apply/tally server/apply/put_entry server/apply/long_writes
+    server/apply/auth server/apply/dispatch server/apply/tally server/apply/put_entry server/apply/long_writes
     server/upkeep/late_watchers
     peer/codec peer/exchange peer/remote_peer peer/stream_writer peer/transport
     transport/http1_reader transport/http1_request
-    api/v3/kv api/v3/interceptor api/v3/watch api/audit/entries
+    api/v3/kv api/v3/interceptor api/v3/watch api/audit/entries api/slow_calls
     sim/rpc
 """
 """What is compiled. The rule: what runs for every request, entry, key, page or event. `sim/rpc` comes with them because

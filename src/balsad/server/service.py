@@ -89,8 +89,9 @@ class Service:
         """Serve a put. Its bytes, `raw`, go into the log: all members must read the same from them."""
         size = len(raw)  # more than that of key and value
         if KEY_COST + size < self._quota.room or self._has_room(put_cost(request), call):
-            # While it waits, a large value is kept once: in the entry, from which it is read again.
-            kept = request if size < LARGE else None
+            # While it waits, a large value is kept once: in the entry, from which it is read again. A follower reads
+            # every put from the entry that its leader sends back.
+            kept = request if size < LARGE and self.driver.is_leader else None
             self._propose_plain(b"\x22", raw, Pending(0, call, None, PLAIN_PUT, kept))
 
     def txn(self, call: Call, raw: bytes, request: Txn) -> None:

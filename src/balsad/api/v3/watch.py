@@ -267,7 +267,7 @@ class _WatchCall:
         if len(body) > SHARED_MIN:
             call.send_shared(head + wishes.id_field, body)
         else:
-            call.send(head + wishes.id_field + body)
+            call.send(b"%b%b%b" % (head, wishes.id_field, body) if watch_id else head + body)
         return True
 
     def _events(self, batch: WatchBatch, wishes: _Wishes) -> list[bytes]:

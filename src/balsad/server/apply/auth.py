@@ -70,7 +70,7 @@ class AuthApplier:
 
     def check_operation(self, who: Identity, operation: Operation) -> None:
         kind, key, end, _, lease, wants_previous, request = operation
-        if kind in (PUT, KEEP):
+        if kind == PUT or kind == KEEP:  # noqa: SIM109 - a tuple would be built each time
             self.store.check_put(who, key)
             if lease:
                 # A user who attaches a key to a lease must be allowed to revoke that lease.
