@@ -48,10 +48,10 @@ def used_pair(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
 class Waiting:
     """A command that goes on until it is interrupted; what it prints so far is in a file."""
 
-    def __init__(self, tool: Tool, line: str) -> None:
+    def __init__(self, tool: Tool, line: str, name: str = "waiting") -> None:
         self.tool = tool
-        self.path = tool.folder / "out"
-        with open(self.path, "wb") as out, open(tool.folder / "err", "wb") as err:
+        self.path = tool.folder / f"{name}.out"
+        with open(self.path, "wb") as out, open(self.path.with_suffix(".err"), "wb") as err:
             self.process = subprocess.Popen(
                 ["bash", "-c", f"exec {line}"],
                 cwd=tool.folder,
@@ -79,7 +79,7 @@ class Waiting:
 
     def ended(self) -> Printed:
         status = self.process.wait(WAIT_S)
-        err = self.tool.mask((self.tool.folder / "err").read_bytes())
+        err = self.tool.mask(self.path.with_suffix(".err").read_bytes())
         errors = "\n".join(line for line in err.splitlines() if not line.startswith('{"level"'))
         return Printed(status, self.tool.mask(self.path.read_bytes()), errors)
 
@@ -248,8 +248,9 @@ def test_an_election_and_who_listens(pair: list[Tool]) -> None:
     for tool in pair:
         leader = Waiting(tool, "etcdctl elect race one")
         leader.wait_for(2)
-        heard = tool.start("timeout -s INT 1.5 etcdctl elect -l race")
-        seen.append((tool.finish(heard), leader.end(), tool.run("etcdctl get --prefix race/")))
+        listener = Waiting(tool, "etcdctl elect -l race", "listener")
+        listener.wait_for(2)
+        seen.append((listener.end(), leader.end(), tool.run("etcdctl get --prefix race/")))
 
     assert seen[0] == seen[1]
     assert seen[0][0].out.endswith("\none\n")

@@ -46,14 +46,16 @@ class Told:
                 self._answers.append(answer)
 
     def ask(self, request: rpc.WatchRequest) -> None:
-        """Send a request, and another one that is refused: its answer tells that this one was taken."""
-        self._creates += 1 + request.HasField("create_request")
+        self._creates += request.HasField("create_request")
         self._requests.put(request)
-        self._requests.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(start_revision=-1)))
 
-    @property
-    def is_asked(self) -> bool:
-        return sum(answer.created for answer in list(self._answers)) == self._creates
+    def settle(self) -> None:
+        """Wait for the answer to a request that is refused: all that was sent before it has been read then."""
+        self.ask(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(start_revision=-1)))
+        give_up = time.monotonic() + WAIT_S
+        while sum(answer.created for answer in list(self._answers)) < self._creates:
+            assert time.monotonic() < give_up, "a request was not answered"
+            time.sleep(0.002)
 
     def so_far(self) -> dict[int, list[Any]]:
         found: dict[int, list[Any]] = {}
@@ -112,10 +114,12 @@ def test_seeded_watches_are_told_alike(line: str, tmp_path: Path) -> None:
             else:
                 found.ask(request)
                 wanted.ask(request)
+            # Else both may look alike because neither has told anything yet, and etcd drops the late events of a watch
+            # that the next step cancels. Twice: a watcher of the past gets its events a turn after its request.
+            for told in (found, wanted, found, wanted):
+                told.settle()
             give_up = time.monotonic() + WAIT_S
-            while time.monotonic() < give_up and not (
-                found.is_asked and wanted.is_asked and found.so_far() == wanted.so_far()
-            ):
+            while time.monotonic() < give_up and found.so_far() != wanted.so_far():
                 time.sleep(0.01)
             assert found.so_far() == wanted.so_far(), f"after {method} {request}"
         found.close()
