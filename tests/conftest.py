@@ -1,5 +1,6 @@
 """Its place lets plain `pytest` import `tests.real` and what the tests share: the root goes on the path."""
 
+import contextlib
 import gc
 import os
 import signal
@@ -30,12 +31,32 @@ if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     # As for what a shell starts in the background. Tools that the tests start shall end by Ctrl-C all the same.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
-GC_THRESHOLDS = gc.get_threshold()
+# Rarer than by default: a full collection looks at all modules and tests, for half a second.
+GC_THRESHOLDS = (20_000, 10, 10)
 # To find thousands of tests makes no garbage, and to look for it takes as long as to find them.
 gc.disable()
 
-LONG = ("tests/nemesis/", "tests/operator/", "tests/simulation/", "tests/interop/test_interop_etcdctl")
+LONG = (
+    "tests/nemesis/",
+    "tests/operator/",
+    "tests/simulation/",
+    "tests/interop/test_interop_etcdctl",
+    "tests/interop/test_interop_recover",
+    "tests/unit/test_layout.py",
+)
 """Tests that take tens of seconds are begun first, so that in the end no worker is left alone with one."""
+
+
+def pytest_collection(session: pytest.Session) -> None:
+    """In a run of all tests, each worker first compiles a share of their files: else each would compile them all."""
+    worker = getattr(session.config, "workerinput", None)
+    if worker is None or session.config.args_source != pytest.Config.ArgsSource.TESTPATHS:
+        return
+    files = sorted(session.config.rootpath.glob("tests/**/test_*.py"))
+    for path in files[int(worker["workerid"].removeprefix("gw")) :: worker["workercount"]]:
+        # A file that is broken, or skips itself, does so again when it is collected.
+        with contextlib.suppress(Exception, pytest.skip.Exception):
+            _ = pytest.Module.from_parent(session, path=path).obj
 
 
 def pytest_collection_finish() -> None:

@@ -11,7 +11,6 @@ import json
 import os
 import shutil
 import socket
-import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -21,6 +20,7 @@ import grpc
 import pytest
 
 from balsad.proto import rpc_pb2 as rpc
+from tests.kit.prepared import run
 from tests.kit.servers import HeldPort, Member, Program, balsad, clean_environment, program, real, start
 from tests.kit.v3 import V3, connect
 from tests.real import need_recent
@@ -457,17 +457,9 @@ def try_to_start(who: Program, data_dir: Path, *flags: str, seconds: float = 120
         f"--initial-cluster=default={peer_url}",
         *flags,
     ]
-    done = subprocess.run(
-        command,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        env=clean_environment(),
-        timeout=seconds,
-        check=False,
-    )
+    status, text = run(command, clean_environment(), seconds)
     client.release()
     peer.release()
-    text = (done.stdout + done.stderr).decode()
     if who.name == "balsad":
         assert "Traceback" not in text
         assert "stacktrace" not in text
@@ -475,7 +467,7 @@ def try_to_start(who: Program, data_dir: Path, *flags: str, seconds: float = 120
     for line in text.splitlines():
         with contextlib.suppress(ValueError):
             lines.append(json.loads(line))
-    return done.returncode, lines
+    return status, lines
 
 
 def last_words(lines: list[dict[str, Any]]) -> str:

@@ -26,6 +26,7 @@ import socket
 import struct
 import subprocess
 import sys
+import tempfile
 import threading
 from collections.abc import Sequence
 from pathlib import Path
@@ -41,27 +42,48 @@ _ONE_AT_A_TIME: Final = threading.Lock()
 
 
 def launch(
-    command: Sequence[str], log: IO[bytes], environ: dict[str, str], folder: str | Path = ".", network: str = ""
+    command: Sequence[str],
+    log: IO[bytes],
+    environ: dict[str, str],
+    folder: str | Path = ".",
+    network: str = "",
+    *,
+    out: IO[bytes] | None = None,
 ) -> Any:
     """A process of its own session that writes to `log`: a Popen, or what behaves like one.
 
     network: the namespace that it is to be in, as `ip netns` calls it.
+    out: for its standard output, if that is not to go to `log`.
     """
+    out = out or log
     is_module = list(command[:2]) == [sys.executable, "-m"]
     if not is_module or os.environ.get("BALSAD_SOAK") or not hasattr(os, "pidfd_open"):
         command = [*(("ip", "netns", "exec", network) if network else ()), *command]
         return subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environ, cwd=folder, start_new_session=True
+            command, stdin=subprocess.DEVNULL, stdout=out, stderr=log, env=environ, cwd=folder, start_new_session=True
         )
     outcome, told = os.pipe()
     try:
         place = {"folder": os.path.abspath(folder), "network": network}
         request = json.dumps({"command": command, "environ": environ, **place}).encode()
         with _ONE_AT_A_TIME:
-            socket.send_fds(_template(), [request], [log.fileno(), told])
+            socket.send_fds(_template(), [request], [out.fileno(), log.fileno(), told])
     finally:
         os.close(told)
     return Forked(os.fdopen(outcome, "rb", buffering=0), command)
+
+
+def run(command: Sequence[str], environ: dict[str, str], timeout_s: float) -> tuple[int, str]:
+    """The exit status of a program that ends by itself, and what it printed, stdout first."""
+    with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
+        process = launch(command, errors, environ, out=out)
+        try:
+            status = process.wait(timeout_s)
+        finally:
+            process.kill()
+        out.seek(0)
+        errors.seek(0)
+        return status, (out.read() + errors.read()).decode()
 
 
 @functools.cache
@@ -141,21 +163,22 @@ def _serve(requests: socket.socket) -> dict[str, Any]:
                 _tell(told, os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
                 os.close(told)
                 continue
-            request, files, _, _ = socket.recv_fds(requests, REQUEST_BYTES_MAX, 2)
+            request, files, _, _ = socket.recv_fds(requests, REQUEST_BYTES_MAX, 3)
             if not request:
                 for pid, _ in children.values():
                     with contextlib.suppress(ProcessLookupError):
                         os.killpg(pid, signal.SIGKILL)
                 sys.exit()
-            log, told = files
+            out, log, told = files
             pid = os.fork()
             if pid == 0:
                 os.setsid()
                 _tell(told, os.getpid())
-                os.dup2(log, 1)
+                os.dup2(out, 1)
                 os.dup2(log, 2)
                 os.closerange(3, os.sysconf("SC_OPEN_MAX"))
                 return dict(json.loads(request))
+            os.close(out)
             os.close(log)
             child = os.pidfd_open(pid)
             children[child] = pid, told

@@ -9,7 +9,6 @@ with start(real(), tmp_path / "data", like=member) as member: ...
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import json
 import os
 import shutil
@@ -28,7 +27,7 @@ from typing import Any
 import pytest
 
 from tests.judges import judge, release
-from tests.kit.prepared import launch
+from tests.kit.prepared import launch, run
 from tests.real import etcd_34, real_etcd, real_etcdctl, real_etcdutl, real_release
 
 # A busy machine may take so long.
@@ -46,14 +45,12 @@ class Program:
 
 
 def balsad() -> Program:
-    """Our server, or skip the test while there is none.
+    """Our server.
 
     With INTEROP_REAL_FOR_OURS=1 the real etcd takes its part: so a test shows that it asks nothing unfair.
     """
     if os.environ.get("INTEROP_REAL_FOR_OURS") == "1":
         return real()
-    if importlib.util.find_spec("balsad.main") is None:
-        pytest.skip("balsad.main is not there yet")
     return Program("balsad", (sys.executable, "-m", "balsad"))
 
 
@@ -143,9 +140,10 @@ class Member:
             f"--listen-peer-urls={self.peer_url}",
             f"--initial-advertise-peer-urls={self.peer_url}",
             f"--initial-cluster=default={self.peer_url}",
-            # Ten times shorter than usual, so that a start takes no second.
-            "--heartbeat-interval=10",
+            # Ten times shorter than usual, so that a start takes no second; with the fewest ticks that this allows.
             "--election-timeout=100",
+            "--heartbeat-interval=20",
+            "--bcrypt-cost=4",
             *flags,
         ]
         with self.log_path.open("ab") as log:
@@ -276,15 +274,10 @@ def fetch(
 
 
 def our_etcdutl(*arguments: str, check: bool = True) -> str:
-    """What our etcdutl prints, or skip the test while there is none."""
+    """What our etcdutl prints."""
     if os.environ.get("INTEROP_REAL_FOR_OURS") == "1":
         return etcdutl(*arguments, check=check)
-    if importlib.util.find_spec("balsad.ctl.etcdutl") is None:
-        pytest.skip("balsad.ctl.etcdutl is not there yet")
-    code = "import sys; from balsad.ctl.etcdutl import main; sys.exit(main())"
-    status, printed = finish(sys.executable, "-c", code, *arguments)
-    if "is not there yet" in printed:
-        pytest.skip(printed.strip())
+    status, printed = run([sys.executable, "-m", "tests.kit.etcdutl", *arguments], clean_environment(), 300)
     if check and status != 0:
         pytest.fail(f"our etcdutl {' '.join(arguments)}: {status}\n{printed}")
     return printed

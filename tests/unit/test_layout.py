@@ -72,10 +72,18 @@ def _tracked_files() -> list[Path]:
     return [path for name in names if name and (path := ROOT / name).is_file()]
 
 
+def _statements(node: ast.AST) -> Iterator[ast.AST]:
+    """As `ast.walk`, but without expressions, which are most of a file."""
+    for child in ast.iter_child_nodes(node):
+        if not isinstance(child, ast.expr):
+            yield child
+            yield from _statements(child)
+
+
 def _imports(path: Path) -> Iterator[tuple[int, str]]:
     """Line and full module name of each import of a file, wherever it stands."""
     package = ("balsad", *path.relative_to(SOURCE).parts[:-1])
-    for node in ast.walk(ast.parse(path.read_bytes())):
+    for node in _statements(ast.parse(path.read_bytes())):
         if isinstance(node, ast.Import):
             for name in node.names:
                 yield node.lineno, name.name
