@@ -18,6 +18,7 @@ from balsad.proto import auth_pb2
 from balsad.proto import rpc_pb2 as rpc
 from tests.kit.auth_calls import AuthCalls, connect
 from tests.kit.servers import balsad, newest, start
+from tests.kit.variants import long_except
 
 STEPS = int(os.environ.get("AUTH_HISTORY_STEPS", "250"))
 SEEDS = range(int(os.environ.get("AUTH_HISTORY_SEEDS", "2")))
@@ -167,7 +168,7 @@ def log_in(sides: list[AuthCalls], tokens: list[dict[str, str]], name: str) -> N
 
 
 @pytest.mark.real
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", long_except(0, SEEDS))
 def test_both_answer_alike_whoever_asks(seed: int, tmp_path: Path) -> None:
     story = Story(seed)
     with (

@@ -9,6 +9,7 @@ import pytest
 from tests.kit.auth_calls import ROOT
 from tests.kit.auth_matrix import askers, matrix, prepare
 from tests.kit.servers import balsad, newest, subjects
+from tests.kit.variants import long_except
 
 # nobody, wrong token, guest, reader, writer, certificate of reader, root
 MATRIX = {
@@ -85,7 +86,7 @@ LATER = {line: letters.replace("ntdddd", "NTDDDD") for line, letters in MATRIX.i
 EXPECTED = {"3.5": MATRIX, "3.6": MATRIX | LATER, "3.7": MATRIX | LATER | {"Auth/AuthStatus": ".T....."}}
 
 
-@pytest.mark.parametrize("line", EXPECTED)
+@pytest.mark.parametrize("line", long_except("3.7", EXPECTED))
 @pytest.mark.parametrize("name", subjects())
 def test_who_may_do_what(name: str, line: str, tmp_path: Path) -> None:
     flags = (f"--etcd-level={line}",) if name == "balsad" else ()

@@ -94,6 +94,7 @@ async def push(member: Member) -> tuple[Counter[str], int, tuple[int, Any]]:
     return ends, most, gateway
 
 
+@pytest.mark.long
 def test_who_is_cut_off_from_the_quorum_turns_clients_away_before_its_memory_is_full(tmp_path: Path) -> None:
     """etcd lets all of it wait: with a few times as much it takes gigabytes."""
     with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), balsad())) as one:

@@ -17,6 +17,7 @@ from balsad.testing import Member as UnderTest
 from tests.judges import judge
 from tests.kit.balsadm_kit import balsadm
 from tests.kit.servers import HeldPort, Program, balsad, fetch, finish, start
+from tests.kit.variants import long_except
 from tests.real import etcd_34
 
 RELEASES = ("3.4", "3.5", "3.6", "3.7", "balsad")
@@ -45,7 +46,7 @@ def ask(*args: object) -> Any:
 
 
 @pytest.mark.real
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", long_except("balsad", RELEASES))
 def test_a_backup_of_each_release_is_proven_and_restores(release: str, tmp_path: Path) -> None:
     server = program(release)
     with start(server, tmp_path / "data") as member:

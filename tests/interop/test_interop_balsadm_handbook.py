@@ -16,6 +16,7 @@ import pytest
 from balsad.testing import Member
 from tests.kit.balsadm_kit import balsadm
 from tests.kit.recover_hosts import operated
+from tests.kit.variants import long_except
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 BOOKS = ("BALSADM.md", "BALSADM.zh.md")
@@ -40,7 +41,7 @@ def test_both_languages_show_the_same_commands() -> None:
     assert len(english) > 10
 
 
-@pytest.mark.parametrize("book", BOOKS)
+@pytest.mark.parametrize("book", long_except("BALSADM.md", BOOKS))
 def test_the_commands_of_the_handbook_work(book: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
@@ -90,6 +91,7 @@ def test_the_repairs_of_the_handbook_work(tmp_path: Path, monkeypatch: pytest.Mo
         cluster.wait()
 
 
+@pytest.mark.long
 def test_the_examples_of_testing_work(tmp_path: Path) -> None:
     blocks = re.findall(r"```python\n(.*?)```", (DOCS / "TESTING.md").read_text(), re.DOTALL)
     with_tests = [block for block in blocks if "def test_" in block]

@@ -13,6 +13,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from balsad.proto import rpc_pb2 as rpc
 from tests.kit.auth_calls import RESPONSES, AuthCalls, connect
 from tests.kit.servers import balsad, newest, start
+from tests.kit.variants import long
 
 CALLS = 400
 # Changing members takes a cluster apart; to hash and to defragment tells of files.
@@ -82,7 +83,7 @@ def told(calls: AuthCalls, method: str, request: Any) -> str:
     return "\n".join(sorted(text.splitlines())) if in_any_order else text
 
 
-@pytest.mark.parametrize("line", ["3.5", "3.6", "3.7"])
+@pytest.mark.parametrize("line", ["3.5", *long("3.6"), "3.7"])
 def test_seeded_calls_are_answered_alike(line: str, tmp_path: Path) -> None:
     with (
         start(balsad(), tmp_path / "ours", "--bcrypt-cost=4", f"--etcd-level={line}") as ours,

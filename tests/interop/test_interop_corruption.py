@@ -110,6 +110,7 @@ def test_a_compaction_shows_who_is_alone(tmp_path: Path, kinds: str, alone: bool
         assert CORRUPT in members.ctl("put", "a", "b", at="m1", check=False)
 
 
+@pytest.mark.long
 def test_members_in_order_raise_no_alarm(tmp_path: Path) -> None:
     """All checks at once, under writes and compactions; a start behind and ahead of the others passes."""
     flags = (

@@ -12,6 +12,7 @@ from balsad.proto import rpc_pb2 as rpc
 from tests.kit.clusters import Cluster, Seat, cluster
 from tests.kit.servers import Program, balsad, etcdutl, our_etcdutl, real, start
 from tests.kit.v3 import connect
+from tests.kit.variants import long
 
 pytestmark = pytest.mark.real
 
@@ -65,7 +66,7 @@ def restored(folder: Path, snapshot: Path, utls: str, kinds: str, *flags: str): 
             seat.peer.release()
 
 
-@pytest.mark.parametrize(("utls", "kinds"), [("oro", "roo"), ("ror", "oro")])
+@pytest.mark.parametrize(("utls", "kinds"), [("oro", "roo"), *long(("ror", "oro"))])
 def test_three_members_from_one_backup(tmp_path: Path, utls: str, kinds: str) -> None:
     """Whichever tool restored a member, whichever program runs it: they are one cluster, with the ids of its token."""
     snapshot = backup(tmp_path, KINDS[utls[0]]())
@@ -80,6 +81,7 @@ def test_three_members_from_one_backup(tmp_path: Path, utls: str, kinds: str) ->
         members.assert_equal()
 
 
+@pytest.mark.long
 def test_clients_of_a_bumped_revision_are_told_to_begin_anew(tmp_path: Path) -> None:
     """`--bump-revision` and `--mark-compacted` of 3.6: what a watcher saw of the lost future does not come back."""
     snapshot = backup(tmp_path, balsad())
@@ -105,7 +107,7 @@ def test_clients_of_a_bumped_revision_are_told_to_begin_anew(tmp_path: Path) -> 
         members.assert_equal()
 
 
-@pytest.mark.parametrize(("before", "after"), [("rro", "r"), ("oor", "o"), ("rrr", "o"), ("ooo", "r")])
+@pytest.mark.parametrize(("before", "after"), [("rrr", "o"), ("ooo", "r"), *long(("rro", "r"), ("oor", "o"))])
 def test_the_last_member_goes_on_alone(tmp_path: Path, before: str, after: str) -> None:
     """`--force-new-cluster` on the data of m1, which another program may have written; then others join it."""
     with cluster(tmp_path, programs(before), "--snapshot-count=10") as members:

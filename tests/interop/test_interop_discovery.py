@@ -26,6 +26,7 @@ from tests.kit.servers import (
     run_tool,
     start,
 )
+from tests.kit.variants import long
 from tests.real import real_etcdctl
 
 pytestmark = pytest.mark.real
@@ -285,7 +286,7 @@ def make_token(registry: Member, token: str, size: str) -> str:
     return url
 
 
-@pytest.mark.parametrize(("who", "kinds"), [("real", "oor"), ("real", "orr"), ("balsad", "oor")])
+@pytest.mark.parametrize(("who", "kinds"), [("real", "oor"), ("balsad", "oor"), *long(("real", "orr"))])
 def test_both_kinds_meet_at_a_url(tmp_path: Path, who: str, kinds: str) -> None:
     with (
         start(program(who), tmp_path / "registry", "--enable-v2") as registry,

@@ -17,6 +17,7 @@ from tests.judges import find, judge
 from tests.kit.running_server import wait_for
 from tests.kit.servers import Member, Program, balsad, program, programs, start
 from tests.kit.tool_pair import Printed, Tool, compare, ours_commands
+from tests.kit.variants import long
 from tests.real import etcdctl_34
 
 pytestmark = [pytest.mark.real]
@@ -470,7 +471,7 @@ def run_lines(ours: Tool, theirs: Tool, lines: list[str]) -> None:
 
 
 @pytest.mark.parametrize("server", ["balsad", "3.5"] if os.environ.get("BALSAD_SOAK") else ["balsad"])
-@pytest.mark.parametrize("group", GROUPS)
+@pytest.mark.parametrize("group", [long(name)[0] if name in ("formats", "maintenance") else name for name in GROUPS])
 def test_etcdctl_speaks_as_3_5(group: str, server: str, tmp_path: Path) -> None:
     judge("3.5")
     with pair(balsad() if server == "balsad" else newest(server), tmp_path) as servers:

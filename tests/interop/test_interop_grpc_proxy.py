@@ -71,6 +71,7 @@ TYPED = (
 
 
 @pytest.mark.real
+@pytest.mark.long
 def test_the_same_is_typed_and_read(tmp_path: Path) -> None:
     def typed(who: str) -> list[object]:
         with (
@@ -160,6 +161,7 @@ TXN = rpc.TxnRequest(
 
 
 @pytest.mark.real
+@pytest.mark.long
 def test_a_namespace_and_a_memory_of_ranges(tmp_path: Path) -> None:
     """Serializable ranges come from memory, until somebody writes there through the same proxy."""
 
@@ -273,6 +275,7 @@ def test_a_member_goes_and_comes_back(tmp_path: Path) -> None:
         v3.close()
 
 
+@pytest.mark.long
 def test_hostile_clients_harm_nobody_else(tmp_path: Path) -> None:
     """Garbage, calls begun and dropped, and a stream that says more than the member takes."""
     with start(real(), tmp_path / "data") as member, start_proxy(balsad(), tmp_path, member.address) as proxy:

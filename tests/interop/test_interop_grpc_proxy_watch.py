@@ -120,6 +120,7 @@ def _watchers_at(url: str) -> int:
 
 
 @pytest.mark.real
+@pytest.mark.long
 def test_every_watcher_is_told_all_it_asked_for_and_nothing_twice(tmp_path: Path) -> None:
     """From any revision, with any filters, while others come and go, the member is away, and one does not read."""
     random.seed(7)

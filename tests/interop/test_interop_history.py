@@ -298,6 +298,7 @@ def pair(tmp_path: Path) -> Iterator[Pair]:
         yield Pair(tmp_path, stack)
 
 
+@pytest.mark.long
 def test_the_same_history_gives_the_same_answers(pair: Pair) -> None:
     class Bound(History):
         pass

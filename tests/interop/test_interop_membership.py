@@ -11,6 +11,7 @@ from balsad.proto import rpc_pb2
 from tests.kit.clusters import Cluster, Seat, cluster
 from tests.kit.servers import HeldPort, Program, balsad, program, real, real_34, subjects
 from tests.kit.v3 import connect
+from tests.kit.variants import long
 
 pytestmark = pytest.mark.real
 
@@ -48,7 +49,7 @@ def test_a_member_too_many_is_refused_in_the_same_words(tmp_path: Path) -> None:
     assert said == [wanted, wanted]
 
 
-@pytest.mark.parametrize("kinds", ["oor", "rro"])
+@pytest.mark.parametrize("kinds", ["oor", *long("rro")])
 def test_who_was_removed_ends_and_stays_out(tmp_path: Path, kinds: str) -> None:
     """It ends by itself, whether it hears of it at once or later, and may come back only as somebody new."""
     with cluster(tmp_path, programs(kinds)) as members:

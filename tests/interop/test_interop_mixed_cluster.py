@@ -9,6 +9,7 @@ import pytest
 from tests.kit.clusters import ADDED_AT_ONCE, Load, cluster
 from tests.kit.servers import Program, balsad, real
 from tests.kit.v3 import connect
+from tests.kit.variants import long
 from tests.real import OLD, real_release
 
 pytestmark = pytest.mark.real
@@ -20,7 +21,7 @@ def three(kinds: str) -> dict[str, Program]:
     return {f"m{at + 1}": KINDS[kind]() for at, kind in enumerate(kinds)}
 
 
-@pytest.mark.parametrize("kinds", ["oor", "orr"])
+@pytest.mark.parametrize("kinds", ["oor", *long("orr")])
 def test_anyone_leads_anyone_follows(tmp_path: Path, kinds: str) -> None:
     """Each member in turn leads; writes, reads and leases go through every member meanwhile."""
     with cluster(tmp_path, three(kinds)) as members:
@@ -76,6 +77,7 @@ def test_both_join_a_running_cluster(tmp_path: Path, kinds: str) -> None:
         members.assert_equal()
 
 
+@pytest.mark.long
 def test_a_cluster_moves_from_etcd_to_balsad_and_back(tmp_path: Path) -> None:
     """Member by member, under load; no acknowledged write is lost, and all hold the same throughout."""
     with cluster(tmp_path, three("rrr"), ADDED_AT_ONCE) as members:

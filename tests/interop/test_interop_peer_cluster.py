@@ -292,6 +292,7 @@ def test_members_speak_tls_with_real_ones(tmp_path: Path) -> None:
 # Snapshots.
 
 
+@pytest.mark.long
 def test_a_real_leader_sends_us_its_database(tmp_path: Path) -> None:
     """More entries than a leader keeps: what we get is the whole db, and then the log from there on."""
     entries = 5200

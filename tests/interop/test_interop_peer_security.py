@@ -9,6 +9,7 @@ import pytest
 from tests.kit.clusters import Cluster, Seat
 from tests.kit.peer_certificates import Authority
 from tests.kit.servers import Program, balsad, real
+from tests.kit.variants import long
 
 pytestmark = pytest.mark.real
 
@@ -70,7 +71,9 @@ def shown(authority: Authority, name: str, *hosts: str) -> tuple[str, ...]:
     )
 
 
-@pytest.mark.parametrize(("rule", "kinds"), [("cn", "oor"), ("cn", "rro"), ("hostname", "oor"), ("authority", "oor")])
+@pytest.mark.parametrize(
+    ("rule", "kinds"), [("cn", "oor"), *long(("cn", "rro"), ("hostname", "oor"), ("authority", "oor"))]
+)
 def test_only_who_is_allowed_takes_part(tmp_path: Path, kinds: str, rule: str) -> None:
     """Two members are a quorum; the third has the wrong certificate, and is let in once it has the right one."""
     authority, other = Authority(tmp_path), Authority(tmp_path, "other")

@@ -195,6 +195,7 @@ def anonymous_kb(member: Member) -> int:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.long
 def test_memory_stays_flat_however_large_the_range(tmp_path: Path) -> None:
     """After a restart no value is in memory: 100 MB are read from the file. BALSAD_SOAK: 100,000 objects of 2 kB."""
     count, size = (100_000, 2000) if os.environ.get("BALSAD_SOAK") else (5000, 20_000)

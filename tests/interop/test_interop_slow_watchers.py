@@ -23,6 +23,7 @@ from balsad.proto import rpc_pb2 as rpc
 from tests.interop.test_interop_attacks import HELLO, dial, opened, resident_mb
 from tests.kit.servers import Member, program, start, subjects
 from tests.kit.v3 import V3, connect
+from tests.kit.variants import long
 from tests.kit.wire_kit import DATA, frame, message
 
 pytestmark = [pytest.mark.real]
@@ -142,6 +143,7 @@ def test_grpc(tmp_path: Path, name: str, shape: str) -> None:
     [(gateway, gateway_numbers, put_v3, ()), (v2, v2_numbers, put_v2, ("--enable-v2",))],
     ids=["gateway", "v2"],
 )
+@pytest.mark.long
 def test_http(
     tmp_path: Path,
     name: str,
@@ -175,7 +177,7 @@ PAST_CROWD = {("balsad", "grpc"): 700, ("balsad", "gateway"): 200, ("real", "grp
 PAST_GRACE_MB = 450
 
 
-@pytest.mark.parametrize("kind", ["grpc", "gateway"])
+@pytest.mark.parametrize("kind", ["grpc", *long("gateway")])
 @pytest.mark.parametrize("name", subjects())
 def test_the_past(tmp_path: Path, name: str, kind: str) -> None:
     """Many who ask for all that ever happened and read none of it: it is not copied for each; nobody is turned away."""

@@ -13,6 +13,7 @@ from balsad.testing import Member
 from tests.kit.balsadm_kit import balsadm
 from tests.kit.browser import CHROMIUM, Browser
 from tests.kit.pages import Pages, balsadm_ui
+from tests.kit.variants import long
 
 pytestmark = [
     pytest.mark.slow,
@@ -98,7 +99,7 @@ def test_ui_every_page_works_with_and_without_script(browser: Browser, pages: Pa
     assert browser.text("tbody a") == "address"
 
 
-@pytest.mark.parametrize("script", [True, False])
+@pytest.mark.parametrize("script", [True, *long(False)])
 def test_ui_no_key_and_no_value_becomes_markup(browser: Browser, pages: Pages, script: bool) -> None:
     browser.set(script=script)
     for path in ("keys?prefix=/odd/", "changes?prefix=/odd/&from=1"):
@@ -144,6 +145,7 @@ FAINT = """(() => {
 
 
 @pytest.mark.parametrize("dark", [False, True])
+@pytest.mark.long
 def test_ui_text_stands_out_in_light_and_dark_and_fits_a_phone(browser: Browser, pages: Pages, dark: bool) -> None:
     browser.set(dark=dark, width=360)
     for path in (*PAGES, "rollback?prefix=/app/&to=2"):

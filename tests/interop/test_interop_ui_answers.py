@@ -78,6 +78,7 @@ def test_ui_takes_numbers_as_it_writes_them_and_says_what_is_wrong_at_the_field(
         assert re.search(r'<label class="time wrong">.*value="3q".*role="alert"', page), path
 
 
+@pytest.mark.long
 def test_ui_shows_the_version_of_a_key_that_lived_shortly(asked: tuple[Member, Pages, str]) -> None:
     member, pages, cookie = asked
 

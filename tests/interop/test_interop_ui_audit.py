@@ -59,6 +59,7 @@ def found(site: Pages, query: str, wanted: str) -> str:
 
 
 @pytest.mark.skipif(not CHROMIUM, reason="no Chromium: apt-get install chromium")
+@pytest.mark.long
 def test_ui_audit_in_a_browser_without_script(member: tuple[Member, Pages, Path]) -> None:
     site = member[1]
     found(site, "", "/odd/")

@@ -13,6 +13,7 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.kit.servers import Member, balsad, fetch, real, start
+from tests.kit.variants import long
 
 pytestmark = pytest.mark.real
 
@@ -216,6 +217,7 @@ def pair(tmp_path: Path) -> Iterator[tuple[Member, Member]]:
         yield ours, theirs
 
 
+@pytest.mark.long
 def test_v2_users_and_roles_are_the_same(pair: tuple[Member, Member]) -> None:
     ours, theirs = pair
 
@@ -228,7 +230,7 @@ def test_v2_users_and_roles_are_the_same(pair: tuple[Member, Member]) -> None:
     assert not different, "\n".join(different)
 
 
-@pytest.mark.parametrize("first", ["ours", "theirs"])
+@pytest.mark.parametrize("first", ["theirs", *long("ours")])
 def test_v2_users_change_hands_with_the_data_dir(first: str, tmp_path: Path) -> None:
     """Made by one, asked by the other, also after `kill -9`: hashes, roles, and that somebody is asked at all."""
     one, other = (balsad(), real()) if first == "ours" else (real(), balsad())

@@ -13,16 +13,17 @@ import pytest
 
 from tests.kit.faults import FAULTS
 from tests.kit.sandbox import run
+from tests.kit.variants import long
 
 SOAK = bool(os.environ.get("BALSAD_SOAK"))
 
 # One cluster meets those of a line one after the other.
 TOGETHER = (
-    "leader_killed,follower_killed",
     "leader_killed_and_back_at_once,all_killed",
     "disk_full",
 )
 LONG = (
+    "leader_killed,follower_killed",
     "leader_paused,follower_paused,leader_paused_in_short",
     "leader_isolated,follower_isolated,leader_rejected",
     "leader_deaf,leader_mute,follower_deaf",
@@ -36,9 +37,7 @@ LONG = (
 ONLY_SOAK = ("next_leader_killed,restless",)
 
 
-@pytest.mark.parametrize(
-    "faults", [*TOGETHER, *(pytest.param(one, marks=pytest.mark.long) for one in LONG), *(ONLY_SOAK if SOAK else ())]
-)
+@pytest.mark.parametrize("faults", [*TOGETHER, *long(*LONG), *(ONLY_SOAK if SOAK else ())])
 def test_faults(faults: str, tmp_path: Path) -> None:
     run(faults, tmp_path, 150.0)
 

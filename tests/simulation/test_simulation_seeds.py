@@ -17,6 +17,7 @@ from balsad.sim.history import DONE
 from balsad.sim.plan import Plan, plan_of
 from balsad.sim.report import report
 from balsad.sim.world import World
+from tests.kit.variants import long_except
 
 SOAK = bool(os.environ.get("BALSAD_SOAK"))
 SEEDS = range(1, 2001) if SOAK else range(2, 5)
@@ -34,7 +35,7 @@ def replay_line(seed: int, plan: Plan) -> str:
     return line
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", long_except(2, SEEDS))
 def test_all_laws_hold(seed: int) -> None:
     check(World(seed))
 
@@ -76,6 +77,7 @@ def test_a_world_is_a_busy_place() -> None:
     assert sum(len(watch.messages) for watch in world.history.watches) > 200
 
 
+@pytest.mark.long
 def test_guests_are_let_and_refused() -> None:
     world = World(20, plan_of(20, seconds=20.0)).run()
     assert not world.violations, report(world)

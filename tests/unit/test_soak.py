@@ -43,6 +43,7 @@ def test_parts_are_listed_and_chosen() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_what_failed_is_named_with_its_command(
     tmp_path: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

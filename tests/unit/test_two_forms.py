@@ -134,6 +134,7 @@ backend.build_wheel({str(made)!r}, None, {str(made)!r} + "/" + info)"""
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_wheel_says_why_it_is_not_compiled(tmp_path: Path) -> None:
     """The whole package, packed and unpacked: its version, and its tools."""
     environ = {"PATH": os.environ["PATH"], "BALSAD_COMPILE": "0"}

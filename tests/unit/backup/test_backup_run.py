@@ -87,6 +87,7 @@ def test_any_flipped_byte_and_any_missing_part_is_found_and_named(
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_flipped_bit_in_the_manifest_or_the_contents_is_found_too(
     etcd: Member, target: FolderTarget, tmp_path: Path
 ) -> None:

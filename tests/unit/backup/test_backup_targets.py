@@ -88,6 +88,7 @@ back_up([endpoint], Killer(open_target(url, settings, {})), Path(spool), prove=F
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_a_run_that_is_killed_at_every_part_goes_on(place: Place, tmp_path: Path) -> None:
     url, settings = place
     target = open_target(url, settings, {})

@@ -7,12 +7,13 @@ import os
 import pytest
 
 from tests.kit.guard_world import World
+from tests.kit.variants import long_except
 
 SEEDS = 20_000 if os.environ.get("BALSAD_SOAK") else 200
 PARTS = 4
 
 
-@pytest.mark.parametrize("part", range(PARTS))
+@pytest.mark.parametrize("part", long_except(0, range(PARTS)))
 def test_one_guard_acts_at_a_time_and_never_below_a_majority(part: int) -> None:
     acted: set[str] = set()
     for seed in range(part, SEEDS, PARTS):

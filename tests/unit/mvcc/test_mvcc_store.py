@@ -296,6 +296,7 @@ def test_a_compaction_begun_before_the_last_one_finished_keeps_no_hash() -> None
     assert [result.revision for result in store.hashes.all()] == [5]
 
 
+@pytest.mark.long
 def test_a_hash_in_slices_is_not_disturbed_by_writes_and_begins_anew_after_a_compaction(store: Store) -> None:
     for i in range(5000):
         put(store, b"%d" % (i % 1000), b"%d" % i)

@@ -231,6 +231,7 @@ def test_leaves_are_dense_and_full_ones_are_taken_as_they_are(tmp_path: Path) ->
     backend.close()
 
 
+@pytest.mark.long
 def test_random_histories(tmp_path: Path) -> None:
     defrags = 0
     for seed in range(4):

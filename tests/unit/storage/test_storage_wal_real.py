@@ -215,6 +215,7 @@ def test_a_killed_etcds_log_is_continued_by_us_and_back(tmp_path: Path) -> None:
         assert set(member.etcdctl("get", "ours", "--prefix", "--keys-only").split()) == set(ours)
 
 
+@pytest.mark.long
 def test_segments_of_both(tmp_path: Path) -> None:
     """They cut a segment that we filled, we cut one that they began: each reads the other's."""
     data_dir = tmp_path / "data"

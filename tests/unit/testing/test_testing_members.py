@@ -249,6 +249,7 @@ def test_of_session(program, filled, turn):
 """
 
 
+@pytest.mark.long
 def test_the_plugin_brings_its_fixtures(tmp_path: Path) -> None:
     (tmp_path / "test_it.py").write_text(TESTS)
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", str(tmp_path)]

@@ -396,6 +396,7 @@ def test_an_attacker_regains_trust_only_slowly() -> None:
     assert client.goaway is not None and client.goaway[1] == CALM
 
 
+@pytest.mark.long
 def test_messages_without_end_on_one_stream_are_read_one_by_one() -> None:
     client = RawClient().open()
     stream_id = client.call("/toy.Toy/Talk", b"x", end=False)
