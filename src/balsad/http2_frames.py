@@ -14,6 +14,7 @@ Source: RFC 9113 sections 4 to 7.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from struct import Struct
 from typing import Final
 
@@ -63,7 +64,8 @@ SETTINGS_ACK: Final = b"\x00\x00\x00\x04\x01\x00\x00\x00\x00"
 PING_ACK_HEAD: Final = b"\x00\x00\x08\x06\x01\x00\x00\x00\x00"
 
 # A frame header as (length << 8 | type, flags, stream id with the reserved bit).
-unpack_frame_head: Final = Struct(">IBI").unpack_from
+# With its type mypyc makes machine integers of the fields.
+unpack_frame_head: Final[Callable[[bytes, int], tuple[int, int, int]]] = Struct(">IBI").unpack_from
 pack_frame_head: Final = Struct(">IBI").pack
 unpack_u32: Final = Struct(">I").unpack_from
 pack_u32: Final = Struct(">I").pack

@@ -13,6 +13,7 @@ Source: RFC 9113; limits and words as grpc-go http2_server.go.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final
 
@@ -68,7 +69,7 @@ if TYPE_CHECKING:
     from balsad.transport.methods import Headers
 
 # DATA frame header and gRPC message prefix: (length << 8, flags, stream id, compressed, message length).
-unpack_message_head: Final = Struct(">IBIBI").unpack_from
+unpack_message_head: Final[Callable[[bytes, int], tuple[int, int, int, int, int]]] = Struct(">IBIBI").unpack_from
 
 CACHED_BLOCK_MAX: Final = 2048
 # First byte of a block that changes the table's size: to 0, and to any size (RFC 7541, 6.3).
