@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import os
+import random
 from pathlib import Path
 
 import pytest
@@ -172,10 +172,13 @@ def test_an_entry_without_data() -> None:
     assert records(frame)[0][2] == bytes.fromhex("080010021802")
 
 
-@pytest.mark.parametrize("size", [0, 1, 5, JOINED_MAX - 1, JOINED_MAX, JOINED_MAX + 1, JOINED_MAX + 6, 1 << 20])
+@pytest.mark.parametrize(
+    "size", [0, 1, 5, 110, 16_360, JOINED_MAX - 1, JOINED_MAX, JOINED_MAX + 1, JOINED_MAX + 6, 1 << 18]
+)
 def test_entries_of_any_size_make_the_records_they_are_made_of(size: int) -> None:
-    """Large ones are put together another way."""
-    entries = [Entry(0, 3, 70_000 + number, os.urandom(size + number)) for number in range(9)]
+    """Large ones are put together another way, and so are the one in sixteen whose checksum is short."""
+    dice = random.Random(size)
+    entries = [Entry(0, 3, 70_000 + number, dice.randbytes(size + number % 25)) for number in range(75)]
     frames, crc = encode_batch(entries, HardState(3, 7, 70_000), 11)
 
     expected = b""

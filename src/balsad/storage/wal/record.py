@@ -26,7 +26,7 @@ from typing import Final
 from balsad.checksum import crc32c
 from balsad.raft.codec import decode_conf_state, encode_conf_state, entry_heads
 from balsad.raft.messages import ConfState, Entry, HardState
-from balsad.wire import LAST, MORE, WireError, read_uvarint, skip_field, skip_unknown, uvarint
+from balsad.wire import LAST, WireError, read_uvarint, skip_field, skip_unknown, uvarint
 
 METADATA: Final = 1
 ENTRY: Final = 2
@@ -41,6 +41,8 @@ _SIZE_MASK: Final = 0x00FFFFFFFFFFFFFF
 _PADDING: Final = (b"", b"\x00", b"\x00" * 2, b"\x00" * 3, b"\x00" * 4, b"\x00" * 5, b"\x00" * 6, b"\x00" * 7)
 # The bits of the padding in the length field, by its size.
 _PADDING_BITS: Final = tuple(0 if padding == 0 else (0x80 | padding) << 56 for padding in range(8))
+# Inner bytes of a varint. Checksums are random: in the large tables of `wire` each would miss the processor's cache.
+_SEVEN_BITS: Final = [bytes((128 | bits,)) for bits in range(128)]
 
 
 class WalSnapshot:
@@ -66,17 +68,9 @@ class WalSnapshot:
         return f"WalSnapshot(index={self.index}, term={self.term}, {self.conf_state!r})"
 
 
-# Cache of length fields, as most records have few different sizes.
-_FRAME_HEADS: Final[dict[int, bytes]] = {}
-_FRAME_HEADS_MAX: Final = 4096
-
-
 def _frame_head(size: int) -> bytes:
     """The length field of a record."""
-    head = (size | _PADDING_BITS[-size & 7]).to_bytes(8, "little")
-    if len(_FRAME_HEADS) < _FRAME_HEADS_MAX:
-        _FRAME_HEADS[size] = head
-    return head
+    return (size | _PADDING_BITS[-size & 7]).to_bytes(8, "little")
 
 
 # Cache of encoded HardStates without commit index, by term and vote: between elections only the commit index changes.
@@ -111,56 +105,65 @@ def encode_record(kind: int, data: bytes, crc: int) -> tuple[bytes, int]:
     return frame_record(kind, crc, data), crc
 
 
+# Cache of `_around_entry` for checksums of five bytes, by the size of the data.
+_AROUND_ENTRIES: Final[dict[int, tuple[bytes, bytes, bytes]]] = {}
+_SIZES_MAX: Final = 4096
+
+
+def _around_entry(crc_bytes: int, data_bytes: int) -> tuple[bytes, bytes, bytes]:
+    """The bytes of an entry's frame before its checksum, between that and its data, and after the data."""
+    middle = b"\x1a" + uvarint(data_bytes)
+    size = 3 + crc_bytes + len(middle) + data_bytes
+    return _frame_head(size) + b"\x08\x02\x10", middle, _PADDING[-size & 7]
+
+
 def encode_batch(entries: list[Entry], hard_state: HardState | None, crc: int) -> tuple[bytes, int]:
     """Encode the frames of entries and a HardState; returns them with the next running checksum.
 
-    Each record is made by one format operation, as this is a hot path: it runs for each put.
+    A hot path: it runs for each put.
     """
     frames: list[bytes] = []
     heads = entry_heads(entries)
     for at, entry in enumerate(entries):
-        head = heads[at]
         payload = entry.data
-        large = b""
         if len(payload) > JOINED_MAX:
-            data = head
-            large = payload
-        else:
-            data = head + payload
-        crc = crc32c(data, crc)
-        size = len(data)
-        if large:
-            crc = crc32c(large, crc)
-            size += len(large)
-        if crc >= 268435456:
-            crc_varint = MORE[crc & 16383] + MORE[crc >> 14 & 16383] + LAST[crc >> 28]
-        else:
+            head = heads[at]
+            crc = crc32c(payload, crc32c(head, crc))
             crc_varint = uvarint(crc)
-        size_varint = LAST[size] if size < 16384 else uvarint(size)
-        size += 4 + len(crc_varint) + len(size_varint)
-        frame_head = _FRAME_HEADS.get(size)
-        if frame_head is None:
-            frame_head = _frame_head(size)
-        if large:
-            frames += (
-                b"%b\x08\x02\x10%b\x1a%b%b" % (frame_head, crc_varint, size_varint, data),
-                large,
-                _PADDING[-size & 7],
+            front, middle, padding = _around_entry(len(crc_varint), len(head) + len(payload))
+            frames += (front, crc_varint, middle, head, payload, padding)
+            continue
+        data = heads[at] + payload
+        crc = crc32c(data, crc)
+        if crc < 268435456:
+            frames.append(frame_record(ENTRY, crc, data))
+            continue
+        # The usual record: its checksum takes five bytes.
+        around = _AROUND_ENTRIES.get(len(data))
+        if around is None:
+            around = _around_entry(5, len(data))
+            if len(_AROUND_ENTRIES) < _SIZES_MAX:
+                _AROUND_ENTRIES[len(data)] = around
+        front, middle, padding = around
+        frames.append(
+            b"%b%b%b%b%b%b%b%b%b"
+            % (
+                front,
+                _SEVEN_BITS[crc & 127],
+                _SEVEN_BITS[crc >> 7 & 127],
+                _SEVEN_BITS[crc >> 14 & 127],
+                _SEVEN_BITS[crc >> 21 & 127],
+                LAST[crc >> 28],
+                middle,
+                data,
+                padding,
             )
-        else:
-            frames.append(
-                b"%b\x08\x02\x10%b\x1a%b%b%b" % (frame_head, crc_varint, size_varint, data, _PADDING[-size & 7])
-            )
+        )
     if hard_state is not None and not hard_state.is_empty():
         head = _STATE_HEADS.get((hard_state.term, hard_state.vote)) or _state_head(hard_state.term, hard_state.vote)
         data = head + uvarint(hard_state.commit)
         crc = crc32c(data, crc)
-        crc_varint = uvarint(crc)
-        size = 5 + len(crc_varint) + len(data)
-        frame_head = _FRAME_HEADS.get(size)
-        if frame_head is None:
-            frame_head = _frame_head(size)
-        frames.append(b"%b\x08\x03\x10%b\x1a%c%b%b" % (frame_head, crc_varint, len(data), data, _PADDING[-size & 7]))
+        frames.append(frame_record(STATE, crc, data))
     return b"".join(frames), crc
 
 
