@@ -47,7 +47,7 @@ PROGRAMS = ("etcd", "etcdctl", "etcdutl", "balsadm")
 """What the launcher starts. `balsad` is pip's own script: its first line tells the launcher which Python to take."""
 
 MODULES = """
-    wire
+    wire interval_tree
     raft/*
     storage/overlay storage/backend storage/commit_job
     storage/wal/record storage/wal/replay storage/wal/writer

@@ -15,7 +15,7 @@ from collections import deque
 from balsad.errors import CompactedError, FutureRevError
 from balsad.mvcc.changed_since import ChangedSince
 from balsad.mvcc.compaction import CompactionJob
-from balsad.mvcc.event import put_event
+from balsad.mvcc.event import Event
 from balsad.mvcc.hash import HashJob, HashResult, StoredHashes
 from balsad.mvcc.key_index import KeyIndex
 from balsad.mvcc.key_value import without_value
@@ -192,7 +192,7 @@ class Store:
             self.move_lease(key, lease)
         self.current_revision = self.head = main
         if self._synced.size:
-            self.watchers.notify([put_event(key, kv, main)], main)
+            self.watchers.notify([Event(False, key, kv, main)], main)
         return main
 
     def write(self) -> WriteTxn:

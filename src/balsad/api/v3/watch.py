@@ -259,16 +259,24 @@ class _WatchCall:
         if wishes.previous:
             body = batch.encoded_with_prev
             if not body:
-                body = batch.encoded_with_prev = _with_events(b"", self._events(batch, wishes))
+                body = batch.encoded_with_prev = self._body(batch, wishes)
         else:
             body = batch.encoded
             if not body:
-                body = batch.encoded = _with_events(b"", self._events(batch, wishes))
+                body = batch.encoded = self._body(batch, wishes)
         if len(body) > SHARED_MIN:
             call.send_shared(head + wishes.id_field, body)
         else:
             call.send(b"%b%b%b" % (head, wishes.id_field, body) if watch_id else head + body)
         return True
+
+    def _body(self, batch: WatchBatch, wishes: _Wishes) -> bytes:
+        """The events of a batch, as fields of a WatchResponse."""
+        if len(batch.events) > 1:
+            return _with_events(b"", self._events(batch, wishes))
+        event = batch.events[0]
+        encoded = event.encoded_with_prev(self._store) if wishes.previous else event.encoded
+        return b"\x5a%b%b" % (uvarint(len(encoded)), encoded)
 
     def _events(self, batch: WatchBatch, wishes: _Wishes) -> list[bytes]:
         if wishes.previous:
@@ -325,8 +333,6 @@ def _id_field(watch_id: int) -> bytes:
 
 
 def _with_events(head: bytes, events: list[bytes]) -> bytes:
-    if len(events) == 1:
-        return b"%b\x5a%b%b" % (head, uvarint(len(events[0])), events[0])
     parts = [head]
     for event in events:
         parts.append(b"\x5a" + uvarint(len(event)))
