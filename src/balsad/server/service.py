@@ -23,7 +23,7 @@ from balsad.proto import rpc_pb2
 from balsad.server.access import unless_refused
 from balsad.server.apply.alarm import check as check_alarm
 from balsad.server.kv.execute import check_revisions
-from balsad.server.kv.requests import KEY_COST, Operation, Txn, names_revision, put_cost
+from balsad.server.kv.requests import KEY_COST, Txn, names_revision, put_cost
 from balsad.server.log.propose import PLAIN_PUT, PLAIN_TXN, Pending, Result
 from balsad.server.member_changes import MemberChanges
 from balsad.server.passwords import PasswordRequests
@@ -85,8 +85,11 @@ class Service:
 
     # Writes.
 
-    def put(self, call: Call, raw: bytes, request: Operation) -> None:
-        """Serve a put. Its bytes, `raw`, go into the log: all members must read the same from them."""
+    def put(self, call: Call, raw: bytes, request: Any) -> None:
+        """Serve a put. Its bytes, `raw`, go into the log: all members must read the same from them.
+
+        `request` is an Operation. Under that type mypyc would take the tuple apart, and make a new one to keep.
+        """
         size = len(raw)  # more than that of key and value
         if KEY_COST + size < self._quota.room or self._has_room(put_cost(request), call):
             # While it waits, a large value is kept once: in the entry, from which it is read again. A follower reads
@@ -127,12 +130,11 @@ class Service:
                 self.access.identify(call, partial(self._propose_plain, tag, raw, pending))
                 return
             call.user = who.username
-        pending.id, header = self._ids.next_field()
-        if who is not None:
+        if who is None:
+            pending.id, header = self._ids.next_field()
+        else:
             pending.identity = who
-            # Three bytes come before the id: the field's tag, the header's size, the id's tag.
-            header = header[3:] + who.fields
-            header = b"\xa2\x06%b%b" % (uvarint(len(header)), header)
+            pending.id, header = self._ids.next_field(who.fields)
         size = len(raw)
         self.driver.propose(b"%b%b%b%b" % (tag, LAST[size] if size < 16384 else uvarint(size), raw, header), pending)
 

@@ -126,16 +126,7 @@ class CommitJob:
             # Deletes of old revisions come first, then puts, whose keys are after all others.
             self._append = self._tx.is_append(self._bucket, stretch[start])
         keys = stretch[start : start + (_STEP_APPENDS if self._append else _STEP_CHANGES)]
-        changes = self._changes
-        values: list[bytes | None] = []
-        size = 0
-        for key in keys:
-            value = changes[key]
-            values.append(value)
-            if value is not None:
-                size += len(value)
-                if size > _STEP_BYTES:
-                    break
+        values = _first_bytes(list(map(self._changes.__getitem__, keys)))
         fill = FILL_APPEND if self._bucket == schema.KEY else FILL_DEFAULT
         self._tx.update(self._bucket, keys, values, 0, len(values), fill)
         self._position = start + len(values)
@@ -195,3 +186,14 @@ class CommitJob:
             pass
         self.flush()
         self.finish()
+
+
+def _first_bytes(values: list[bytes | None]) -> list[bytes | None]:
+    """The values for one step: up to the first that exceeds _STEP_BYTES."""
+    if sum(map(len, filter(None, values))) > _STEP_BYTES:
+        size = 0
+        for at, value in enumerate(values):
+            size += len(value or b"")
+            if size > _STEP_BYTES:
+                return values[: at + 1]
+    return values

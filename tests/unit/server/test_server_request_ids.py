@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from balsad.auth import ANONYMOUS, Identity
 from balsad.proto import raft_internal_pb2
 from balsad.server.log.request_ids import RequestIds, id_field
 
@@ -54,3 +56,13 @@ def test_the_field_of_an_id_says_the_id(member: int, at: int, taken: list[int]) 
         request = raft_internal_pb2.InternalRaftRequest.FromString(field)
         assert request_id == request.header.ID
         assert request.SerializeToString() == field == id_field(request_id)
+
+
+@pytest.mark.parametrize(("member", "at"), [(0, 0), (0xABCD, 1_700_000_000_000)])
+def test_the_field_names_the_user_of_each_request(member: int, at: int) -> None:
+    ids = RequestIds(member, unix_ms=at)
+    alice, long_name = Identity("alice", 7), Identity("b" * 300, 1 << 40)
+    for who in (alice, alice, ANONYMOUS, long_name, alice, Identity("alice", 8), ANONYMOUS):
+        request_id, field = ids.next_field(who.fields)
+        header = raft_internal_pb2.InternalRaftRequest.FromString(field).header
+        assert (header.ID, header.username, header.auth_revision) == (request_id, who.username, who.revision)

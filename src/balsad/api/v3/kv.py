@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from balsad.api.v3.interceptor import Caller, Interceptor, decode
 from balsad.api.v3.range_stream import RangeStreamCall
@@ -162,7 +162,7 @@ class KvApi:
 
     def put(self, call: Call, raw: bytes) -> None:
         self._interceptor.admit(call.headers)
-        put = read_put(raw)
+        put: Any = read_put(raw)
         if put is None or put[0] != PUT:
             request = decode(rpc_pb2.PutRequest, raw)
             raw = known_bytes(request)

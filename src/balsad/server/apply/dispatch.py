@@ -207,7 +207,8 @@ class Applier:
         read = self._put_reader.read
         store = self.store
         lessor = self.lessor
-        header_at = self.header.at
+        header = self.header
+        header_at = header.at
         counts = self.counts
         auth = self.auth
         room = self.quota.room
@@ -245,7 +246,7 @@ class Applier:
                 if is_put:
                     if users.enabled:
                         auth.check_operation(who or ANONYMOUS, request)
-                    answer = execute.put(store, lessor, request, header_at, counts)
+                    answer = execute.put(store, lessor, request, header, counts)
                 else:
                     if users.enabled:
                         auth.check_txn(who or ANONYMOUS, request)
@@ -405,7 +406,7 @@ class Applier:
         if self.auth.store.enabled:
             self.auth.check_operation(who, put)
         fits = self.quota.fits(cost)
-        answer = execute.put(self.store, self.lessor, put, self.header.at, self.counts)
+        answer = execute.put(self.store, self.lessor, put, self.header, self.counts)
         return answer if fits else NoSpaceError()
 
     def _txn(self, request: Txn, who: Identity) -> Result:

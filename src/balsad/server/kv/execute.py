@@ -18,6 +18,7 @@ from balsad.server.kv.answers import (
     EMPTY_HEADER,
     RANGE_TAG,
     TXN_TAG,
+    HeaderBytes,
     add_found,
     add_put,
     add_response,
@@ -155,7 +156,7 @@ def check_lease(lessor: Lessor, lease_id: int) -> None:
         raise LeaseNotFoundError
 
 
-def put(store: Store, lessor: Lessor, operation: Operation, header: Callable[[int], bytes], tally: Tally) -> bytes:
+def put(store: Store, lessor: Lessor, operation: Operation, header: HeaderBytes, tally: Tally) -> bytes:
     """Run a single put; returns the PutResponse.
 
     Raises: LeaseNotFoundError, KeyNotFoundError; then nothing was changed.
@@ -175,8 +176,8 @@ def put(store: Store, lessor: Lessor, operation: Operation, header: Callable[[in
         tally.txns += 1
     tally.puts += 1
     tally.put_bytes += size
-    revision = store.put(key, key_field, value_field, lease)
-    return header(revision) if not wants_previous else put_answer(header(revision), previous)
+    head = header.at(store.put(key, key_field, value_field, lease))
+    return put_answer(head, previous) if wants_previous else head
 
 
 def delete(store: Store, operation: Operation, tally: Tally) -> tuple[int, int, list[bytes]]:
