@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from balsad.transport import Call
 
 LARGE: Final = 65536
+LARGE_KEPT_MAX: Final = 16
 log = logging.getLogger(__name__)
 
 _POSITIVE: Final = (1 << 63) - 1
@@ -92,9 +93,10 @@ class Service:
         """
         size = len(raw)  # more than that of key and value
         if KEY_COST + size < self._quota.room or self._has_room(put_cost(request), call):
-            # While it waits, a large value is kept once: in the entry, from which it is read again. A follower reads
+            # Of many that wait, a large value is kept once: in the entry, from which it is read again. A follower reads
             # every put from the entry that its leader sends back.
-            kept = request if size < LARGE and self.driver.is_leader else None
+            driver = self.driver
+            kept = request if driver.is_leader and (size < LARGE or len(driver.waiting) < LARGE_KEPT_MAX) else None
             self._propose_plain(b"\x22", raw, Pending(0, call, None, PLAIN_PUT, kept))
 
     def txn(self, call: Call, raw: bytes, request: Txn) -> None:
