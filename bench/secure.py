@@ -92,7 +92,8 @@ def cell(start: Start, how: str, workload: Workload, connections: int, streams: 
                 for form, (_, place) in members.items()
             }
             for target in targets.values():
-                warm_up(setting, workload, [target])
+                # h2load never ends if its time is over during a handshake.
+                warm_up(setting, workload, [target], seconds=1.0)
 
             return setting.in_turn(
                 lambda contender: measure(

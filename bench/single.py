@@ -61,8 +61,8 @@ def measure(
     return sample_of(load, meter, pids)
 
 
-def warm_up(setting: Setting, workload: Workload, targets: Sequence[Target]) -> None:
-    setting.generate(workload.request, targets, WARM_UP_S, Meter([]))
+def warm_up(setting: Setting, workload: Workload, targets: Sequence[Target], seconds: float = WARM_UP_S) -> None:
+    setting.generate(workload.request, targets, seconds, Meter([]))
 
 
 def load_cell(group: str, workload: Workload, connections: int, streams: int, claims: bars.Bars) -> Cell:
