@@ -36,15 +36,15 @@ REQUESTS: Final[dict[str, Any]] = {
 }
 
 
-def leave_alone(members: Cluster) -> str:
-    """Pause the leader and another member; returns the name of the third one, once it knows of no leader."""
+def leave_alone(members: Cluster) -> tuple[str, str]:
+    """Pause the leader and a follower, until the third member knows of no leader. Returns it and the follower."""
     leader = members.leader()
     lone, other = (name for name in members.members if name != leader)
     for name in (leader, other):
         os.kill(members.members[name].process.pid, signal.SIGSTOP)
     with connect(members.members[lone].address) as calls:
         members.until("no leader", lambda: not calls.call("Maintenance/Status", rpc.StatusRequest()).leader)
-    return lone
+    return lone, other
 
 
 def refusals(members: Cluster, lone: str) -> dict[str, Any]:
@@ -69,12 +69,12 @@ def test_requests_without_a_leader_end_as_with_etcd(tmp_path: Path) -> None:
     def look(program: Program) -> dict[str, Any]:
         (tmp_path / program.name).mkdir()
         with cluster(tmp_path / program.name, dict.fromkeys(("a", "b", "c"), program)) as members:
-            lone = leave_alone(members)
+            lone, follower = leave_alone(members)
             puts = [put(members.seat(lone).client_url, ours) for ours in (False, True)]
             try:
                 found = refusals(members, lone)
-                for member in members.members.values():
-                    os.kill(member.process.pid, signal.SIGCONT)
+                # Not the old leader: it could take the puts before it finds that it no longer leads, and lose them.
+                os.kill(members.members[follower].process.pid, signal.SIGCONT)
                 assert [process.communicate()[0].splitlines()[-1] for process in puts] == ["OK", "OK"]
             finally:
                 for process in puts:

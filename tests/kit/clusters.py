@@ -170,9 +170,13 @@ class Load:
         self._thread.start()
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self._stop.set()
-        self._thread.join()
+    def __exit__(self, failure: object, *_: object) -> None:
+        try:
+            if failure is None:
+                self._members.until("a hundred puts", lambda: self.acknowledged > 100)
+        finally:
+            self._stop.set()
+            self._thread.join()
 
     def _run(self) -> None:
         number = 0

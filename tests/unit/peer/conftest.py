@@ -20,6 +20,8 @@ def _runner(factory: Callable[[], asyncio.AbstractEventLoop]) -> Run:
             asyncio.get_running_loop().set_exception_handler(lambda _, context: problems.append(context))
             async with asyncio.timeout(300):
                 await work
+            # A handshake that the end of its listener has cancelled ends in one of the next turns.
+            await asyncio.gather(*(task for task in asyncio.all_tasks() if task.cancelling()), return_exceptions=True)
             left = {task.get_name() for task in asyncio.all_tasks()} - {asyncio.current_task().get_name()}  # type: ignore[union-attr]
             assert not left, f"still running: {left}"
 
