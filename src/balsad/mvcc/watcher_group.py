@@ -54,12 +54,11 @@ class Watcher:
 class WatcherGroup:
     """Watchers by what they watch: single keys in a dict, ranges in a tree that equal ranges share."""
 
-    __slots__ = ("_by_key", "_has_ranges", "_ranges", "size")
+    __slots__ = ("_by_key", "_ranges", "size")
 
     def __init__(self) -> None:
         self._by_key: dict[bytes, dict[Watcher, None]] = {}
         self._ranges: IntervalTree[dict[Watcher, None]] = IntervalTree()
-        self._has_ranges = False
         self.size = 0
 
     def add(self, watcher: Watcher) -> None:
@@ -72,7 +71,6 @@ class WatcherGroup:
             if together is None:
                 together = {}
                 self._ranges.insert(watcher.key, watcher.end, together)
-                self._has_ranges = True
         together[watcher] = None
         self.size += 1
 
@@ -88,14 +86,13 @@ class WatcherGroup:
             del found[watcher]
             if not found:
                 self._ranges.remove(watcher.key, watcher.end)
-                self._has_ranges = len(self._ranges) > 0
         self.size -= 1
 
     def watching(self, key: bytes) -> list[Watcher]:
         """The watchers of a key, as a new list: the group may change while it is used."""
         together = self._by_key.get(key)
         found = [] if together is None else list(together)
-        if self._has_ranges:
+        if len(self._ranges):
             for others in self._ranges.stab(key):
                 found.extend(others)
         return found
