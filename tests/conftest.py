@@ -36,7 +36,7 @@ GC_THRESHOLDS = (20_000, 10, 10)
 # To find thousands of tests makes no garbage, and to look for it takes as long as to find them.
 gc.disable()
 
-LONG = (
+BEGUN_FIRST = (
     "tests/nemesis/",
     "tests/operator/",
     "tests/simulation/",
@@ -76,7 +76,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     Most run on real time, beside other work: what a loaded machine does once in a thousand runs is no fault of the
     change at hand. `make soak` is after the one in a thousand, and gives one try.
     """
-    items.sort(key=lambda item: not item.nodeid.startswith(LONG))
+    items.sort(key=lambda item: not item.nodeid.startswith(BEGUN_FIRST))
     if not (os.environ.get("BALSAD_LONG") or os.environ.get("BALSAD_SOAK")):
         for item in items:
             if item.get_closest_marker("long"):

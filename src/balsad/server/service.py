@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 
 LARGE: Final = 65536
 LARGE_KEPT_MAX: Final = 16
+"""While fewer requests wait, a large put keeps a second copy of its value, so that it is not read again."""
 log = logging.getLogger(__name__)
 
 _POSITIVE: Final = (1 << 63) - 1
@@ -93,8 +94,8 @@ class Service:
         """
         size = len(raw)  # more than that of key and value
         if KEY_COST + size < self._quota.room or self._has_room(put_cost(request), call):
-            # Of many that wait, a large value is kept once: in the entry, from which it is read again. A follower reads
-            # every put from the entry that its leader sends back.
+            # A put that is not kept is read again from its entry. A follower reads every put from the entry that its
+            # leader sends back.
             driver = self.driver
             kept = request if driver.is_leader and (size < LARGE or len(driver.waiting) < LARGE_KEPT_MAX) else None
             self._propose_plain(b"\x22", raw, Pending(0, call, None, PLAIN_PUT, kept))

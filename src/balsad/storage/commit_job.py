@@ -126,7 +126,7 @@ class CommitJob:
             # Deletes of old revisions come first, then puts, whose keys are after all others.
             self._append = self._tx.is_append(self._bucket, stretch[start])
         keys = stretch[start : start + (_STEP_APPENDS if self._append else _STEP_CHANGES)]
-        values = _first_bytes(list(map(self._changes.__getitem__, keys)))
+        values = _limit_to_step(list(map(self._changes.__getitem__, keys)))
         fill = FILL_APPEND if self._bucket == schema.KEY else FILL_DEFAULT
         self._tx.update(self._bucket, keys, values, 0, len(values), fill)
         self._position = start + len(values)
@@ -188,7 +188,7 @@ class CommitJob:
         self.finish()
 
 
-def _first_bytes(values: list[bytes | None]) -> list[bytes | None]:
+def _limit_to_step(values: list[bytes | None]) -> list[bytes | None]:
     """The values for one step: up to the first that exceeds _STEP_BYTES."""
     if sum(map(len, filter(None, values))) > _STEP_BYTES:
         size = 0

@@ -162,7 +162,7 @@ class KvApi:
 
     def put(self, call: Call, raw: bytes) -> None:
         self._interceptor.admit(call.headers)
-        put: Any = read_put(raw)
+        put: Any = read_put(raw)  # an Operation; `Service.put` says why it has no type
         if put is None or put[0] != PUT:
             request = decode(rpc_pb2.PutRequest, raw)
             raw = known_bytes(request)
