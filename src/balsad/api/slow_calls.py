@@ -21,9 +21,11 @@ from google.protobuf.message import DecodeError
 
 from balsad.api.loopback import client_of
 from balsad.go.durations import format_seconds
-from balsad.observe.logs import LazyFields, get_logger
+from balsad.observe.logs import get_logger, is_written
 from balsad.proto import rpc_pb2
 from balsad.server.apply.slow import size_as_applied, warn_of_slow_apply
+from balsad.server.kv.read import read_txn
+from balsad.server.kv.requests import Txn, txn_of
 from balsad.server.request_text import request_text
 
 if TYPE_CHECKING:
@@ -37,6 +39,7 @@ log = get_logger(__name__)
 
 LOOK_S: Final = 0.1
 WARN_S: Final = 0.3
+STATS: Final = "request stats"
 
 _RANGE: Final = "/etcdserverpb.KV/Range"
 _TXN: Final = "/etcdserverpb.KV/Txn"
@@ -78,14 +81,34 @@ class SlowCalls:
         took_s = self._server.stopwatch() - call.read_at
         if took_s <= self._least_s and not self._tells_stats_of_all:
             return  # noted for others, such as the audit log
-        ended = _Ended(call, took_s, answer if code == 0 else None, text, self._minor)
+        answered = answer if code == 0 else None
         if self._tells_stats_of_all or took_s > self._warn_s:
-            began = self._server.wall_clock() - took_s
             level = logging.DEBUG if self._tells_stats_of_all else logging.WARNING
-            log.log(level, "request stats", extra=LazyFields(lambda: ended.stats(began)))
-        if took_s > self._apply_warn_s and ended.is_read:
+            if is_written(log, level, STATS):
+                ended = _Ended(call, took_s, answered, text, self._minor)
+                log.log(level, STATS, extra=ended.stats(self._server.wall_clock() - took_s))
+        if took_s > self._apply_warn_s and _is_read(call):
             self._slow_applies.inc()
-            warn_of_slow_apply(took_s, self._apply_warn_s, ended.as_applied)
+            warn_of_slow_apply(took_s, self._apply_warn_s, _Ended(call, took_s, answered, text, self._minor).as_applied)
+
+
+def _is_read(call: Call) -> bool:
+    """Whether a call read the store without an entry in the log."""
+    path = call.headers.path
+    if path != _TXN:
+        return path == _RANGE
+    txn: Txn | None = call.prepared or read_txn(call.message or b"")
+    if txn is None and (request := _request_of(call)) is not None:
+        txn = txn_of(request)
+    return txn is not None and txn.is_readonly
+
+
+def _request_of(call: Call) -> Any:
+    kinds = _KV.get(call.headers.path)
+    try:
+        return None if kinds is None else kinds[0].FromString(call.message or b"")
+    except DecodeError:
+        return None
 
 
 class _Ended:
@@ -97,20 +120,6 @@ class _Ended:
         self._answer = answer
         self._refusal = refusal
         self._minor = minor
-
-    @property
-    def is_read(self) -> bool:
-        """Whether it read the store without an entry in the log."""
-        path = self._call.headers.path
-        return path == _RANGE or (path == _TXN and _is_readonly(self._request))
-
-    @property
-    def _request(self) -> Any:
-        kinds = _KV.get(self._call.headers.path)
-        try:
-            return None if kinds is None else kinds[0].FromString(self._call.message or b"")
-        except DecodeError:
-            return None
 
     @property
     def _response(self) -> Any:
@@ -133,7 +142,7 @@ class _Ended:
 
     def _measure(self) -> tuple[int, int, int, int, str]:
         """Count and size of the request, count and size of the answer, and the request's text."""
-        request = self._request
+        request = _request_of(self._call)
         if request is None:
             return -1, -1, -1, -1, ""
         answer, response = self._answer, self._response
@@ -149,7 +158,7 @@ class _Ended:
 
     def as_applied(self) -> dict[str, object]:
         """The fields for the log line of a slow read."""
-        request, response = self._request, self._response
+        request, response = _request_of(self._call), self._response
         facts: dict[str, object] = {"prefix": "read-only range ", "request": request_text(request, self._minor)}
         counts = f"range_response_count:{len(response.kvs)}" if self._call.headers.path == _RANGE else ""
         if not counts:
@@ -159,7 +168,3 @@ class _Ended:
         if self._answer is None:
             return {**facts, "response": "", "error": self._refusal.removeprefix("etcdserver: ")}
         return {**facts, "response": f"{counts} size:{size_as_applied(self._answer)}"}
-
-
-def _is_readonly(request: rpc_pb2.TxnRequest | None) -> bool:
-    return request is not None and all(one.HasField("request_range") for one in (*request.success, *request.failure))

@@ -18,8 +18,7 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from functools import cached_property
+from collections.abc import Callable, Mapping, Sequence
 from types import TracebackType
 from typing import Final
 
@@ -67,26 +66,6 @@ class Log(logging.Logger):
         record = super().makeRecord(name, level, fn, lno, msg, args, exc_info, func, None, sinfo)
         record.__dict__[_OURS] = extra
         return record
-
-
-class LazyFields(Mapping[str, object]):
-    """Fields of a line that are computed only if the line is written: sampling drops most repeated lines."""
-
-    def __init__(self, find: Callable[[], Mapping[str, object]]) -> None:
-        self._find = find
-
-    @cached_property
-    def _found(self) -> Mapping[str, object]:
-        return self._find()
-
-    def __getitem__(self, name: str) -> object:
-        return self._found[name]
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._found)
-
-    def __len__(self) -> int:
-        return len(self._found)
 
 
 def get_logger(name: str) -> logging.Logger:
@@ -148,8 +127,10 @@ class LineHandler(logging.Handler):
         self._seen: dict[tuple[int, str], int] = {}
 
     def emit(self, record: logging.LogRecord) -> None:
-        if self._is_sampled_away(record):
+        level, message = record.levelno, str(record.msg)
+        if self.drops_next(level, message, record.created):
             return
+        self._seen[level, message] = self._next_count(level, message, record.created)
         line = self._encode(record).encode("utf-8", "replace") + b"\n"
         for sink in self._sinks:
             sink.write(line, record.levelno)
@@ -159,15 +140,32 @@ class LineHandler(logging.Handler):
             sink.close()
         super().close()
 
-    def _is_sampled_away(self, record: logging.LogRecord) -> bool:
-        second = int(record.created)
-        if second != self._second:
-            self._second = second
+    def drops_next(self, level: int, message: str, now: float) -> bool:
+        """Whether sampling drops the next such line; then it is counted, and need not be made."""
+        count = self._next_count(level, message, now)
+        if count <= _SAMPLED_FIRST or (count - _SAMPLED_FIRST) % _SAMPLED_THEREAFTER == 0:
+            return False
+        self._seen[level, message] = count
+        return True
+
+    def _next_count(self, level: int, message: str, now: float) -> int:
+        if int(now) != self._second:
+            self._second = int(now)
             self._seen.clear()
-        key = (record.levelno, str(record.msg))
-        count = self._seen.get(key, 0) + 1
-        self._seen[key] = count
-        return count > _SAMPLED_FIRST and (count - _SAMPLED_FIRST) % _SAMPLED_THEREAFTER != 0
+        return self._seen.get((level, message), 0) + 1
+
+
+def is_written(log: logging.Logger, level: int, message: str) -> bool:
+    """Whether to log a line that may come for each request.
+
+    A record costs half as much as a put, even if sampling drops it, and such lines come when the member is overloaded.
+    """
+    if not log.isEnabledFor(level):
+        return False
+    for handler in logging.root.handlers:
+        if isinstance(handler, LineHandler):
+            return not handler.drops_next(level, message, time.time())
+    return True
 
 
 def _fields(record: logging.LogRecord) -> dict[str, object]:

@@ -191,6 +191,21 @@ def test_a_flood_is_sampled(log_file: LogFile) -> None:
     assert [line["msg"] for line in log_file.lines()] == ["flood"] * 102 + ["drop", "flood"]
 
 
+def test_asking_first_leaves_the_same_lines_of_a_flood(log_file: LogFile, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No record is made for the lines that sampling drops."""
+    monkeypatch.setattr(time, "time", lambda: 1000.5)
+    monkeypatch.setattr(time, "time_ns", lambda: 1_000_500_000_000)
+    made = []
+
+    for number in range(1, 351):
+        if logs.is_written(log, logs.WARN, "flood"):
+            made.append(number)
+            log.warning("flood", extra={"number": number})
+
+    assert made == [line["number"] for line in log_file.lines()] == [*range(1, 101), 200, 300]
+    assert not logs.is_written(log, logs.DEBUG, "below the level")
+
+
 def test_console_lines(tmp_path: Path) -> None:
     logs.set_up(outputs=[str(tmp_path / "log")], form="console")
 

@@ -6,13 +6,13 @@ Source: etcd server/etcdserver/txn/util.go.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from google.protobuf.message import DecodeError
 
 from balsad.errors import RequestError
 from balsad.go.durations import format_seconds
-from balsad.observe.logs import LazyFields, get_logger
+from balsad.observe.logs import WARN, get_logger, is_written
 from balsad.proto import rpc_pb2
 from balsad.proto.etcdserver_pb2 import Request
 from balsad.proto.raft_internal_pb2 import InternalRaftRequest
@@ -26,11 +26,14 @@ if TYPE_CHECKING:
 
 log = get_logger(__name__)
 
+TOO_LONG: Final = "apply request took too long"
+
 
 def warn_of_slow_apply(took_s: float, limit_s: float, find: Callable[[], Mapping[str, object]]) -> None:
     """Log a slow apply. `find` returns the fields prefix, request, response and, for a refused one, error."""
-    times = {"took": format_seconds(took_s), "expected-duration": format_seconds(limit_s)}
-    log.warning("apply request took too long", extra=LazyFields(lambda: {**times, **find()}))
+    if is_written(log, WARN, TOO_LONG):
+        times = {"took": format_seconds(took_s), "expected-duration": format_seconds(limit_s)}
+        log.warning(TOO_LONG, extra={**times, **find()})
 
 
 def slow_apply_teller(limit_s: float, minor: int) -> Callable[[float, Sequence[Entry], Result | None], None]:
