@@ -175,7 +175,7 @@ class Store:
                 create = uvarint(created)
             version = LAST[counted] if counted < 16384 else uvarint(counted)
         if value_field:
-            kv = b"%b\x10%b\x18%b\x20%b\x2a%b" % (key_field, create, number, version, value_field)
+            kv = b"".join((key_field, b"\x10", create, b"\x18", number, b"\x20", version, b"\x2a", value_field))
         else:
             kv = b"%b\x10%b\x18%b\x20%b" % (key_field, create, number, version)
         if lease:

@@ -96,7 +96,8 @@ def entry_heads(entries: list[Entry]) -> list[bytes]:
             rest = uvarint(high) if high else b""
         size = len(entry.data)
         if size:
-            heads.append(b'%b%b%b"%b' % (head, low[index & 16383], rest, LAST[size] if size < 16384 else uvarint(size)))
+            length = LAST[size] if size < 16384 else uvarint(size)
+            heads.append(b"".join((head, low[index & 16383], rest, b"\x22", length)))
         else:
             heads.append(head + low[index & 16383] + rest)
     return heads

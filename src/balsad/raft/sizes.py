@@ -16,18 +16,15 @@ from balsad.raft.messages import Entry
 OVERHEAD_MAX: Final = 2 + 11 + 11 + 11
 
 
-def _varint_size(value: int) -> int:
-    return (value.bit_length() + 6) // 7 if value else 1
-
-
 def entry_size(entry: Entry) -> int:
     """Bytes of the entry as a protobuf message, without fields at their default."""
-    size = 2 + _varint_size(entry.term) + _varint_size(entry.index)
+    # A tag, and a varint: a byte for each 7 bits, and one for 0.
+    size = ((entry.term | 1).bit_length() + 13) // 7 + ((entry.index | 1).bit_length() + 13) // 7
     if entry.type:
         size += 2
     length = len(entry.data)
     if length:
-        size += 1 + _varint_size(length) + length
+        size += (length.bit_length() + 13) // 7 + length
     return size
 
 

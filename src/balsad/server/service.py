@@ -139,7 +139,7 @@ class Service:
             pending.identity = who
             pending.id, header = self._ids.next_field(who.fields)
         size = len(raw)
-        self.driver.propose(b"%b%b%b%b" % (tag, LAST[size] if size < 16384 else uvarint(size), raw, header), pending)
+        self.driver.propose(b"".join((tag, LAST[size] if size < 16384 else uvarint(size), raw, header)), pending)
 
     def delete_range(self, call: Call, request: rpc_pb2.DeleteRangeRequest) -> None:
         self.submit("delete_range", call, request)

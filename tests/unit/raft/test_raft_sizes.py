@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from balsad.raft.codec import encode_entry
 from balsad.raft.kinds import NO_LIMIT
 from balsad.raft.messages import Entry
 from balsad.raft.sizes import entry_size, limit_size
@@ -26,3 +27,9 @@ def test_the_longest_prefix_within_a_limit(size_max: int) -> None:
             count += 1
 
         assert limit_size(batch, size_max) == batch[:count]
+
+
+@pytest.mark.parametrize("number", [0, 1, 127, 128, 16383, 16384, 2**21 - 1, 2**21, 2**63 - 1, 2**63, 2**64 - 1])
+def test_the_size_is_that_of_the_encoded_entry(number: int) -> None:
+    for entry in (Entry(1, number, 1, b""), Entry(1, 1, number, b"x"), Entry(1, 1, 1, bytes(min(number, 2**21)))):
+        assert entry_size(entry) == len(encode_entry(entry))

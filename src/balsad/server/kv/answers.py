@@ -54,7 +54,7 @@ class HeaderBytes:
         if high != self._high:
             self._note_high(high)
         if high:
-            header = b"%b%b%b" % (self._before, MORE[revision & 16383], self._after)
+            header = self._before + MORE[revision & 16383] + self._after
         else:
             number = b"\x18" + LAST[revision] if revision else b""
             header = b"\x0a%b%b%b%b" % (

@@ -45,7 +45,7 @@ class RequestIds:
             self._more = more
             self._rest = uvarint(request_id >> 14) + more
             self._head = b"\xa2\x06%b\x08" % uvarint(len(self._rest) + 3)
-        return request_id, b"%b%b%b" % (self._head, MORE[suffix & 16383], self._rest)
+        return request_id, self._head + MORE[suffix & 16383] + self._rest
 
 
 def id_field(request_id: int, more: bytes = b"") -> bytes:

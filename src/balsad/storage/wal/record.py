@@ -145,20 +145,18 @@ def encode_batch(entries: list[Entry], hard_state: HardState | None, crc: int) -
             if len(_AROUND_ENTRIES) < _SIZES_MAX:
                 _AROUND_ENTRIES[len(data)] = around
         front, middle, padding = around
-        frames.append(
-            b"%b%b%b%b%b%b%b%b%b"
-            % (
-                front,
-                _SEVEN_BITS[crc & 127],
-                _SEVEN_BITS[crc >> 7 & 127],
-                _SEVEN_BITS[crc >> 14 & 127],
-                _SEVEN_BITS[crc >> 21 & 127],
-                LAST[crc >> 28],
-                middle,
-                data,
-                padding,
-            )
+        parts = (
+            front,
+            _SEVEN_BITS[crc & 127],
+            _SEVEN_BITS[crc >> 7 & 127],
+            _SEVEN_BITS[crc >> 14 & 127],
+            _SEVEN_BITS[crc >> 21 & 127],
+            LAST[crc >> 28],
+            middle,
+            data,
+            padding,
         )
+        frames.append(b"".join(parts))
     if hard_state is not None and not hard_state.is_empty():
         head = _STATE_HEADS.get((hard_state.term, hard_state.vote)) or _state_head(hard_state.term, hard_state.vote)
         data = head + uvarint(hard_state.commit)
