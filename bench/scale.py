@@ -117,12 +117,12 @@ def _expiry_cell(held: int, expiring: int) -> Cell:
     """Expiry of many leases: its delay, its CPU time, and the latencies of others meanwhile."""
     first_ids = itertools.count(held + 1, expiring)
 
-    def measure_one(member: Member) -> Sample:
+    def measure_one(member: Member, ttl_s: int) -> Sample:
         pids = [member.process.pid]
         first = next(first_ids)
         lease_ids = range(first, first + expiring)
-        leases.grant(member.address, lease_ids, Meter([]), EXPIRING_TTL_S)
-        due = time.perf_counter() + EXPIRING_TTL_S
+        leases.grant(member.address, lease_ids, Meter([]), ttl_s)
+        due = time.perf_counter() + ttl_s
         leases.attach_keys(member.address, lease_ids)
         with Meter(pids) as meter, aside("prober", member.address, stored_key(0).decode()) as prober:
             leases.wait_expired(member.address)
@@ -141,7 +141,9 @@ def _expiry_cell(held: int, expiring: int) -> Cell:
                 setting.progress.say(f"{held} leases, {form}")
                 fill(member.address)
                 leases.grant(member.address, range(1, held + 1), Meter([]))
-            return setting.in_turn(lambda contender: measure_one(members[contender.form]), ROUNDS_MAX)
+            # The leases must live until they have their keys, which takes longer if the members share a core.
+            ttl_s = EXPIRING_TTL_S * (len(members) if setting.is_at_once else 1)
+            return setting.in_turn(lambda contender: measure_one(members[contender.form], ttl_s), ROUNDS_MAX)
 
     name = f"expiry of {expiring} leases with a key each, of {held + expiring}, under a one-key range every 5 ms"
     return Cell(GROUP, name, bars.EXPIRY, run)

@@ -46,9 +46,10 @@ class Setting:
     def in_turn(self, measure: Callable[[Contender], Sample], rounds_max: int = 1 << 30) -> Samples:
         """`measure` of each contender in each round: there and back again, so that what drifts hits all.
 
-        With `is_at_once` all are measured at the same time, so that even short disturbances hit all.
+        With `is_at_once` all are measured at the same time, so that even short disturbances hit all. That is for
+        small differences, so it takes all rounds, whatever `rounds_max` says.
         """
-        rounds = min(self.pairs, rounds_max)
+        rounds = self.pairs if self.is_at_once else min(self.pairs, rounds_max)
         samples: dict[str, list[Sample]] = {contender.form: [] for contender in self.contenders}
         for number in range(rounds):
             if self.is_at_once:
