@@ -78,6 +78,8 @@ def _after(pieces: list[Any], sent: int) -> list[Any]:
     """The pieces without the first `sent` bytes."""
     if not sent:
         return pieces
+    if sent == sum(map(len, pieces)):
+        return []
     for at, piece in enumerate(pieces):
         size = len(piece)
         if sent < size:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from balsad.http2_frames import (
     DATA,
@@ -155,22 +155,7 @@ class Stream:
             connection.server.held_bytes -= moved
             self.send_used += moved
             self.pending_bytes = before - moved
-            append = connection.out.append
-            left = moved
-            while left:
-                size = min(left, FRAME_SIZE_MAX)
-                left -= size
-                append(pack_frame_head(size << 8, 0, stream_id))
-                while size:
-                    chunk = pending[0]
-                    length = len(chunk)
-                    if length > size:
-                        append(chunk[:size])
-                        pending[0] = chunk[size:]
-                        break
-                    size -= length
-                    append(chunk)
-                    pending.popleft()
+            _move_into_frames(pending, moved, stream_id, connection.out)
             if moved >= PIECE_UNCOPIED_MIN:
                 connection.out_is_large = True
         if not self.pending_bytes:
@@ -224,3 +209,25 @@ class Stream:
             # The answer is complete, so the client may stop sending.
             connection.out.append(rst_stream(self.stream_id, NO_ERROR))
         connection.forget(self)
+
+
+def _move_into_frames(pending: deque[bytes | memoryview], left: int, stream_id: int, out: list[Any]) -> None:
+    """Move the first `left` bytes of `pending` to `out`, as DATA frames."""
+    taken = 0  # of the first chunk
+    while left:
+        size = FRAME_SIZE_MAX if left > FRAME_SIZE_MAX else left
+        left -= size
+        out.append(pack_frame_head(size << 8, 0, stream_id))
+        while size:
+            chunk = pending[0]
+            rest = len(chunk) - taken
+            if rest > size:
+                out.append(chunk[taken : taken + size])
+                taken += size
+                break
+            out.append(chunk[taken:] if taken else chunk)
+            pending.popleft()
+            size -= rest
+            taken = 0
+    if taken:
+        pending[0] = pending[0][taken:]
