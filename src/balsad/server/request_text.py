@@ -10,7 +10,7 @@ Source: etcd api/etcdserverpb/raft_internal_stringer.go; gogo's CompactTextStrin
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.proto import rpc_pb2
@@ -24,6 +24,10 @@ if TYPE_CHECKING:
 _ESCAPES: Final = {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\\\"}
 _C1_LAST: Final = 0x9F
 _OLD: Final = 6
+
+# Unlike etcd's, the text is cut: quoting a key of 1 MiB would stop the member for a fifth of a second, for each line.
+KEY_BYTES_MAX: Final = 1024
+LIST_CHARS_MAX: Final = 4096
 
 
 def request_text(request: Message, minor: int) -> str:
@@ -72,10 +76,22 @@ def _with_size(before: Message, size: int, behind: Message) -> str:
 
 
 def _txn(request: rpc_pb2.TxnRequest, minor: int) -> str:
-    compares = " ".join([_compare(compare, minor) for compare in request.compare])
-    success = " ".join([_operation(operation, minor) for operation in request.success])
-    failure = " ".join([_operation(operation, minor) for operation in request.failure])
+    compares = _listed(_compare(compare, minor) for compare in request.compare)
+    success = _listed(_operation(operation, minor) for operation in request.success)
+    failure = _listed(_operation(operation, minor) for operation in request.failure)
     return f"compare:<{compares}> success:<{success}> failure:<{failure}>"
+
+
+def _listed(texts: Iterable[str]) -> str:
+    parts: list[str] = []
+    size = 0
+    for text in texts:
+        if size > LIST_CHARS_MAX:
+            parts.append("...")
+            break
+        parts.append(text)
+        size += len(text)
+    return " ".join(parts)
 
 
 def _compare(compare: rpc_pb2.Compare, minor: int) -> str:
@@ -119,7 +135,9 @@ def _value(field: FieldDescriptor, value: Any, quote: Callable[[bytes], str]) ->
         return "true" if value else "false"
     if isinstance(value, str):
         value = value.encode("utf-8", "surrogateescape")
-    return quote(value) if isinstance(value, bytes) else str(value)
+    if not isinstance(value, bytes):
+        return str(value)
+    return quote(value) if len(value) <= KEY_BYTES_MAX else f"{quote(value[:KEY_BYTES_MAX])}...({len(value)} bytes)"
 
 
 def _old_quote(data: bytes) -> str:

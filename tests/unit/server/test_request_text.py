@@ -60,3 +60,15 @@ TXN = rpc.TxnRequest(
 def test_text_of_a_request(request_: object, old: str, new: str) -> None:
     assert request_text(request_, 6) == old  # type: ignore[arg-type]
     assert request_text(request_, 7) == new  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("minor", [6, 7])
+def test_large_requests_are_cut(minor: int) -> None:
+    assert request_text(rpc.RangeRequest(key=b"k" * 1024), minor).strip() == f'key:"{"k" * 1024}"'
+    assert request_text(rpc.RangeRequest(key=b"k" * 10**6), minor).strip() == f'key:"{"k" * 1024}"...(1000000 bytes)'
+
+    puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=b"%0100d" % number)) for number in range(10_000)]
+    text = request_text(rpc.TxnRequest(success=puts, failure=puts[:1]), minor)
+
+    assert len(text) < 5000
+    assert text.endswith(f' ...> failure:<request_put:<key:"{0:0100}" >>')
