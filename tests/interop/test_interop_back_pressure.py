@@ -20,7 +20,7 @@ from balsad.errors import TooManyRequestsError
 from balsad.proto import rpc_pb2
 from balsad.server.log.driver import INBOX_BYTES_MAX
 from bench.connection import Connection, call, connect, grpc_message, run_loop
-from bench.workloads import PUT, TXN, put_request, puts_request
+from bench.workloads import PUT, RANGE, TXN, put_request, puts_request
 from tests.kit.clusters import cluster
 from tests.kit.servers import Member, balsad, real, start
 from tests.kit.v3 import connect as connect_v3
@@ -38,8 +38,8 @@ REFUSALS = {TooManyRequestsError().text, "context deadline exceeded"}
 class Pusher(Connection):
     """Counts how its calls end; a repeated end, being a number in a header table, not always."""
 
-    def __init__(self, authority: str, ends: Counter[str]) -> None:
-        super().__init__(PUT, authority)
+    def __init__(self, path: str, authority: str, ends: Counter[str]) -> None:
+        super().__init__(path, authority)
         self._ends = ends
         self.left = CALLS
 
@@ -71,11 +71,11 @@ def put_by_gateway(member: Member) -> tuple[int, Any]:
         return error.code, json.load(error)
 
 
-async def push(member: Member) -> tuple[Counter[str], int, tuple[int, Any]]:
+async def push(member: Member, path: str, request: bytes) -> tuple[Counter[str], int, tuple[int, Any]]:
     """How the calls ended, the most memory the member had, in MiB, and what its gateway said when it was full."""
     ends: Counter[str] = Counter()
-    pushers = [await connect(member.address, Pusher(member.address, ends)) for _ in range(CONNECTIONS)]
-    message = grpc_message(put_request(b"k", b"v" * VALUE_BYTES))
+    pushers = [await connect(member.address, Pusher(path, member.address, ends)) for _ in range(CONNECTIONS)]
+    message = grpc_message(request)
     for pusher in pushers:
         for _ in range(CALLS):
             pusher.begin_call(message, 0.0)
@@ -86,7 +86,7 @@ async def push(member: Member) -> tuple[Counter[str], int, tuple[int, Any]]:
     while any(pusher.left for pusher in pushers):
         assert time.monotonic() < deadline, f"calls without an end: {ends}"
         most = max(most, resident_mib(member))
-        if ends and gateway[0] == 0:
+        if ends and path == PUT and gateway[0] == 0:
             gateway = await asyncio.to_thread(put_by_gateway, member)
         await asyncio.sleep(0.05)
     for pusher in pushers:
@@ -106,15 +106,22 @@ def test_who_is_cut_off_from_the_quorum_turns_clients_away_before_its_memory_is_
         with connect_v3(alone.address) as v3:
             one.until("nobody leads", lambda: v3.status().leader == 0)
 
-        ends, most, gateway = run_loop(push(alone))
+        ends, most, gateway = run_loop(push(alone, PUT, put_request(b"k", b"v" * VALUE_BYTES)))
 
         assert set(ends) == REFUSALS
         assert most < MEMORY_MIB_MAX
         refusal = TooManyRequestsError()
         assert (gateway[0], gateway[1]["code"], gateway[1]["message"]) == (500, refusal.code, refusal.text)
+
+        large_read = rpc_pb2.RangeRequest(key=b"k" * VALUE_BYTES).SerializeToString()
+        ends, most, _ = run_loop(push(alone, RANGE, large_read))
+
+        assert refusal.text in ends
+        assert most < MEMORY_MIB_MAX
         for pid in others:
             os.kill(pid, signal.SIGCONT)
         one.until("it serves again", lambda: one.ctl("put", "k", "v", at="m0").strip() == "OK")
+        assert rpc_pb2.RangeResponse.FromString(call(alone.address, RANGE, large_read)).count == 0
         one.assert_equal()
 
 

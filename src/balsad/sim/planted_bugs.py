@@ -100,7 +100,7 @@ def commit_old_term_by_counting(world: World, machine: Machine, member: Member) 
 def read_without_quorum(world: World, machine: Machine, member: Member) -> None:
     """A linearizable read is answered from whatever this member has."""
 
-    def linearize(done: Callable[[RequestError | None], None]) -> None:
+    def linearize(done: Callable[[RequestError | None], None], size: int = 0) -> None:
         done(None)
 
     _replace(member.proposals, "linearize", linearize)
@@ -110,11 +110,11 @@ def read_by_believed_leadership(world: World, machine: Machine, member: Member) 
     """A member that believes to be the leader answers reads without asking a quorum."""
     ask = member.proposals.linearize
 
-    def linearize(done: Callable[[RequestError | None], None]) -> None:
+    def linearize(done: Callable[[RequestError | None], None], size: int = 0) -> None:
         if member.driver.is_leader:
             done(None)
         else:
-            ask(done)
+            ask(done, size)
 
     _replace(member.proposals, "linearize", linearize)
 

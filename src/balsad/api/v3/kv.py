@@ -112,7 +112,7 @@ class KvApi:
         if is_serializable:
             self._serve(call, raw, read, None)
         else:
-            self._proposals.linearize(partial(self._serve, call, raw, read))
+            self._proposals.linearize(partial(self._serve, call, raw, read), len(raw))
 
     def range_stream(self, call: Call) -> StreamHandler:
         handler = self._interceptor.open_stream(call, lambda: RangeStreamCall(self._service, call))
@@ -211,7 +211,7 @@ class KvApi:
         elif txn.is_serializable:
             self._serve(call, raw, txn, None)
         else:
-            self._proposals.linearize(partial(self._serve, call, raw, txn))
+            self._proposals.linearize(partial(self._serve, call, raw, txn), len(raw))
 
     def compact(self, call: Call, raw: bytes) -> None:
         self._interceptor.admit(call.headers)

@@ -73,7 +73,7 @@ class RangeStreamCall:
         if request.serializable:
             self._begin(request)
         else:
-            self._service.proposals.linearize(lambda error: self._go_on(request, error))
+            self._service.proposals.linearize(lambda error: self._go_on(request, error), len(raw))
 
     def on_half_close(self) -> None:
         if not self._is_asked:
