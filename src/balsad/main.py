@@ -71,9 +71,9 @@ DRAIN_S: Final = 0.5
 """Time for calls under way. Watches never end by themselves, so with any of them a stop takes this long."""
 RECOMMENDED_REQUEST_BYTES_MAX: Final = 10 << 20
 RECOMMENDED_QUOTA_BYTES_MAX: Final = 8 << 30
-# The collector checks what puts leave behind once, for a few milliseconds, and never again: checking a million keys
-# would delay requests noticeably. The objects of a thousand waiting requests alone do not reach the threshold.
-GC_THRESHOLDS: Final = (12_000, 1 << 30, 1 << 30)
+# The collector checks what puts leave behind twice, for a few milliseconds each, and never again: checking a million
+# keys would delay requests noticeably.
+GC_THRESHOLDS: Final = (3_000, 3, 1 << 30)
 
 BoundUrls = list[tuple[Url, socket.socket]]
 

@@ -136,7 +136,7 @@ def test_the_collector_has_its_turns_while_much_is_freed(monkeypatch: pytest.Mon
         await world.finish()
 
     in_loop(scenario())
-    assert turns == [0] * 5
+    assert turns == [1] * 5
 
 
 def test_others_are_served_between_the_steps() -> None:

@@ -102,7 +102,7 @@ class Compactions:
             if job.grouped - grouped >= _FREED_MANY:
                 # The collector runs when more objects were made than freed. A compaction frees many, and would delay it
                 # until there is a lot to collect at once.
-                gc.collect(0)
+                gc.collect(1)
             self._stepped(self._jobs[0], time.perf_counter() - began)
             if not finished:
                 self._timer = self._loop.call_later(self._pause_s, self._step)
