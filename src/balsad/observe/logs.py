@@ -158,7 +158,7 @@ class LineHandler(logging.Handler):
 def is_written(log: logging.Logger, level: int, message: str) -> bool:
     """Whether to log a line that may come for each request.
 
-    A record costs half as much as a put, even if sampling drops it, and such lines come when the member is overloaded.
+    Making a record takes time even if sampling drops it, and such lines come when the member is overloaded.
     """
     if not log.isEnabledFor(level):
         return False

@@ -25,7 +25,7 @@ _ESCAPES: Final = {0x0A: "\\n", 0x0D: "\\r", 0x09: "\\t", 0x22: '\\"', 0x5C: "\\
 _C1_LAST: Final = 0x9F
 _OLD: Final = 6
 
-# Unlike etcd's, the text is cut: quoting a key of 1 MiB would stop the member for a fifth of a second, for each line.
+# Unlike etcd's, the text is cut: keys are quoted byte by byte, and all other requests wait meanwhile.
 KEY_BYTES_MAX: Final = 1024
 LIST_CHARS_MAX: Final = 4096
 
