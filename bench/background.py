@@ -26,8 +26,8 @@ from bench.contenders import ROOT
 from bench.load import LoadConnection, Request, Target, percentile, summarize
 from bench.workloads import PUT, RANGE, large_key, put_request
 
-EVERY_S: Final = 0.005
-LATE_MS: Final = 50.0
+INTERVAL_S: Final = 0.005
+SLOW_MS: Final = 50.0
 PUT_BODIES: Final = 20_000
 
 
@@ -36,7 +36,7 @@ class BackgroundClients:
 
     def __init__(self, *arguments: str) -> None:
         self.result: dict[str, float] = {}
-        self._what = " ".join(arguments[:2])
+        self._description = " ".join(arguments[:2])
         self._process = subprocess.Popen(
             [sys.executable, "-m", "bench.background", *arguments],
             stdin=subprocess.PIPE,
@@ -53,10 +53,10 @@ class BackgroundClients:
 
     def end(self) -> None:
         """End the process. Raises LoadError if it failed."""
-        printed, _ = self._process.communicate(timeout=60)
+        output, _ = self._process.communicate(timeout=60)
         if self._process.returncode != 0:
             self._fail()
-        self.result = json.loads(printed)
+        self.result = json.loads(output)
 
     def kill(self) -> None:
         if self._process.poll() is None:
@@ -65,20 +65,20 @@ class BackgroundClients:
 
     def _fail(self) -> None:
         self._process.kill()
-        said = self._process.communicate()[1].strip().splitlines()
-        raise LoadError(f"{self._what}: {said[-1] if said else 'it ended'}")
+        error_lines = self._process.communicate()[1].strip().splitlines()
+        raise LoadError(f"{self._description}: {error_lines[-1] if error_lines else 'the process exited'}")
 
 
 @contextlib.contextmanager
 def background(*arguments: str) -> Iterator[BackgroundClients]:
     """Run a background process inside the `with` block; its `result` is set afterwards."""
-    one = BackgroundClients(*arguments)
+    process = BackgroundClients(*arguments)
     try:
-        one.wait_ready()
-        yield one
-        one.end()
+        process.wait_ready()
+        yield process
+        process.end()
     finally:
-        one.kill()
+        process.kill()
 
 
 async def _input_closed() -> None:
@@ -86,26 +86,26 @@ async def _input_closed() -> None:
     await loop.run_in_executor(None, sys.stdin.read)
 
 
-async def _put_on(address: str, connections: int, streams: int, keys: int) -> dict[str, float]:
+async def _put_continuously(address: str, connections: int, streams: int, keys: int) -> dict[str, float]:
     """Puts over keys of the large store, spread over all of it."""
     step = max(1, keys // PUT_BODIES)
     bodies = [put_request(large_key(number)) for number in range(0, keys, step)]
     request = Request(PUT, bodies)
     target = Target(address, connections, streams)
-    opened = [LoadConnection(request, target, number * len(bodies) // connections) for number in range(connections)]
-    for one in opened:
-        await connect(address, one)
-    began = time.perf_counter()
-    for one in opened:
-        one.begin()
+    clients = [LoadConnection(request, target, number * len(bodies) // connections) for number in range(connections)]
+    for client in clients:
+        await connect(address, client)
+    start_time = time.perf_counter()
+    for client in clients:
+        client.begin()
     print("ready", flush=True)
     await _input_closed()
-    lasted = time.perf_counter() - began
-    for one in opened:
-        one.stop()
-    for one in opened:
-        await asyncio.wait_for(one.drained, 30)
-    load = summarize(opened, lasted)
+    elapsed_s = time.perf_counter() - start_time
+    for client in clients:
+        client.stop()
+    for client in clients:
+        await asyncio.wait_for(client.drained, 30)
+    load = summarize(clients, elapsed_s)
     return {"done": load.done, "per_s": load.per_second, "p99_ms": load.p99_s * 1000}
 
 
@@ -117,11 +117,11 @@ class _Probe(Connection):
         self.latencies: list[float] = []
         self.failed = 0
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         self.latencies.append(now - started)
         self.failed += not is_ok
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         self.failed += 1
 
 
@@ -137,51 +137,51 @@ async def _probe(address: str, key: bytes) -> dict[str, float]:
         # Latency is measured from the time the request was due, even if this loop sent it late.
         probe.begin_call(message, time.perf_counter())
         probe.flush()
-        due += EVERY_S
+        due += INTERVAL_S
         await asyncio.sleep(max(0.0, due - time.perf_counter()))
-        due = max(due, time.perf_counter() - EVERY_S)
+        due = max(due, time.perf_counter() - INTERVAL_S)
     for _ in range(1000):
         if not probe.in_flight:
             break
         await asyncio.sleep(0.01)
     if probe.failed or probe.in_flight:
-        raise LoadError(f"{probe.failed} questions failed, {probe.in_flight} have no answer: {probe.failure}")
+        raise LoadError(f"{probe.failed} requests failed, {probe.in_flight} got no response: {probe.failure}")
     ordered = sorted(probe.latencies)
     return {
         "asked": len(ordered),
         "p50_ms": percentile(ordered, 0.5) * 1000,
         "p99_ms": percentile(ordered, 0.99) * 1000,
         "longest_ms": ordered[-1] * 1000,
-        "over_50": sum(latency * 1000 > LATE_MS for latency in ordered),
+        "over_50": sum(latency * 1000 > SLOW_MS for latency in ordered),
     }
 
 
 async def _idle(address: str, connections: int) -> dict[str, float]:
     """Open idle connections."""
-    opened = [Connection(RANGE, address) for _ in range(connections)]
-    await connect_all(address, opened)
+    clients = [Connection(RANGE, address) for _ in range(connections)]
+    await connect_all(address, clients)
     print("ready", flush=True)
     await _input_closed()
-    lost = sum(one.failure is not None for one in opened)
+    lost = sum(client.failure is not None for client in clients)
     if lost:
         raise LoadError(f"{lost} of {connections} connections were lost")
-    for one in opened:
-        one.close()
+    for client in clients:
+        client.close()
     return {"connections": connections}
 
 
 def main() -> int:
-    what, address, *rest = sys.argv[1:]
-    if what == "prober":
+    mode, address, *rest = sys.argv[1:]
+    if mode == "prober":
         # The measurement should show the server's delays, not this process's scheduling delays.
         with contextlib.suppress(OSError):
             os.setpriority(os.PRIO_PROCESS, 0, -10)
         result = run_loop(_probe(address, rest[0].encode()))
-    elif what == "idle":
+    elif mode == "idle":
         result = run_loop(_idle(address, int(rest[0])))
     else:
         connections, streams, keys = map(int, rest)
-        result = run_loop(_put_on(address, connections, streams, keys))
+        result = run_loop(_put_continuously(address, connections, streams, keys))
     print(json.dumps(result))
     return 0
 

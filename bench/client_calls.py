@@ -16,12 +16,12 @@ import time
 from importlib import import_module
 from typing import Any
 
-AT_ONCE = 50
+CONCURRENCY = 50
 WARM_UP_CALLS = 200
 VALUE = b"v" * 100
 
 
-def split(url: str) -> tuple[str, int]:
+def split_address(url: str) -> tuple[str, int]:
     host, _, port = url.rpartition("/")[2].partition(":")
     return host, int(port)
 
@@ -42,7 +42,7 @@ class Balsad:
 
 class Aetcd:
     async def connect(self, url: str) -> None:
-        host, port = split(url)
+        host, port = split_address(url)
         self._client = import_module("aetcd").Client(host, port)
         await self._client.connect()
 
@@ -62,7 +62,7 @@ class BareSocket(asyncio.Protocol):
     async def connect(self, url: str) -> None:
         self._waiting: list[asyncio.Future[bytes]] = []
         loop = asyncio.get_running_loop()
-        self._transport, _ = await loop.create_connection(lambda: self, *split(url))
+        self._transport, _ = await loop.create_connection(lambda: self, *split_address(url))
 
     def data_received(self, data: bytes) -> None:
         for _ in range(len(data) // len(VALUE)):
@@ -94,7 +94,7 @@ class BalsadSync:
 
 class Etcd3:
     def __init__(self, url: str) -> None:
-        self._client = import_module("etcd3").client(*split(url))
+        self._client = import_module("etcd3").client(*split_address(url))
 
     def put(self, key: bytes) -> None:
         self._client.put(key, VALUE)
@@ -105,7 +105,7 @@ class Etcd3:
 
 class Etcd3gw(Etcd3):
     def __init__(self, url: str) -> None:
-        host, port = split(url)
+        host, port = split_address(url)
         self._client = import_module("etcd3gw").client(host=host, port=port, api_path="/v3/")
 
 
@@ -174,7 +174,7 @@ def main(name: str, url: str, mode: str, calls: int) -> None:
     name, _, loop = name.partition("+")
     if loop:
         asyncio.set_event_loop_policy(import_module(loop).EventLoopPolicy())
-    workers = AT_ONCE if mode == "many" else 1
+    workers = CONCURRENCY if mode == "many" else 1
     calls -= calls % (2 * workers)
     if name in ASYNC:
         seconds = asyncio.run(run(ASYNC[name](), url, workers, calls))

@@ -24,9 +24,9 @@ from bench.contenders import etcd
 from tests.judges import cache
 from tests.kit.processes.servers import start
 
-CALLS: Final = Path(__file__).with_name("client_calls.py")
-BESIDE: Final = "aetcd"
-MODES: Final = {"one": "one by one", "many": "50 at once"}
+CALLS_SCRIPT: Final = Path(__file__).with_name("client_calls.py")
+BASELINE: Final = "aetcd"
+MODES: Final = {"one": "sequential", "many": "concurrent"}
 LIBRARIES: Final = {
     "aetcd": ("aetcd==1.0.0", "uvloop"),
     "etcd3gw": ("etcd3gw==2.8.0",),
@@ -41,7 +41,7 @@ CLIENTS: Final = ("socket", "socket+uvloop", "balsad", "balsad+uvloop", "aetcd",
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class ServerUrls:
     """Addresses of the servers: etcd, and an echo server."""
 
     etcd: str
@@ -53,35 +53,35 @@ def interpreter(client: str) -> str:
     library = client.partition("+")[0]
     if library not in LIBRARIES:
         return sys.executable
-    folder = cache().parent / "clients" / "-".join(LIBRARIES[library]).replace("<", "-below-")
-    python = folder / "bin" / "python"
-    if not (folder / "ready").exists():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", folder], check=True)
+    directory = cache().parent / "clients" / "-".join(LIBRARIES[library]).replace("<", "-below-")
+    python = directory / "bin" / "python"
+    if not (directory / "ready").exists():
+        subprocess.run([sys.executable, "-m", "venv", "--clear", directory], check=True)
         subprocess.run([python, "-m", "pip", "install", "-q", *LIBRARIES[library]], check=True)
-        (folder / "ready").touch()
+        (directory / "ready").touch()
     return str(python)
 
 
 @contextlib.contextmanager
-def servers() -> Iterator[Place]:
-    with tempfile.TemporaryDirectory() as folder, start(etcd().program, Path(folder) / "data") as member:
-        echo = subprocess.Popen([sys.executable, CALLS, "echo"], stdout=subprocess.PIPE, text=True)
+def servers() -> Iterator[ServerUrls]:
+    with tempfile.TemporaryDirectory() as directory, start(etcd().program, Path(directory) / "data") as member:
+        echo = subprocess.Popen([sys.executable, CALLS_SCRIPT, "echo"], stdout=subprocess.PIPE, text=True)
         assert echo.stdout is not None
         try:
-            yield Place(member.client_url, f"http://127.0.0.1:{echo.stdout.readline().strip()}")
+            yield ServerUrls(member.client_url, f"http://127.0.0.1:{echo.stdout.readline().strip()}")
         finally:
             echo.kill()
             echo.wait()
 
 
-def measure(client: str, mode: str, place: Place, calls: int) -> float:
+def measure(client: str, mode: str, urls: ServerUrls, calls: int) -> float:
     """Measure the CPU time of a call in microseconds."""
-    url = place.echo if client.startswith("socket") else place.etcd
-    command = [interpreter(client), str(CALLS), client, url, mode, str(calls)]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        sys.exit(f"{client}: {done.stderr.strip()[-1500:]}")
-    return float(json.loads(done.stdout)["cpu_us"])
+    url = urls.echo if client.startswith("socket") else urls.etcd
+    command = [interpreter(client), str(CALLS_SCRIPT), client, url, mode, str(calls)]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    if result.returncode:
+        sys.exit(f"{client}: {result.stderr.strip()[-1500:]}")
+    return float(json.loads(result.stdout)["cpu_us"])
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -89,32 +89,32 @@ def main(arguments: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="python -m bench.clients", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--calls", type=int, default=4000, help="of each client in each round (4000)")
-    parser.add_argument("--only", action="append", choices=CLIENTS, help="besides aetcd; may be repeated")
-    parser.add_argument("--json", action="store_true", help="one JSON object a line")
+    parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: 5)")
+    parser.add_argument("--calls", type=int, default=4000, help="calls per client and round (default: 4000)")
+    parser.add_argument(
+        "--only", action="append", choices=CLIENTS, help="measure only this client and aetcd; may be repeated"
+    )
+    parser.add_argument("--json", action="store_true", help="print one JSON object per line")
     options = parser.parse_args(arguments)
-    clients = [one for one in CLIENTS if not options.only or one in (*options.only, BESIDE)]
-    found: dict[tuple[str, str], list[float]] = {(client, mode): [] for client in clients for mode in MODES}
-    with servers() as place:
+    clients = [name for name in CLIENTS if not options.only or name in (*options.only, BASELINE)]
+    cpu_us: dict[tuple[str, str], list[float]] = {(client, mode): [] for client in clients for mode in MODES}
+    with servers() as urls:
         for number in range(options.rounds):
             for client in clients if number % 2 == 0 else clients[::-1]:
                 for mode in MODES:
-                    found[client, mode].append(measure(client, mode, place, options.calls))
+                    cpu_us[client, mode].append(measure(client, mode, urls, options.calls))
     if not options.json:
-        print(
-            f"{'CPU of the client, us a call':30}" + "".join(f"{title:>12}{'to aetcd':>10}" for title in MODES.values())
-        )
+        print(f"{'Client CPU per call, us':30}" + "".join(f"{title:>12}{'vs aetcd':>10}" for title in MODES.values()))
     for client in clients:
         figures = {}
         for mode in MODES:
-            pairs = zip(found[client, mode], found[BESIDE, mode], strict=True)
+            pairs = zip(cpu_us[client, mode], cpu_us[BASELINE, mode], strict=True)
             ratio = statistics.median(ours / theirs for ours, theirs in pairs)
-            figures[mode] = {"cpu_us": round(statistics.median(found[client, mode]), 1), "to_aetcd": round(ratio, 3)}
+            figures[mode] = {"cpu_us": round(statistics.median(cpu_us[client, mode]), 1), "to_aetcd": round(ratio, 3)}
         if options.json:
             print(json.dumps({"client": client, **figures}))
         else:
-            cells = "".join(f"{one['cpu_us']:12.1f}{one['to_aetcd']:10.2f}" for one in figures.values())
+            cells = "".join(f"{figure['cpu_us']:12.1f}{figure['to_aetcd']:10.2f}" for figure in figures.values())
             print(f"{client:30}{cells}")
     return 0
 

@@ -10,81 +10,84 @@ import contextlib
 from collections.abc import Iterator
 from typing import Final
 
-from bench import bars, failover
+from bench import failover, thresholds
 from bench.contenders import FLAGS, Contender
 from bench.figures import Sample, Samples
 from bench.load import Target
-from bench.setting import Cell, Setting
-from bench.single import clients_text, measure, warm_up
+from bench.settings import Cell, Settings
+from bench.single import describe_clients, measure, warm_up
 from bench.workloads import PUT_ONE, RANGE_LINEARIZABLE, Workload, fill
 from tests.kit.clusters.clusters import Cluster, cluster
 
 GROUP: Final = "cluster"
-WAYS: Final = ("all members", "leader", "follower")
+ROUTES: Final = ("all members", "leader", "follower")
 NAMES: Final = ("m0", "m1", "m2")
 
 Clusters = dict[str, Cluster]
 
 
 @contextlib.contextmanager
-def _start(setting: Setting) -> Iterator[Clusters]:
+def _start(settings: Settings) -> Iterator[Clusters]:
     """Start a three-member cluster for each contender and store the 1,000 test keys in it."""
-    with setting.new_folder() as folder, contextlib.ExitStack() as stack:
+    with settings.temporary_directory() as directory, contextlib.ExitStack() as stack:
         started = {}
-        for contender in setting.contenders:
-            setting.progress.say(f"three members, {contender.form}")
-            place = folder / contender.form
-            place.mkdir()
+        for contender in settings.contenders:
+            settings.progress.update(f"three members, {contender.build}")
+            cluster_dir = directory / contender.build
+            cluster_dir.mkdir()
             programs = dict.fromkeys(NAMES, contender.program)
-            one = started[contender.form] = stack.enter_context(cluster(place, programs, *FLAGS))
-            fill(one.members[one.leader()].address)
+            running = started[contender.build] = stack.enter_context(cluster(cluster_dir, programs, *FLAGS))
+            fill(running.members[running.leader()].address)
         yield started
 
 
-def clusters(setting: Setting) -> Clusters:
-    return setting.once("clusters", lambda: _start(setting))
+def clusters(settings: Settings) -> Clusters:
+    return settings.shared_resource("clusters", lambda: _start(settings))
 
 
-def targets(one: Cluster, way: str, connections: int, streams: int) -> list[Target]:
+def targets(running: Cluster, route: str, connections: int, streams: int) -> list[Target]:
     """The members to connect to; checks read from the first."""
-    leader = one.leader()
-    followers = [name for name in one.members if name != leader]
-    if way != "all members":
-        name = leader if way == "leader" else followers[0]
-        return [Target(one.members[name].address, connections, streams)]
+    leader = running.leader()
+    followers = [name for name in running.members if name != leader]
+    if route != "all members":
+        name = leader if route == "leader" else followers[0]
+        return [Target(running.members[name].address, connections, streams)]
     names = [leader, *followers]
-    shares = [connections * (at + 1) // 3 - connections * at // 3 for at in range(3)]
+    shares = [connections * (index + 1) // 3 - connections * index // 3 for index in range(3)]
     return [
-        Target(one.members[name].address, share, streams) for name, share in zip(names, shares, strict=True) if share
+        Target(running.members[name].address, share, streams)
+        for name, share in zip(names, shares, strict=True)
+        if share
     ]
 
 
-def _load_cell(workload: Workload, way: str, connections: int, streams: int) -> Cell:
-    def measure_one(setting: Setting, contender: Contender) -> Sample:
-        one = clusters(setting)[contender.form]
-        where = targets(one, way, connections, streams)
-        warm_up(setting, workload, where)
-        return measure(setting, workload, where, [member.process.pid for member in one.members.values()])
+def _load_cell(workload: Workload, route: str, connections: int, streams: int) -> Cell:
+    def measure_one(settings: Settings, contender: Contender) -> Sample:
+        running = clusters(settings)[contender.build]
+        load_targets = targets(running, route, connections, streams)
+        warm_up(settings, workload, load_targets)
+        return measure(settings, workload, load_targets, [member.process.pid for member in running.members.values()])
 
-    def run(setting: Setting) -> Samples:
-        return setting.in_turn(lambda contender: measure_one(setting, contender))
+    def run(settings: Settings) -> Samples:
+        return settings.run_rounds(lambda contender: measure_one(settings, contender))
 
-    name = f"{workload.name} through {way if way == WAYS[0] else 'the ' + way}, {clients_text(connections, streams)}"
-    return Cell(GROUP, name, bars.cluster(way, connections * streams), run)
+    recipient = route if route == ROUTES[0] else "the " + route
+    name = f"{workload.name} through {recipient}, {describe_clients(connections, streams)}"
+    return Cell(GROUP, name, thresholds.cluster(route, connections * streams), run)
 
 
 def _failover_cell() -> Cell:
-    def run(setting: Setting) -> Samples:
-        return setting.in_turn(lambda contender: failover.measure(clusters(setting)[contender.form]))
+    def run(settings: Settings) -> Samples:
+        return settings.run_rounds(lambda contender: failover.measure(clusters(settings)[contender.build]))
 
-    return Cell(GROUP, "the leader is killed under puts", bars.FAILOVER, run)
+    return Cell(GROUP, "the leader is killed under puts", thresholds.FAILOVER, run)
 
 
 def cells(is_quick: bool) -> list[Cell]:
     loads = [
-        _load_cell(workload, way, connections, streams)
+        _load_cell(workload, route, connections, streams)
         for workload in (PUT_ONE, RANGE_LINEARIZABLE)
         for connections, streams in ((1, 1), (10, 10), (100, 10))
-        for way in (WAYS[1:] if connections == 1 else WAYS)
+        for route in (ROUTES[1:] if connections == 1 else ROUTES)
     ]
     return [*loads, _failover_cell()]

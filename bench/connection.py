@@ -1,8 +1,8 @@
 """A minimal gRPC client connection: raw HTTP/2 frames, any number of calls in flight.
 
 It requests a header table of size 0, so that identical trailers have identical bytes and each distinct block is decoded
-only once. A call succeeds only with grpc-status 0. Subclasses handle completed calls (`ended`) and stream data
-(`received`).
+only once. A call succeeds only with grpc-status 0. Subclasses handle completed calls (`on_call_done`) and stream data
+(`on_data`).
 """
 
 from __future__ import annotations
@@ -70,10 +70,10 @@ def header_block(path: str, authority: str, *, is_tls: bool = False, token: str 
 
 
 class Connection(asyncio.Protocol):
-    """Sends calls of one method and invokes `ended` for each."""
+    """Sends calls of one method and invokes `on_call_done` for each."""
 
-    takes_data = False
-    """Whether `received` is called for incoming data."""
+    wants_data = False
+    """Whether `on_data` is called for incoming data."""
 
     def __init__(self, path: str, authority: str, *, is_tls: bool = False, token: str = "") -> None:
         loop = asyncio.get_running_loop()
@@ -94,17 +94,17 @@ class Connection(asyncio.Protocol):
         self._received = 0
         self._buffer = b""
         self._out: list[bytes] = []
-        self._verdicts: dict[bytes, bool] = {}
+        self._status_by_trailers: dict[bytes, bool] = {}
         self._closing = False
         self._transport: asyncio.Transport | None = None
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         """Handle a completed call; times are from perf_counter. Calls started here are sent with the next flush."""
 
-    def received(self, stream: int, data: bytes) -> None:
+    def on_data(self, stream: int, data: bytes) -> None:
         """Handle a DATA frame's payload: whole or partial messages, each with a 5-byte prefix."""
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         """Record that the whole connection has failed."""
 
     @property
@@ -142,7 +142,7 @@ class Connection(asyncio.Protocol):
         self._table_update = b""
         return stream
 
-    def send_on(self, stream: int, message: bytes) -> None:
+    def send_message(self, stream: int, message: bytes) -> None:
         """Send one of many short messages on an open stream, with the next `flush`.
 
         The stream's flow-control window is not tracked: the server is known to replenish it as it reads.
@@ -188,14 +188,14 @@ class Connection(asyncio.Protocol):
             if kind == DATA:
                 self._received += size
                 self.data_bytes += size
-                if self.takes_data:
-                    self.received(_HEAD.unpack_from(buffer, body - 4)[0], buffer[body:pos])
+                if self.wants_data:
+                    self.on_data(_HEAD.unpack_from(buffer, body - 4)[0], buffer[body:pos])
             elif kind == HEADERS:
                 if flags & END_STREAM:
                     stream = _HEAD.unpack_from(buffer, body - 4)[0]
                     self._end_call(stream, buffer[body:pos], now)
             else:
-                self._control(kind, flags, _HEAD.unpack_from(buffer, body - 4)[0], buffer[body:pos])
+                self._handle_control_frame(kind, flags, _HEAD.unpack_from(buffer, body - 4)[0], buffer[body:pos])
         self._buffer = buffer[pos:]
         if self._received >= 1 << 29:
             self._out.append(frame(WINDOW_UPDATE, 0, 0, _HEAD.pack(self._received)))
@@ -203,13 +203,13 @@ class Connection(asyncio.Protocol):
         self.flush()
 
     def _end_call(self, stream: int, block: bytes, now: float) -> None:
-        is_ok = self._verdicts.get(block)
+        is_ok = self._status_by_trailers.get(block)
         if is_ok is None:
-            is_ok = self._verdicts[block] = self._judge(block)
+            is_ok = self._status_by_trailers[block] = self._check_trailers(block)
         self._unsent.pop(stream, None)
-        self.ended(stream, is_ok, self._started.pop(stream), now)
+        self.on_call_done(stream, is_ok, self._started.pop(stream), now)
 
-    def _judge(self, block: bytes) -> bool:
+    def _check_trailers(self, block: bytes) -> bool:
         fields = {bytes(name): bytes(value) for name, value in hpack.Decoder().decode(block, raw=True)}
         if fields.get(b"grpc-status") == b"0":
             return True
@@ -218,7 +218,7 @@ class Connection(asyncio.Protocol):
         )
         return False
 
-    def _control(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
+    def _handle_control_frame(self, kind: int, flags: int, stream: int, payload: bytes) -> None:
         if kind == SETTINGS:
             if flags & ACK:
                 if not self.ready.done():
@@ -229,15 +229,17 @@ class Connection(asyncio.Protocol):
                         self._table_update = b"\x20"
                     elif name == INITIAL_WINDOW_SIZE:
                         change, self._stream_window = value - self._stream_window, value
-                        self._unsent = {one: (rest, left + change) for one, (rest, left) in self._unsent.items()}
+                        self._unsent = {
+                            stream_id: (rest, left + change) for stream_id, (rest, left) in self._unsent.items()
+                        }
                 self._out.append(frame(SETTINGS, ACK, 0, b""))
         elif kind == WINDOW_UPDATE:
-            more = _HEAD.unpack(payload)[0] & WINDOW
+            increment = _HEAD.unpack(payload)[0] & WINDOW
             if stream == 0:
-                self._send_window += more
+                self._send_window += increment
             elif stream in self._unsent:
                 rest, window = self._unsent[stream]
-                self._unsent[stream] = (rest, window + more)
+                self._unsent[stream] = (rest, window + increment)
             self._send_unsent()
         elif kind == PING and not flags & ACK:
             self._out.append(frame(PING, ACK, 0, payload))
@@ -250,7 +252,7 @@ class Connection(asyncio.Protocol):
         self.failure = self.failure or reason
         if not self.ready.done():
             self.ready.set_exception(LoadError(reason))
-        self.failed_whole(reason)
+        self.on_connection_failed(reason)
 
     def connection_lost(self, error: Exception | None) -> None:
         if not self._closing:
@@ -282,26 +284,28 @@ async def connect(address: str, connection: C) -> C:
 async def connect_all(address: str, connections: Sequence[Connection]) -> None:
     """Open the connections in batches. Raises the same errors as `connect`."""
     for first in range(0, len(connections), CONNECTS_MAX):
-        await asyncio.gather(*(connect(address, one) for one in connections[first : first + CONNECTS_MAX]))
+        await asyncio.gather(
+            *(connect(address, connection) for connection in connections[first : first + CONNECTS_MAX])
+        )
 
 
 class _OneCall(Connection):
     """Collects the complete response of one call."""
 
-    takes_data = True
+    wants_data = True
 
     def __init__(self, path: str, authority: str, *, token: str = "") -> None:
         super().__init__(path, authority, token=token)
         self.done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         self.parts: list[bytes] = []
 
-    def received(self, stream: int, data: bytes) -> None:
+    def on_data(self, stream: int, data: bytes) -> None:
         self.parts.append(data)
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         self.done.set_result(is_ok)
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         if not self.done.done():
             self.done.set_result(False)
 

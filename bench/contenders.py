@@ -23,51 +23,51 @@ FLAGS = ("--heartbeat-interval=100", "--election-timeout=1000", "--log-level=war
 
 @dataclass(frozen=True, slots=True)
 class Contender:
-    """`form` is the label of its result rows; `etcdutl` is the command of its offline tool."""
+    """`build` is the label of its result rows; `etcdutl` is the command of its offline tool."""
 
-    form: str
+    build: str
     program: Program
     etcdutl: tuple[str, ...]
 
 
 def etcd(command: str = "") -> Contender:
-    """The newest etcd that was built, or its replacement."""
+    """The newest etcd that was built, or the server that `command` starts."""
     program = Program(ETCD, tuple(command.split()) or (newest("etcd") or real_etcd(),))
     return Contender(ETCD, program, (newest("etcdutl") or real_etcdutl(),))
 
 
-def ours(form: str) -> Contender:
+def balsad(build: str) -> Contender:
     """A build of balsad. Raises LoadError if it is not available."""
     python: tuple[str, ...] = (sys.executable,)
-    if form == COMPILED:
-        python = ("env", f"PYTHONPATH={_build()}", sys.executable)
-    _compile_to_bytecode(python, _package_of_form(form, python))
+    if build == COMPILED:
+        python = ("env", f"PYTHONPATH={_compiled_directory()}", sys.executable)
+    _compile_to_bytecode(python, _package_directory(build, python))
     etcdutl = (*python, "-c", "import sys; from balsad.ctl.etcdutl import main; sys.exit(main())")
-    return Contender(form, Program(form, (*python, "-m", "balsad")), etcdutl)
+    return Contender(build, Program(build, (*python, "-m", "balsad")), etcdutl)
 
 
-def _build() -> str:
+def _compiled_directory() -> str:
     """The directory of the compiled build, rebuilt if the source has changed. Raises LoadError."""
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, ROOT / "tools" / "compiled_build.py"], capture_output=True, text=True, check=False
     )
-    if done.returncode != 0:
-        raise LoadError(f"{done.stderr.strip()}\n--form uncompiled measures without")
-    return done.stdout.strip()
+    if result.returncode != 0:
+        raise LoadError(f"{result.stderr.strip()}\nUse --form uncompiled to measure without compiling.")
+    return result.stdout.strip()
 
 
-def instead(command: str) -> Contender:
+def custom_server(command: str) -> Contender:
     """Another server to measure instead of balsad, for experiments."""
     return Contender("ours", Program("ours", tuple(command.split())), (real_etcdutl(),))
 
 
-def _package_of_form(form: str, python: tuple[str, ...]) -> Path:
+def _package_directory(build: str, python: tuple[str, ...]) -> Path:
     """The package's directory. Verifies that the interpreter imports the requested build."""
     code = "import balsad.base.wire; print(balsad.base.wire.__file__)"
-    found = Path(subprocess.run([*python, "-c", code], capture_output=True, text=True, check=True).stdout.strip())
-    if (found.suffix == ".so") != (form == COMPILED):
-        raise LoadError(f"{form}: balsad comes from {found}")
-    return found.parent
+    module_path = Path(subprocess.run([*python, "-c", code], capture_output=True, text=True, check=True).stdout.strip())
+    if (module_path.suffix == ".so") != (build == COMPILED):
+        raise LoadError(f"{build}: the wrong build of balsad was imported, from {module_path}")
+    return module_path.parent
 
 
 def _compile_to_bytecode(python: tuple[str, ...], package: Path) -> None:

@@ -17,7 +17,7 @@ def _stat(pid: int) -> list[str]:
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
 
 
-def family(pid: int) -> list[int]:
+def process_tree(pid: int) -> list[int]:
     """The process and its running descendants."""
     parents: dict[int, int] = {}
     for name in os.listdir("/proc"):
@@ -26,20 +26,22 @@ def family(pid: int) -> list[int]:
                 parents[int(name)] = int(_stat(int(name))[1])
             except OSError:
                 continue
-    found = [pid]
-    for one in found:
-        found += [child for child, parent in parents.items() if parent == one]
-    return found
+    pids = [pid]
+    for ancestor in pids:
+        pids += [child for child, parent in parents.items() if parent == ancestor]
+    return pids
 
 
 def cpu_seconds(pids: Sequence[int]) -> float:
     """User and system time of these processes and their descendants, including children that have been reaped."""
     seconds = 0.0
     for pid in pids:
-        for one in family(pid):
+        for process_id in process_tree(pid):
             try:
                 # The id of the process's CPU clock, as clock_getcpuclockid(3) makes it; /proc counts only hundredths.
-                seconds += time.clock_gettime(~one << 3 | 2) + sum(map(int, _stat(one)[13:15])) / _TICKS_PER_S
+                seconds += (
+                    time.clock_gettime(~process_id << 3 | 2) + sum(map(int, _stat(process_id)[13:15])) / _TICKS_PER_S
+                )
             except OSError:
                 continue
     return seconds
@@ -49,9 +51,9 @@ def memory_mib(pids: Sequence[int]) -> tuple[float, float]:
     """Memory of the processes and their descendants in MiB: total (RSS) and anonymous."""
     rss = anonymous = 0
     for pid in pids:
-        for one in family(pid):
+        for process_id in process_tree(pid):
             try:
-                lines = Path(f"/proc/{one}/status").read_text().splitlines()
+                lines = Path(f"/proc/{process_id}/status").read_text().splitlines()
             except OSError:
                 continue
             fields = dict(line.split(":", 1) for line in lines)
@@ -93,7 +95,9 @@ class Meter:
         self._before = self._read()
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
+    ) -> None:
         self.servers_s, busy, own, self.seconds = (
             after - before for after, before in zip(self._read(), self._before, strict=True)
         )
@@ -101,5 +105,5 @@ class Meter:
 
     @property
     def others(self) -> float:
-        """Average number of cores that others used."""
+        """Average number of cores that other processes used."""
         return self.others_s / self.seconds if self.seconds else 0.0

@@ -19,12 +19,12 @@ from bench.figures import OTHERS, Sample
 from bench.workloads import PUT, put_request
 from tests.kit.clusters.clusters import Cluster
 
-EVERY_S: Final = 0.005
+INTERVAL_S: Final = 0.005
 BEFORE_S: Final = 1.0
 AFTER_S: Final = 1.0
-NOTICED_S: Final = 0.1
+PAUSE_MIN_S: Final = 0.1
 """A shorter gap between responses is not attributed to the loss of the leader."""
-LONGEST_S: Final = 20.0
+TIMEOUT_S: Final = 20.0
 
 
 @dataclass(slots=True)
@@ -35,48 +35,50 @@ class _Puts:
     failed: int = 0
 
 
-class _Putter(Connection):
+class _Writer(Connection):
     def __init__(self, authority: str, puts: _Puts) -> None:
         super().__init__(PUT, authority)
         self._puts = puts
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         if is_ok:
             self._puts.successes.append(now)
         else:
             self._puts.failed += 1
 
 
-async def _kill_under_puts(one: Cluster, leader: str) -> float:
+async def _kill_under_puts(cluster: Cluster, leader: str) -> float:
     """Kill a leader under load; returns the pause in seconds."""
     puts = _Puts()
-    putters = {member.address: _Putter(member.address, puts) for name, member in one.members.items() if name != leader}
+    writers = {
+        member.address: _Writer(member.address, puts) for name, member in cluster.members.items() if name != leader
+    }
     message = grpc_message(put_request(b"while the leader dies"))
     killed_at = 0.0
     try:
-        for address, putter in putters.items():
-            await connect(address, putter)
-        began = time.perf_counter()
+        for address, writer in writers.items():
+            await connect(address, writer)
+        start_time = time.perf_counter()
         while True:
             now = time.perf_counter()
-            for putter in putters.values():
-                putter.begin_call(message, now)
-                putter.flush()
-            if not killed_at and now - began >= BEFORE_S:
+            for writer in writers.values():
+                writer.begin_call(message, now)
+                writer.flush()
+            if not killed_at and now - start_time >= BEFORE_S:
                 if not puts.successes:
                     raise LoadError("no put succeeded before the leader was killed")
-                one.members[leader].kill()
+                cluster.members[leader].kill()
                 killed_at = time.perf_counter()
             if killed_at:
                 pause = longest_pause(killed_at, puts.successes)
-                if pause >= NOTICED_S and puts.successes[-1] - killed_at >= pause + AFTER_S:
+                if pause >= PAUSE_MIN_S and puts.successes[-1] - killed_at >= pause + AFTER_S:
                     return pause
-                if now - killed_at > LONGEST_S:
-                    raise LoadError(f"puts do not go on after the leader was killed {LONGEST_S:g} s ago")
-            await asyncio.sleep(EVERY_S)
+                if now - killed_at > TIMEOUT_S:
+                    raise LoadError(f"puts did not resume within {TIMEOUT_S:g} s after the leader was killed")
+            await asyncio.sleep(INTERVAL_S)
     finally:
-        for putter in putters.values():
-            putter.close()
+        for writer in writers.values():
+            writer.close()
 
 
 def longest_pause(killed_at: float, successes: Sequence[float]) -> float:
@@ -84,17 +86,17 @@ def longest_pause(killed_at: float, successes: Sequence[float]) -> float:
 
     Responses to puts committed before the kill arrive shortly after it, so the gap need not begin with the kill.
     """
-    times = [killed_at, *(at for at in successes if at > killed_at)]
+    times = [killed_at, *(success for success in successes if success > killed_at)]
     return max((after - before for before, after in itertools.pairwise(times)), default=0.0)
 
 
-def measure(one: Cluster) -> Sample:
+def measure(cluster: Cluster) -> Sample:
     """Kill the leader, wait until the new leader responds, and restart the killed member."""
-    leader = one.leader()
-    program = one.members[leader].program
-    pids = [member.process.pid for name, member in one.members.items() if name != leader]
+    leader = cluster.leader()
+    program = cluster.members[leader].program
+    pids = [member.process.pid for name, member in cluster.members.items() if name != leader]
     with Meter(pids) as meter:
-        pause = run_loop(_kill_under_puts(one, leader))
-    one.start(leader, program)
-    one.wait_healthy()
+        pause = run_loop(_kill_under_puts(cluster, leader))
+    cluster.start(leader, program)
+    cluster.wait_healthy()
     return {"pause_s": pause, OTHERS: meter.others}

@@ -1,4 +1,4 @@
-"""Figures of a cell, relative to etcd, with their bars.
+"""Figures of a cell, relative to etcd, with their thresholds.
 
 a sample   {"per_s": 50512.0, "p50_ms": 1.56, ...}      one run of one contender
 samples    by contender, one sample for each round
@@ -21,20 +21,20 @@ FIGURES: Final[dict[str, tuple[str, str, int]]] = {
     "per_s": ("throughput", "/s", 0),
     "p50_ms": ("p50", "ms", 3),
     "p99_ms": ("p99", "ms", 2),
-    "cpu_us": ("server CPU for each", "us", 1),
+    "cpu_us": ("CPU per operation", "us", 1),
     "seconds": ("time", "s", 2),
     "cpu_s": ("server CPU", "s", 2),
     "rss_mib": ("memory, RSS", "MiB", 0),
     "anon_mib": ("memory, anonymous", "MiB", 0),
-    "puts_per_s": ("puts meanwhile", "/s", 0),
+    "puts_per_s": ("concurrent puts", "/s", 0),
     "probe_p50_ms": ("latency, p50", "ms", 2),
     "probe_p99_ms": ("latency, p99", "ms", 1),
     "longest_ms": ("maximum latency", "ms", 1),
     "over_50": ("responses over 50 ms", "", 0),
-    "late_s": ("after their time", "s", 2),
-    "took_s": ("took meanwhile", "s", 2),
+    "late_s": ("expiry delay", "s", 2),
+    "took_s": ("operation time", "s", 2),
     "pause_s": ("pause", "s", 2),
-    "kib_each": ("memory for each", "KiB", 1),
+    "kib_each": ("memory per item", "KiB", 1),
     "p99_before_ms": ("p99 before defrag", "ms", 1),
     "p99_during_ms": ("p99 during defrag", "ms", 1),
     "p99_after_ms": ("p99 after defrag", "ms", 1),
@@ -42,7 +42,7 @@ FIGURES: Final[dict[str, tuple[str, str, int]]] = {
     "failed": ("failed requests", "", 0),
     "peak_anon_mib": ("peak anonymous memory", "MiB", 0),
     "restart_s": ("restart after kill -9", "s", 2),
-    "file_mib": ("size of the db", "MiB", 0),
+    "file_mib": ("database size", "MiB", 0),
 }
 """By JSON name: label, unit, digits. Lower is better, except for `per_s` and `puts_per_s`."""
 
@@ -51,7 +51,7 @@ OTHERS: Final = "others"
 
 
 @dataclass(frozen=True, slots=True)
-class Bar:
+class Threshold:
     """A target for a row. `of` is "ratio" (balsad's value divided by etcd's) or "ours" (balsad's absolute value)."""
 
     figure: str
@@ -66,9 +66,9 @@ class Bar:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
-    bar: Bar
-    found: float
+class ThresholdResult:
+    threshold: Threshold
+    value: float
     is_met: bool
 
 
@@ -76,10 +76,10 @@ class Verdict:
 class Row:
     group: str
     cell: str
-    form: str
+    build: str
     ours: Sequence[Sample]
     theirs: Sequence[Sample]
-    bars: tuple[Bar, ...]
+    thresholds: tuple[Threshold, ...]
 
     def figures(self) -> list[str]:
         """The names of the figures that both have, in the order of FIGURES."""
@@ -94,7 +94,9 @@ class Row:
     def ratios(self, figure: str) -> list[float]:
         """balsad's value divided by etcd's, for each round. Rounds in which etcd's value was 0 are skipped."""
         return [
-            mine[figure] / its[figure] for mine, its in zip(self.ours, self.theirs, strict=True) if its[figure] != 0
+            our_sample[figure] / their_sample[figure]
+            for our_sample, their_sample in zip(self.ours, self.theirs, strict=True)
+            if their_sample[figure] != 0
         ]
 
     def ratio(self, figure: str) -> float:
@@ -106,17 +108,23 @@ class Row:
     def others(self) -> float:
         return max((sample.get(OTHERS, 0.0) for sample in (*self.ours, *self.theirs)), default=0.0)
 
-    def verdicts(self) -> list[Verdict]:
-        found = []
-        for bar in self.bars:
-            value = self.ratio(bar.figure) if bar.of == "ratio" else self.our_median(bar.figure)
-            # NaN meets no bar.
-            is_met = (bar.at_least is None or value >= bar.at_least) and (bar.at_most is None or value <= bar.at_most)
-            found.append(Verdict(bar, value, is_met))
-        return found
+    def check_thresholds(self) -> list[ThresholdResult]:
+        checks = []
+        for threshold in self.thresholds:
+            value = self.ratio(threshold.figure) if threshold.of == "ratio" else self.our_median(threshold.figure)
+            # NaN meets no threshold.
+            is_met = (threshold.at_least is None or value >= threshold.at_least) and (
+                threshold.at_most is None or value <= threshold.at_most
+            )
+            checks.append(ThresholdResult(threshold, value, is_met))
+        return checks
 
 
-def rows(group: str, cell: str, samples: Samples, bars: Mapping[str, tuple[Bar, ...]]) -> list[Row]:
-    """A row for each balsad build; `bars` is keyed by build."""
+def rows(group: str, cell: str, samples: Samples, thresholds: Mapping[str, tuple[Threshold, ...]]) -> list[Row]:
+    """A row for each balsad build; `thresholds` is keyed by build."""
     theirs = samples[ETCD]
-    return [Row(group, cell, form, ours, theirs, bars.get(form, ())) for form, ours in samples.items() if form != ETCD]
+    return [
+        Row(group, cell, build, ours, theirs, thresholds.get(build, ()))
+        for build, ours in samples.items()
+        if build != ETCD
+    ]

@@ -1,6 +1,6 @@
 """Load generation with nghttp2's h2load, which is written in C and uses little CPU.
 
-h2load ignores grpc-status, but a failed call has no message, which `Load.answer_bytes` reveals. One h2load process
+h2load ignores grpc-status, but a failed call has no message, which `Load.response_bytes` reveals. One h2load process
 repeats one request, so a target's connections are divided among several processes, each with a different body.
 """
 
@@ -43,24 +43,26 @@ def generate(
     """Like `bench.load.generate`, but sends only a few of the bodies. Raises LoadError."""
     shares = _shares(targets, processes)
     with meter, tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        started = [_start(request, share, seconds, folder / str(number), number) for number, share in enumerate(shares)]
+        directory = Path(name)
+        running = [
+            _start(request, share, seconds, directory / str(number), number) for number, share in enumerate(shares)
+        ]
         outputs = []
         try:
-            for process in started:
+            for process in running:
                 outputs.append(process.communicate(timeout=seconds * 4 + 60)[0])
         except subprocess.TimeoutExpired as error:
-            raise LoadError(f"h2load does not end: {error}") from error
+            raise LoadError(f"h2load did not exit: {error}") from error
         finally:
-            for process in started:
+            for process in running:
                 if process.poll() is None:
                     process.kill()
                     process.wait()
-        loads = [_read(output) for output in outputs]
+        loads = [_parse_output(output) for output in outputs]
         latencies = sorted(
             int(line.rpartition("\t")[2]) / 1e6
             for number in range(len(shares))
-            for line in (folder / str(number) / "log").read_text().splitlines()
+            for line in (directory / str(number) / "log").read_text().splitlines()
         )
     done = sum(load.done for load in loads)
     return Load(
@@ -69,13 +71,13 @@ def generate(
         seconds=max(load.seconds for load in loads),
         p50_s=percentile(latencies, 0.5),
         p99_s=percentile(latencies, 0.99),
-        answer_bytes=sum(load.answer_bytes for load in loads) / max(1, done),
+        response_bytes=sum(load.response_bytes for load in loads) / max(1, done),
     )
 
 
-def _start(request: Request, target: Target, seconds: float, folder: Path, number: int) -> subprocess.Popen[str]:
-    folder.mkdir()
-    body = folder / "body"
+def _start(request: Request, target: Target, seconds: float, directory: Path, number: int) -> subprocess.Popen[str]:
+    directory.mkdir()
+    body = directory / "body"
     body.write_bytes(grpc_message(request.bodies[number * 97 % len(request.bodies)]))
     return subprocess.Popen(
         [
@@ -88,7 +90,7 @@ def _start(request: Request, target: Target, seconds: float, folder: Path, numbe
             "--header=content-type: application/grpc",
             "--header=te: trailers",
             *([f"--header=token: {target.token}"] if target.token else ()),
-            f"--log-file={folder / 'log'}",
+            f"--log-file={directory / 'log'}",
             f"http{'s' if target.is_tls else ''}://{target.address}{request.path}",
         ],
         stdin=subprocess.DEVNULL,
@@ -98,8 +100,8 @@ def _start(request: Request, target: Target, seconds: float, folder: Path, numbe
     )
 
 
-def _read(output: str) -> Load:
-    """Read h2load's output, without the latencies; `answer_bytes` is the sum here."""
+def _parse_output(output: str) -> Load:
+    """Read h2load's output, without the latencies; `response_bytes` is the sum here."""
     counts = re.search(r"(\d+) done, (\d+) succeeded, (\d+) failed, (\d+) errored, (\d+) timeout", output)
     finished = re.search(r"finished in ([\d.]+)(us|ms|s)", output)
     data = re.search(r"\((\d+)\) data", output)
@@ -111,5 +113,5 @@ def _read(output: str) -> Load:
         seconds=float(finished[1]) * {"us": 1e-6, "ms": 1e-3, "s": 1.0}[finished[2]],
         p50_s=0.0,
         p99_s=0.0,
-        answer_bytes=float(data[1]),
+        response_bytes=float(data[1]),
     )

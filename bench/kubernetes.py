@@ -16,12 +16,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from bench import bars, store
+from bench import store, thresholds
 from bench.connection import LoadError
 from bench.contenders import FLAGS, Contender
 from bench.cpu import Meter, memory_mib
 from bench.figures import OTHERS, Sample
-from bench.setting import Cell, Setting
+from bench.settings import Cell, Settings
 from tests.kit.clusters.clusters import Cluster, cluster
 
 GROUP: Final = "kubernetes"
@@ -39,11 +39,11 @@ RATE: Final = 1000
 QUICK_RATE: Final = 50
 
 
-def _load_flags(setting: Setting) -> list[str]:
+def _load_flags(settings: Settings) -> list[str]:
     """The schedule, in compaction intervals. The first tick only records a revision; the second one compacts."""
-    interval_s = setting.compact_s
+    interval_s = settings.compact_s
     return [
-        f"-rate={QUICK_RATE if setting.is_quick else RATE}",
+        f"-rate={QUICK_RATE if settings.is_quick else RATE}",
         f"-for={interval_s * 2.4:g}s",
         f"-after-defrag={interval_s * 0.5:g}s",
         f"-compact={interval_s:g}s",
@@ -52,21 +52,21 @@ def _load_flags(setting: Setting) -> list[str]:
 
 
 @contextlib.contextmanager
-def _build(setting: Setting) -> Iterator[Path]:
+def _build(settings: Settings) -> Iterator[Path]:
     """Build the load generator. Raises LoadError."""
     go = shutil.which("go")
     if go is None:
         raise LoadError("the kubernetes group needs Go to build its load generator: install Go, or omit the group")
-    with setting.new_folder() as folder:
-        _run(go, "build", "-C", str(SOURCE), "-buildvcs=false", "-o", str(folder.resolve() / "kubeload"))
-        yield folder / "kubeload"
+    with settings.temporary_directory() as directory:
+        _run(go, "build", "-C", str(SOURCE), "-buildvcs=false", "-o", str(directory.resolve() / "kubeload"))
+        yield directory / "kubeload"
 
 
 def _run(*command: str) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-    if done.returncode != 0:
-        raise LoadError(f"{Path(command[0]).name} failed: {done.stderr.strip()[-500:]}")
-    return done.stdout
+    completed = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    if completed.returncode != 0:
+        raise LoadError(f"{Path(command[0]).name} failed: {completed.stderr.strip()[-500:]}")
+    return completed.stdout
 
 
 @contextlib.contextmanager
@@ -92,22 +92,22 @@ def _restart_s(members: Cluster, contender: Contender) -> float:
     """Seconds from the start after kill -9 until the member is healthy."""
     name = members.seats[0].name
     members.members[name].kill()
-    began = time.perf_counter()
+    start_time = time.perf_counter()
     store.wait_healthy(members.start(name, contender.program))
-    return time.perf_counter() - began
+    return time.perf_counter() - start_time
 
 
-def measure(setting: Setting, contender: Contender, member_count: int) -> Sample:
-    kubeload = setting.once("kubeload", lambda: _build(setting))
+def measure(settings: Settings, contender: Contender, member_count: int) -> Sample:
+    kubeload = settings.shared_resource("kubeload", lambda: _build(settings))
     programs = {f"m{number}": contender.program for number in range(member_count)}
-    with setting.new_folder() as folder, cluster(folder, programs, *FLAGS, QUOTA_FLAG) as members:
+    with settings.temporary_directory() as directory, cluster(directory, programs, *FLAGS, QUOTA_FLAG) as members:
         pids = [member.process.pid for member in members.members.values()]
         endpoints = ",".join(member.client_url for member in members.members.values())
-        command = (str(kubeload), f"-endpoints={endpoints}", f"-pods={setting.pods}", f"-size={POD_BYTES}")
+        command = (str(kubeload), f"-endpoints={endpoints}", f"-pods={settings.pods}", f"-size={POD_BYTES}")
         with _peak_memory(pids) as peak:
             _run(*command, "fill")
             with Meter(pids) as meter:
-                output = _run(*command, *_load_flags(setting), "run")
+                output = _run(*command, *_load_flags(settings), "run")
         figures = _figures(json.loads(output.splitlines()[-1]))
         return {
             **figures,
@@ -139,8 +139,8 @@ def cells(is_quick: bool) -> list[Cell]:
         return Cell(
             GROUP,
             name,
-            bars.KUBERNETES,
-            lambda setting: setting.in_turn(lambda contender: measure(setting, contender, member_count), 1),
+            thresholds.KUBERNETES,
+            lambda settings: settings.run_rounds(lambda contender: measure(settings, contender, member_count), 1),
         )
 
     return [

@@ -20,7 +20,7 @@ LONG_TTL_S: Final = 3600
 STREAMS: Final = 10
 IN_FLIGHT: Final = 10
 """Number of pending keep-alives on each stream."""
-EXPIRY_LONGEST_S: Final = 180.0
+EXPIRY_TIMEOUT_S: Final = 180.0
 
 
 def grant(address: str, lease_ids: Sequence[int], meter: Meter, ttl_s: int = LONG_TTL_S) -> Load:
@@ -43,33 +43,33 @@ def attach_keys(address: str, lease_ids: Sequence[int]) -> None:
 
 def count_keys(address: str) -> int:
     """The number of remaining keys from `attach_keys`. Raises LoadError."""
-    question = rpc.RangeRequest(key=b"leased/", range_end=b"leased0", count_only=True).SerializeToString()
-    return rpc.RangeResponse.FromString(call(address, RANGE, question)).count
+    request = rpc.RangeRequest(key=b"leased/", range_end=b"leased0", count_only=True).SerializeToString()
+    return rpc.RangeResponse.FromString(call(address, RANGE, request)).count
 
 
 def wait_expired(address: str) -> None:
     """Return when the last key is gone. Raises LoadError."""
-    deadline = time.monotonic() + EXPIRY_LONGEST_S
-    while left := count_keys(address):
+    deadline = time.monotonic() + EXPIRY_TIMEOUT_S
+    while remaining := count_keys(address):
         if time.monotonic() > deadline:
-            raise LoadError(f"after {EXPIRY_LONGEST_S:g} s {left} leases have not expired")
+            raise LoadError(f"{remaining} leases have not expired after {EXPIRY_TIMEOUT_S:g} s")
         time.sleep(0.1)
 
 
 class _KeepAlives(Connection):
     """A stream that renews the leases in sequence and keeps `IN_FLIGHT` requests pending."""
 
-    takes_data = True
+    wants_data = True
 
     def __init__(self, authority: str, lease_ids: Sequence[int]) -> None:
         super().__init__(KEEP_ALIVE, authority)
         self.latencies: list[float] = []
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.expired = 0
-        self._left = deque(
+        self._unsent_requests = deque(
             grpc_message(rpc.LeaseKeepAliveRequest(ID=lease_id).SerializeToString()) for lease_id in lease_ids
         )
-        self._asked: deque[float] = deque()
+        self._send_times: deque[float] = deque()
         self._stream = 0
         self._partial = b""
 
@@ -77,15 +77,15 @@ class _KeepAlives(Connection):
         now = time.perf_counter()
         self._stream = self.open_stream(now)
         for _ in range(IN_FLIGHT):
-            self._ask(now)
+            self._send_next(now)
         self.flush()
 
-    def _ask(self, now: float) -> None:
-        if self._left:
-            self.send_on(self._stream, self._left.popleft())
-            self._asked.append(now)
+    def _send_next(self, now: float) -> None:
+        if self._unsent_requests:
+            self.send_message(self._stream, self._unsent_requests.popleft())
+            self._send_times.append(now)
 
-    def received(self, stream: int, data: bytes) -> None:
+    def on_data(self, stream: int, data: bytes) -> None:
         now = time.perf_counter()
         data = self._partial + data
         pos = 0
@@ -96,42 +96,42 @@ class _KeepAlives(Connection):
             # An expired lease also gets a response, with a TTL of 0.
             self.expired += rpc.LeaseKeepAliveResponse.FromString(data[pos + 5 : end]).TTL <= 0
             pos = end
-            self.latencies.append(now - self._asked.popleft())
-            self._ask(now)
+            self.latencies.append(now - self._send_times.popleft())
+            self._send_next(now)
         self._partial = data[pos:]
-        if not self._asked and not self.done.done():
+        if not self._send_times and not self.done.done():
             self.done.set_result(None)
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
-        self.failed_whole("the stream ended")
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+        self.on_connection_failed("the stream ended")
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         if not self.done.done():
             self.done.set_exception(LoadError(f"keep-alive: {reason} {self.failure or ''}"))
 
 
 async def _keep_alive(address: str, lease_ids: Sequence[int], meter: Meter) -> Load:
-    opened = [_KeepAlives(address, lease_ids[number::STREAMS]) for number in range(STREAMS)]
+    clients = [_KeepAlives(address, lease_ids[number::STREAMS]) for number in range(STREAMS)]
     try:
-        await connect_all(address, opened)
+        await connect_all(address, clients)
         with meter:
-            began = time.perf_counter()
-            for one in opened:
-                one.begin()
-            for one in opened:
-                await one.done
-            lasted = time.perf_counter() - began
+            start_time = time.perf_counter()
+            for client in clients:
+                client.begin()
+            for client in clients:
+                await client.done
+            elapsed_s = time.perf_counter() - start_time
     finally:
-        for one in opened:
-            one.close()
-    latencies = sorted(latency for one in opened for latency in one.latencies)
+        for client in clients:
+            client.close()
+    latencies = sorted(latency for client in clients for latency in client.latencies)
     return Load(
         done=len(latencies),
-        failed=sum(one.expired for one in opened),
-        seconds=lasted,
+        failed=sum(client.expired for client in clients),
+        seconds=elapsed_s,
         p50_s=percentile(latencies, 0.5),
         p99_s=percentile(latencies, 0.99),
-        answer_bytes=sum(one.data_bytes for one in opened) / max(1, len(latencies)),
+        response_bytes=sum(client.data_bytes for client in clients) / max(1, len(latencies)),
     )
 
 

@@ -11,13 +11,13 @@ import time
 from typing import Final
 
 from balsad.server.proto import rpc_pb2 as rpc
-from bench import bars
+from bench import thresholds
 from bench.connection import GRPC_PREFIX, Connection, LoadError, connect, grpc_message, run_loop
 from bench.cpu import Meter
-from bench.figures import Bar, Sample, Samples
+from bench.figures import Sample, Samples, Threshold
 from bench.load import Load, Request, Target, percentile, send_all
-from bench.setting import Cell, Setting
-from bench.single import sample_of
+from bench.settings import Cell, Settings
+from bench.single import make_sample
 from bench.workloads import RANGE, TXN, puts_request
 from tests.kit.processes.servers import Member
 
@@ -45,78 +45,85 @@ def fill(address: str, keys: int) -> None:
 class _Listing(Connection):
     """Requests the pages of repeated listings in sequence and checks every response."""
 
-    takes_data = True
+    wants_data = True
 
     def __init__(self, authority: str, keys: int, listings: int) -> None:
         super().__init__(RANGE, authority)
         self.latencies: list[float] = []
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._keys = keys
-        self._left = listings
+        self._listings_left = listings
         self._listed = 0
         self._revision = 0
-        self._next = PREFIX
+        self._next_key = PREFIX
         self._parts: list[bytes] = []
 
-    def ask(self, now: float) -> None:
-        request = rpc.RangeRequest(key=self._next, range_end=PREFIX_END, limit=LIMIT, revision=self._revision)
+    def request_page(self, now: float) -> None:
+        request = rpc.RangeRequest(key=self._next_key, range_end=PREFIX_END, limit=LIMIT, revision=self._revision)
         self.begin_call(grpc_message(request.SerializeToString()), now)
         self.flush()
 
-    def received(self, stream: int, data: bytes) -> None:
+    def on_data(self, stream: int, data: bytes) -> None:
         self._parts.append(data)
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         self.latencies.append(now - started)
-        answer = rpc.RangeResponse.FromString(b"".join(self._parts)[GRPC_PREFIX:])
+        response = rpc.RangeResponse.FromString(b"".join(self._parts)[GRPC_PREFIX:])
         self._parts = []
-        left = self._keys - self._listed
-        wanted = min(LIMIT, left)
-        if not is_ok or answer.count != left or len(answer.kvs) != wanted or answer.more != (left > wanted):
-            self.failed_whole(f"a wrong page behind {self._listed} keys: {answer.count}, {len(answer.kvs)}")
+        remaining = self._keys - self._listed
+        expected = min(LIMIT, remaining)
+        if (
+            not is_ok
+            or response.count != remaining
+            or len(response.kvs) != expected
+            or response.more != (remaining > expected)
+        ):
+            self.on_connection_failed(
+                f"wrong page after {self._listed} keys: count {response.count}, {len(response.kvs)} keys"
+            )
             return
-        if answer.kvs[-1].key != listed_key(self._listed + wanted - 1):
-            self.failed_whole(f"a wrong key: {answer.kvs[-1].key!r}")
+        if response.kvs[-1].key != listed_key(self._listed + expected - 1):
+            self.on_connection_failed(f"wrong last key: {response.kvs[-1].key!r}")
             return
-        self._listed += wanted
-        self._revision = self._revision or answer.header.revision
-        self._next = answer.kvs[-1].key + b"\0"
-        if not answer.more:
-            self._left -= 1
-            self._listed, self._revision, self._next = 0, 0, PREFIX
-        if self._left:
-            self.ask(time.perf_counter())
+        self._listed += expected
+        self._revision = self._revision or response.header.revision
+        self._next_key = response.kvs[-1].key + b"\0"
+        if not response.more:
+            self._listings_left -= 1
+            self._listed, self._revision, self._next_key = 0, 0, PREFIX
+        if self._listings_left:
+            self.request_page(time.perf_counter())
         elif not self.done.done():
             self.done.set_result(None)
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         if not self.done.done():
             self.done.set_exception(LoadError(f"listing: {reason} {self.failure or ''}"))
 
 
 async def _drive(address: str, keys: int, listings: int, meter: Meter) -> Load:
-    one = _Listing(address, keys, listings)
+    client = _Listing(address, keys, listings)
     try:
-        await connect(address, one)
+        await connect(address, client)
         with meter:
-            began = time.perf_counter()
-            one.ask(began)
-            await one.done
-            lasted = time.perf_counter() - began
+            start_time = time.perf_counter()
+            client.request_page(start_time)
+            await client.done
+            elapsed_s = time.perf_counter() - start_time
     finally:
-        one.close()
-    ordered = sorted(one.latencies)
+        client.close()
+    ordered = sorted(client.latencies)
     return Load(
         done=len(ordered),
         failed=0,
-        seconds=lasted,
+        seconds=elapsed_s,
         p50_s=percentile(ordered, 0.5),
         p99_s=percentile(ordered, 0.99),
-        answer_bytes=one.data_bytes / len(ordered),
+        response_bytes=client.data_bytes / len(ordered),
     )
 
 
-def listed(address: str, keys: int, listings: int, meter: Meter) -> Load:
+def run_listings(address: str, keys: int, listings: int, meter: Meter) -> Load:
     """List all keys repeatedly; each page counts as one call. Raises LoadError."""
     return run_loop(_drive(address, keys, listings, meter))
 
@@ -125,20 +132,20 @@ def _cell(keys: int) -> Cell:
     def measure_one(member: Member) -> Sample:
         pids = [member.process.pid]
         meter = Meter(pids)
-        load = listed(member.address, keys, LISTINGS, meter)
-        return {**sample_of(load, meter, pids), "seconds": load.seconds / LISTINGS}
+        load = run_listings(member.address, keys, LISTINGS, meter)
+        return {**make_sample(load, meter, pids), "seconds": load.seconds / LISTINGS}
 
-    def run(setting: Setting) -> Samples:
-        with setting.members() as members:
-            for form, member in members.items():
-                setting.progress.say(f"{keys} keys, {form}")
+    def run(settings: Settings) -> Samples:
+        with settings.members() as members:
+            for build, member in members.items():
+                settings.progress.update(f"{keys} keys, {build}")
                 fill(member.address, keys)
-                listed(member.address, keys, 1, Meter([]))
-            return setting.in_turn(lambda contender: measure_one(members[contender.form]))
+                run_listings(member.address, keys, 1, Meter([]))
+            return settings.run_rounds(lambda contender: measure_one(members[contender.build]))
 
     # For each page of 500 keys, etcd scans all remaining keys to count them; balsad must not.
-    claims = bars.both(Bar("per_s", at_least=10.0), bars.P99_NO_WORSE)
-    return Cell(GROUP, f"listing of {keys} keys in pages of {LIMIT}, 1 client", claims, run)
+    limits = thresholds.both_builds(Threshold("per_s", at_least=10.0), thresholds.P99_NO_WORSE)
+    return Cell(GROUP, f"listing of {keys} keys in pages of {LIMIT}, 1 client", limits, run)
 
 
 def cells(is_quick: bool) -> list[Cell]:

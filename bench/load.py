@@ -39,22 +39,22 @@ class Target:
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """The results of a load. Latencies are in seconds; `answer_bytes` is the DATA frame payload per call."""
+    """The results of a load. Latencies are in seconds; `response_bytes` is the DATA frame payload per call."""
 
     done: int
     failed: int
     seconds: float
     p50_s: float
     p99_s: float
-    answer_bytes: float
+    response_bytes: float
 
     @property
     def per_second(self) -> float:
         return self.done / self.seconds
 
 
-def percentile(ordered: Sequence[float], share: float) -> float:
-    return ordered[min(len(ordered) - 1, int(len(ordered) * share))] if ordered else 0.0
+def percentile(ordered: Sequence[float], fraction: float) -> float:
+    return ordered[min(len(ordered) - 1, int(len(ordered) * fraction))] if ordered else 0.0
 
 
 class LoadConnection(Connection):
@@ -87,11 +87,11 @@ class LoadConnection(Connection):
     def _begin_next(self, now: float) -> None:
         if self._calls_left:
             self._calls_left -= 1
-            at = self._next_body
-            self._next_body = at + 1 if at + 1 < len(self._bodies) else 0
-            self.begin_call(grpc_message(self._bodies[at]), now)
+            index = self._next_body
+            self._next_body = index + 1 if index + 1 < len(self._bodies) else 0
+            self.begin_call(grpc_message(self._bodies[index]), now)
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         if not is_ok:
             self.failed += 1
         elif self._running:
@@ -104,28 +104,30 @@ class LoadConnection(Connection):
         if not self.in_flight and not (self._running and self._calls_left) and not self.drained.done():
             self.drained.set_result(None)
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         if not self.drained.done():
             self.drained.set_exception(LoadError(reason))
 
 
-def summarize(opened: Sequence[LoadConnection], seconds: float) -> Load:
+def summarize(clients: Sequence[LoadConnection], seconds: float) -> Load:
     """Raises LoadError when calls failed."""
-    failed = sum(one.failed for one in opened)
+    failed = sum(client.failed for client in clients)
     if failed:
-        raise LoadError(f"{failed} calls failed: {next((one.failure for one in opened if one.failure), None)}")
-    latencies = sorted(latency for one in opened for latency in one.latencies)
+        raise LoadError(
+            f"{failed} calls failed: {next((client.failure for client in clients if client.failure), None)}"
+        )
+    latencies = sorted(latency for client in clients for latency in client.latencies)
     return Load(
         done=len(latencies),
         failed=failed,
         seconds=seconds,
         p50_s=percentile(latencies, 0.5),
         p99_s=percentile(latencies, 0.99),
-        answer_bytes=sum(one.data_bytes for one in opened) / max(1, len(latencies)),
+        response_bytes=sum(client.data_bytes for client in clients) / max(1, len(latencies)),
     )
 
 
-def _sharing(request: Request, target: Target, number: int) -> LoadConnection:
+def _connection_for_share(request: Request, target: Target, number: int) -> LoadConnection:
     """The connection that sends this share of the bodies."""
     size = len(request.bodies)
     first, end = size * number // target.connections, size * (number + 1) // target.connections
@@ -133,36 +135,36 @@ def _sharing(request: Request, target: Target, number: int) -> LoadConnection:
 
 
 async def _drive(request: Request, targets: Sequence[Target], seconds: float | None, meter: Meter) -> Load:
-    opened: list[LoadConnection] = []
+    clients: list[LoadConnection] = []
     try:
         for target in targets:
             for number in range(target.connections):
                 if seconds is not None:
-                    one = LoadConnection(request, target, len(opened) * 97)
+                    client = LoadConnection(request, target, len(clients) * 97)
                 else:
-                    one = _sharing(request, target, number)
-                opened.append(one)
-            await connect_all(target.address, opened[-target.connections :])
+                    client = _connection_for_share(request, target, number)
+                clients.append(client)
+            await connect_all(target.address, clients[-target.connections :])
         with meter:
-            began = time.perf_counter()
-            for one in opened:
-                one.begin()
+            start_time = time.perf_counter()
+            for client in clients:
+                client.begin()
             if seconds is None:
-                for one in opened:
-                    await one.drained
+                for client in clients:
+                    await client.drained
             else:
                 await asyncio.sleep(seconds)
-                for one in opened:
-                    one.stop()
-            lasted = time.perf_counter() - began
-            for one in opened:
-                await asyncio.wait_for(one.drained, 60)
+                for client in clients:
+                    client.stop()
+            elapsed_s = time.perf_counter() - start_time
+            for client in clients:
+                await asyncio.wait_for(client.drained, 60)
     except (OSError, TimeoutError) as error:
         raise LoadError(f"{request.path}: {error or type(error).__name__}") from error
     finally:
-        for one in opened:
-            one.close()
-    return summarize(opened, lasted)
+        for client in clients:
+            client.close()
+    return summarize(clients, elapsed_s)
 
 
 def generate(request: Request, targets: Sequence[Target], seconds: float, meter: Meter) -> Load:

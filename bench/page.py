@@ -20,7 +20,7 @@ from bench.figures import OTHERS
 from bench.kubernetes import POD_BYTES
 from bench.published import Line
 
-FORMS: Final = (UNCOMPILED, COMPILED)
+BUILDS: Final = (UNCOMPILED, COMPILED)
 OTHERS_MAX: Final = 0.2
 PAGE: Final = "docs/PERFORMANCE.md"
 CHART: Final = "docs/images/throughput.svg"
@@ -57,32 +57,32 @@ class Run:
         for row in map(json.loads, lines):
             key = f"{row['group']}: {row['cell']}", row["conditions"]["pods"]
             self._cells.setdefault(key, {})[row["form"]] = row
-        self.rows = [row for forms in self._cells.values() for row in forms.values()]
+        self.rows = [row for rows_by_build in self._cells.values() for row in rows_by_build.values()]
         if missing := published.CELLS - {cell for cell, _ in self._cells}:
             raise RunError("these cells were not measured:\n" + "\n".join(sorted(missing)))
         if len(commits := {row["conditions"]["commit"] for row in self.rows}) > 1:
             raise RunError(f"the results are from several commits: {', '.join(sorted(commits))}")
 
     def sizes(self, line: Line) -> list[dict[str, Row]]:
-        """A cell's rows by form, for each number of pods that it was measured with."""
-        return [forms for (cell, _), forms in sorted(self._cells.items()) if cell == line.cell]
+        """A cell's rows by build, for each number of pods that it was measured with."""
+        return [rows_by_build for (cell, _), rows_by_build in sorted(self._cells.items()) if cell == line.cell]
 
-    def forms(self, line: Line) -> dict[str, Row]:
+    def results(self, line: Line) -> dict[str, Row]:
         return self.sizes(line)[0]
 
     def conditions(self, line: Line) -> Row:
-        return _conditions(self.forms(line))
+        return _conditions(self.results(line))
 
     def ratios(self, line: Line, figure: str) -> list[float]:
-        """balsad's figure divided by etcd's, for each form. Raises RunError."""
-        forms = self.forms(line)
-        if forms.keys() != set(FORMS):
+        """balsad's figure divided by etcd's, for each build. Raises RunError."""
+        rows_by_build = self.results(line)
+        if rows_by_build.keys() != set(BUILDS):
             raise RunError(f"{line.cell}: both the compiled and the uncompiled build must be measured")
-        return [forms[form]["figures"][figure]["ratio"] for form in FORMS]
+        return [rows_by_build[build]["figures"][figure]["ratio"] for build in BUILDS]
 
 
-def _conditions(forms: dict[str, Row]) -> Row:
-    conditions: Row = next(iter(forms.values()))["conditions"]
+def _conditions(rows_by_build: dict[str, Row]) -> Row:
+    conditions: Row = next(iter(rows_by_build.values()))["conditions"]
     return conditions
 
 
@@ -100,11 +100,11 @@ def _ratio_table(run: Run, title: str, lines: Sequence[Line]) -> str:
 
 
 def _value_table(title: str, rows: Sequence[tuple[str, dict[str, Row], str]]) -> str:
-    """Each row is a label, a cell's results by form, and the figure to show. A form without results has no column."""
-    shown = [form for form in FORMS if all(form in forms for _, forms, _ in rows)]
+    """Each row is a label, a cell's results by build, and the figure to show. A build without results has no column."""
+    shown = [build for build in BUILDS if all(build in rows_by_build for _, rows_by_build, _ in rows)]
 
-    def cells(label: str, forms: dict[str, Row], figure: str) -> list[str]:
-        results = [forms[form]["figures"].get(figure) for form in shown]
+    def cells(label: str, rows_by_build: dict[str, Row], figure: str) -> list[str]:
+        results = [rows_by_build[build]["figures"].get(figure) for build in shown]
         values = [*(result and result["ours"] for result in results), results[0] and results[0][ETCD]]
         return [label, *("no sample" if value is None else _number(value) for value in values)]
 
@@ -118,11 +118,11 @@ def _number(value: float) -> str:
 def _kubernetes_tables(run: Run) -> str:
     tables = []
     for line in published.KUBERNETES:
-        for forms in run.sizes(line):
-            conditions = _conditions(forms)
+        for rows_by_build in run.sizes(line):
+            conditions = _conditions(rows_by_build)
             size = f"{conditions['pods']:,} pods ({conditions['pods'] * POD_BYTES / 2**30:.1f} GiB of values)"
             title = f"{line.label}, {size}, compaction every {conditions['compact_s']:g} s"
-            tables.append(_value_table(title, [(label, forms, figure) for label, figure in KUBERNETES_FIGURES]))
+            tables.append(_value_table(title, [(label, rows_by_build, figure) for label, figure in KUBERNETES_FIGURES]))
     return "\n\n".join(tables)
 
 
@@ -130,13 +130,13 @@ def _parts(run: Run) -> dict[str, str]:
     conditions = run.conditions(published.PUT)
     keys = f"{run.conditions(published.START)['keys']:,} keys"
     latencies = [
-        (f"p99 of {published.PUT.label}, ms", run.forms(published.PUT), "p99_ms"),
-        (f"p99 of {published.NEW_CONNECTIONS.label}, ms", run.forms(published.NEW_CONNECTIONS), "p99_ms"),
-        (published.FAILOVER.label, run.forms(published.FAILOVER), "pause_s"),
+        (f"p99 of {published.PUT.label}, ms", run.results(published.PUT), "p99_ms"),
+        (f"p99 of {published.NEW_CONNECTIONS.label}, ms", run.results(published.NEW_CONNECTIONS), "p99_ms"),
+        (published.FAILOVER.label, run.results(published.FAILOVER), "pause_s"),
     ]
-    maintenance = [(line.label, run.forms(line), "seconds") for line in published.MAINTENANCE]
-    maintenance.insert(1, ("anonymous memory after the start, MiB", run.forms(published.START), "anon_mib"))
-    pauses = [(line.label, run.forms(line), "longest_ms") for line in published.PAUSES]
+    maintenance = [(line.label, run.results(line), "seconds") for line in published.MAINTENANCE]
+    maintenance.insert(1, ("anonymous memory after the start, MiB", run.results(published.START), "anon_mib"))
+    pauses = [(line.label, run.results(line), "longest_ms") for line in published.PAUSES]
     return {
         "run": (
             f"They come from one run of commit `{conditions['commit']}` on {conditions['date']}, with"
@@ -155,7 +155,7 @@ def _parts(run: Run) -> dict[str, str]:
 def _chart(run: Run) -> str:
     rows = {line.label: run.ratios(line, "per_s") for line in published.ONE_MEMBER}
     rows |= {f"3 members: {line.label}": run.ratios(line, "per_s") for line in published.THREE_MEMBERS}
-    return bar_chart("Throughput as a multiple of etcd's, on the same cores", FORMS, rows)
+    return bar_chart("Throughput as a multiple of etcd's, on the same cores", BUILDS, rows)
 
 
 def _readme(run: Run, text: str) -> str:
@@ -166,7 +166,7 @@ def _readme(run: Run, text: str) -> str:
 def render(run: Run, root: Path) -> dict[str, str]:
     """The new content of each file, by its path below `root`. Raises RunError."""
     parts = _parts(run)
-    page = _PART.sub(lambda found: f"{found[1]}\n{parts[found[2]]}\n\n{found[3]}", (root / PAGE).read_text())
+    page = _PART.sub(lambda match: f"{match[1]}\n{parts[match[2]]}\n\n{match[3]}", (root / PAGE).read_text())
     return {PAGE: page, CHART: _chart(run), **{name: _readme(run, (root / name).read_text()) for name in READMES}}
 
 

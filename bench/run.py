@@ -23,10 +23,10 @@ import pytest
 
 from bench import cluster, h2load, kubernetes, large, listing_load, load, published, scale, secure, single, watch_load
 from bench.connection import LoadError
-from bench.contenders import COMPILED, ROOT, UNCOMPILED, Contender, etcd, instead, ours
+from bench.contenders import COMPILED, ROOT, UNCOMPILED, Contender, balsad, custom_server, etcd
 from bench.figures import Row, rows
 from bench.report import LOAD_HEADING, Progress, is_load, json_line, lines, summary
-from bench.setting import Cell, Setting
+from bench.settings import Cell, Settings
 
 GROUPS = {
     module.GROUP: module.cells
@@ -40,32 +40,45 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         prog="python -m bench.run", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument(
-        "--quick", action="store_true", help="one short, small pair of each: shows that it works, no more"
+        "--quick", action="store_true", help="smoke test: one short round of each cell, with little data"
     )
-    parser.add_argument("--group", action="append", choices=tuple(GROUPS), help="only these; may be repeated")
-    parser.add_argument("--only", action="append", help="cells whose name contains this text; may be repeated")
-    parser.add_argument("--published", action="store_true", help="only the cells of docs/PERFORMANCE.md")
-    parser.add_argument("--list", action="store_true", help="the cells' names, one a line, and no measurement")
+    parser.add_argument("--group", action="append", choices=tuple(GROUPS), help="run only this group; may be repeated")
+    parser.add_argument("--only", action="append", help="run only cells whose name contains this text; may be repeated")
+    parser.add_argument("--published", action="store_true", help="run only the cells of docs/PERFORMANCE.md")
+    parser.add_argument("--list", action="store_true", help="print the cell names and exit")
     parser.add_argument(
-        "--form", choices=(UNCOMPILED, COMPILED, "both"), help="of ours; both, or with --quick uncompiled"
+        "--form",
+        choices=(UNCOMPILED, COMPILED, "both"),
+        help="balsad build to measure (default: both; uncompiled with --quick)",
     )
-    parser.add_argument("--pairs", type=int, help="rounds: runs of each server for each cell (5)")
-    parser.add_argument("--seconds", type=float, help="how long a load takes (4)")
-    parser.add_argument("--keys", type=int, help="keys in the large store (1000000)")
-    parser.add_argument("--pods", type=int, help="pods in the kubernetes group (150000; 1400000 are about 8 GiB)")
+    parser.add_argument("--pairs", type=int, help="number of rounds; a round runs each server once (default: 5)")
+    parser.add_argument("--seconds", type=float, help="duration of each load (default: 4)")
+    parser.add_argument("--keys", type=int, help="number of keys in the large store (default: 1000000)")
     parser.add_argument(
-        "--compact-seconds", type=float, help="compaction interval in the kubernetes group, which lasts three (90)"
+        "--pods", type=int, help="number of pods in the kubernetes group (default: 150000; 1400000 are about 8 GiB)"
     )
-    parser.add_argument("--check", action="store_true", help="end with 3 when a bar is not met")
-    parser.add_argument("--json", action="store_true", help="one JSON object a line")
-    parser.add_argument("--generator", choices=("auto", "h2load", "own"), default="auto")
-    parser.add_argument("--ours", default="", help="command of the server in our place")
-    parser.add_argument("--theirs", default="", help="command of the server in etcd's place")
     parser.add_argument(
-        "--at-once", action="store_true", help="load all servers at the same time: to compare two versions of balsad"
+        "--compact-seconds",
+        type=float,
+        help="compaction interval in the kubernetes group, which runs for three intervals (default: 90)",
     )
-    parser.add_argument("--dir", default=None, help="where the data dirs go; must be on a disk, not in memory")
-    parser.add_argument("--keep", default=None, help="where filled stores are kept for the next run")
+    parser.add_argument("--check", action="store_true", help="exit with status 3 if a threshold is not met")
+    parser.add_argument("--json", action="store_true", help="print one JSON object per line")
+    parser.add_argument(
+        "--generator",
+        choices=("auto", "h2load", "own"),
+        default="auto",
+        help="load generator (default: h2load if installed, else the built-in one)",
+    )
+    parser.add_argument("--ours", default="", help="command of a server to measure instead of balsad")
+    parser.add_argument("--theirs", default="", help="command of a server to measure instead of etcd")
+    parser.add_argument(
+        "--at-once", action="store_true", help="load all servers concurrently, to compare two versions of balsad"
+    )
+    parser.add_argument(
+        "--dir", default=None, help="parent directory of the data dirs; must be on a disk, not in memory"
+    )
+    parser.add_argument("--keep", default=None, help="directory in which to keep filled stores for the next run")
     options = parser.parse_args(arguments)
     quick = options.quick
     options.pairs = options.pairs or (1 if quick else 5)
@@ -77,7 +90,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     return options
 
 
-def chosen(options: argparse.Namespace) -> list[Cell]:
+def select_cells(options: argparse.Namespace) -> list[Cell]:
     return [
         cell
         for group in options.group or GROUPS
@@ -87,7 +100,7 @@ def chosen(options: argparse.Namespace) -> list[Cell]:
     ]
 
 
-def conditions_of(options: argparse.Namespace) -> dict[str, object]:
+def describe_conditions(options: argparse.Namespace) -> dict[str, object]:
     """The conditions needed to repeat the run. Outside a git checkout the commit is empty."""
     commit = ""
     with contextlib.suppress(OSError, subprocess.CalledProcessError):
@@ -106,66 +119,66 @@ def conditions_of(options: argparse.Namespace) -> dict[str, object]:
 
 def contenders(options: argparse.Namespace) -> list[Contender]:
     """The real etcd first, then the balsad builds."""
-    found = [etcd(options.theirs)]
+    reference = [etcd(options.theirs)]
     if options.ours:
-        return [*found, instead(options.ours)]
-    forms = (UNCOMPILED, COMPILED) if options.form == "both" else (options.form,)
-    return [*found, *(ours(form) for form in forms)]
+        return [*reference, custom_server(options.ours)]
+    builds = (UNCOMPILED, COMPILED) if options.form == "both" else (options.form,)
+    return [*reference, *(balsad(build) for build in builds)]
 
 
 def run(options: argparse.Namespace) -> list[Row]:
     """Measure the selected cells and print their rows as they complete."""
     uses_h2load = options.generator == "h2load" or (options.generator == "auto" and h2load.is_installed())
     progress = Progress()
-    conditions = conditions_of(options)
-    cells = chosen(options)
+    conditions = describe_conditions(options)
+    cells = select_cells(options)
     if not cells:
-        raise LoadError("no cell has such a name; --list has them all")
-    progress.say("the servers are made ready")
+        raise LoadError("no cell matches the selection; --list prints all cell names")
+    progress.update("preparing the servers")
     if options.dir:
         Path(options.dir).mkdir(parents=True, exist_ok=True)
-    found: list[Row] = []
+    results: list[Row] = []
     with contextlib.ExitStack() as stack:
-        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-", dir=options.dir)))
-        setting = Setting(
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-", dir=options.dir)))
+        settings = Settings(
             contenders=contenders(options),
             pairs=options.pairs,
             seconds=options.seconds,
             keys=options.keys,
             is_quick=options.quick,
             generate=h2load.generate if uses_h2load else load.generate,
-            folder=folder,
+            directory=directory,
             keep=Path(options.keep) if options.keep else None,
             progress=progress,
             shared=stack.enter_context(contextlib.ExitStack()),
-            is_at_once=options.at_once,
+            is_concurrent=options.at_once,
             pods=options.pods,
             compact_s=options.compact_seconds,
         )
         if not options.json:
             generator = "h2load" if uses_h2load else "bench.load"
             progress.clear()
-            print(f"load by {generator}, {options.pairs} rounds of {options.seconds:g} s; fsync is on")
-        said_heading = False
+            print(f"load generator: {generator}, {options.pairs} rounds of {options.seconds:g} s; fsync is on")
+        is_heading_printed = False
         for number, cell in enumerate(cells):
             progress.prefix = f"{number + 1} of {len(cells)}: {cell.group}: {cell.name}: "
-            made = rows(cell.group, cell.name, cell.run(setting), cell.bars)
+            cell_rows = rows(cell.group, cell.name, cell.run(settings), cell.thresholds)
             progress.clear()
-            found += made
+            results += cell_rows
             if options.json:
-                for row in made:
+                for row in cell_rows:
                     print(json_line(row, conditions), flush=True)
                 continue
-            if any(map(is_load, made)) and not said_heading:
+            if any(map(is_load, cell_rows)) and not is_heading_printed:
                 print(LOAD_HEADING)
-                said_heading = True
+                is_heading_printed = True
             print(f"{cell.group}: {cell.name}")
-            for row in made:
+            for row in cell_rows:
                 print("\n".join(lines(row)), flush=True)
-    return found
+    return results
 
 
-def raise_open_files() -> None:
+def raise_open_file_limit() -> None:
     """Raise the open file limit to the maximum, for this process and the servers it starts."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -174,26 +187,26 @@ def raise_open_files() -> None:
 def main(arguments: list[str] | None = None) -> int:
     options = parse_arguments(sys.argv[1:] if arguments is None else arguments)
     if options.list:
-        print("\n".join(f"{cell.group}: {cell.name}" for cell in chosen(options)))
+        print("\n".join(f"{cell.group}: {cell.name}" for cell in select_cells(options)))
         return 0
-    raise_open_files()
+    raise_open_file_limit()
     try:
-        found = run(options)
+        results = run(options)
     except (LoadError, pytest.skip.Exception, pytest.fail.Exception) as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         return 130
     if not options.json:
-        print("\n".join(summary(found)))
-    return 3 if options.check and any(not verdict.is_met for row in found for verdict in row.verdicts()) else 0
+        print("\n".join(summary(results)))
+    return 3 if options.check and any(not check.is_met for row in results for check in row.check_thresholds()) else 0
 
 
-def _end(number: int, frame: object) -> None:
+def _exit_on_signal(number: int, frame: object) -> None:
     """Raise an exception on SIGTERM, so that the servers, which run in separate sessions, are stopped too."""
     raise SystemExit(128 + number)
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, _end)
+    signal.signal(signal.SIGTERM, _exit_on_signal)
     sys.exit(main())

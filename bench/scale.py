@@ -9,14 +9,14 @@ import time
 from typing import Final
 
 from balsad.server.proto import rpc_pb2 as rpc
-from bench import bars, leases, load
+from bench import leases, load, thresholds
 from bench.background import background
 from bench.contenders import Contender
 from bench.cpu import Meter, memory_mib
 from bench.figures import OTHERS, Sample, Samples
 from bench.load import Request, Target
-from bench.setting import Cell, Setting
-from bench.single import clients_text, load_cell, measure, sample_of, warm_up
+from bench.settings import Cell, Settings
+from bench.single import describe_clients, load_cell, make_sample, measure, warm_up
 from bench.workloads import (
     PUT,
     PUT_ONE,
@@ -37,60 +37,62 @@ SPARE_FILES: Final = 500
 MIB: Final = 1 << 20
 BIG_VALUE: Final = b"v" * MIB
 BIG_KEY: Final = b"big"
-ROOMY: Final = ("--quota-backend-bytes=8589934592",)
+LARGE_QUOTA_FLAGS: Final = ("--quota-backend-bytes=8589934592",)
 EXPIRING_TTL_S: Final = 5
-PUTTING_MAX: Final = 4000
+WRITERS_MAX: Final = 4000
 """Maximum number of concurrent writers. With 10,000, etcd rejects some: its apply backlog exceeds 5,000 entries."""
 
 
-def connection_count(wanted: int) -> int:
-    """`wanted` connections, or as many as this process and a server may open."""
+def connection_count(requested: int) -> int:
+    """`requested` connections, or as many as this process and a server may open."""
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return wanted if hard == resource.RLIM_INFINITY else min(wanted, hard - SPARE_FILES)
+    return requested if hard == resource.RLIM_INFINITY else min(requested, hard - SPARE_FILES)
 
 
 def _many_connections_cell(workload: Workload, connections: int) -> Cell:
     """All connections send requests. Uses the built-in generator, which connects in batches before timing starts."""
-    cell = load_cell(GROUP, workload, connections, 1, bars.single(workload.kind, connections))
-    return dataclasses.replace(cell, run=lambda setting: cell.run(dataclasses.replace(setting, generate=load.generate)))
+    cell = load_cell(GROUP, workload, connections, 1, thresholds.single(workload.kind, connections))
+    return dataclasses.replace(
+        cell, run=lambda settings: cell.run(dataclasses.replace(settings, generate=load.generate))
+    )
 
 
 def _idle_connections_cell(workload: Workload, connections: int) -> Cell:
     """Most connections are open but idle."""
 
-    def measure_one(setting: Setting, member: Member) -> Sample:
+    def measure_one(settings: Settings, member: Member) -> Sample:
         pids = [member.process.pid]
         before = memory_mib(pids)[1]
         with background("idle", member.address, str(connections)):
-            each = (memory_mib(pids)[1] - before) / connections * 1024
-            sample = measure(setting, workload, [Target(member.address, 10, 10)], pids)
-        return {**sample, "kib_each": each}
+            kib_per_connection = (memory_mib(pids)[1] - before) / connections * 1024
+            sample = measure(settings, workload, [Target(member.address, 10, 10)], pids)
+        return {**sample, "kib_each": kib_per_connection}
 
-    def run(setting: Setting) -> Samples:
-        with setting.members() as members:
+    def run(settings: Settings) -> Samples:
+        with settings.members() as members:
             for member in members.values():
                 fill(member.address)
-                warm_up(setting, workload, [Target(member.address, 10, 10)])
-            return setting.in_turn(lambda contender: measure_one(setting, members[contender.form]))
+                warm_up(settings, workload, [Target(member.address, 10, 10)])
+            return settings.run_rounds(lambda contender: measure_one(settings, members[contender.build]))
 
-    name = f"{workload.name}, {clients_text(10, 10)}, beside {connections} silent connections"
-    return Cell(GROUP, name, bars.single(workload.kind, 100), run)
+    name = f"{workload.name}, {describe_clients(10, 10)}, beside {connections} silent connections"
+    return Cell(GROUP, name, thresholds.single(workload.kind, 100), run)
 
 
 def _grant_cell(count: int) -> Cell:
-    def measure_one(setting: Setting, contender: Contender) -> Sample:
-        with setting.member(contender) as member:
+    def measure_one(settings: Settings, contender: Contender) -> Sample:
+        with settings.member(contender) as member:
             pids = [member.process.pid]
             before = memory_mib(pids)[1]
             meter = Meter(pids)
-            sample = sample_of(leases.grant(member.address, range(1, count + 1), meter), meter, pids)
+            sample = make_sample(leases.grant(member.address, range(1, count + 1), meter), meter, pids)
             return {**sample, "kib_each": (memory_mib(pids)[1] - before) / count * 1024}
 
     return Cell(
         GROUP,
-        f"grant of {count} leases, {clients_text(10, 10)}",
-        bars.both(*bars.NO_WORSE),
-        lambda setting: setting.in_turn(lambda contender: measure_one(setting, contender), ROUNDS_MAX),
+        f"grant of {count} leases, {describe_clients(10, 10)}",
+        thresholds.both_builds(*thresholds.NO_WORSE),
+        lambda settings: settings.run_rounds(lambda contender: measure_one(settings, contender), ROUNDS_MAX),
     )
 
 
@@ -100,21 +102,21 @@ def _keep_alive_cell(count: int) -> Cell:
     def measure_one(member: Member) -> Sample:
         pids = [member.process.pid]
         meter = Meter(pids)
-        return sample_of(leases.keep_alive(member.address, lease_ids, meter), meter, pids)
+        return make_sample(leases.keep_alive(member.address, lease_ids, meter), meter, pids)
 
-    def run(setting: Setting) -> Samples:
-        with setting.members() as members:
-            for form, member in members.items():
-                setting.progress.say(f"{count} leases, {form}")
+    def run(settings: Settings) -> Samples:
+        with settings.members() as members:
+            for build, member in members.items():
+                settings.progress.update(f"{count} leases, {build}")
                 leases.grant(member.address, lease_ids, Meter([]))
-            return setting.in_turn(lambda contender: measure_one(members[contender.form]))
+            return settings.run_rounds(lambda contender: measure_one(members[contender.build]))
 
     name = f"keep-alive of {count} leases, {leases.STREAMS} streams, {leases.IN_FLIGHT} unanswered on each"
-    return Cell(GROUP, name, bars.both(*bars.NO_WORSE), run)
+    return Cell(GROUP, name, thresholds.both_builds(*thresholds.NO_WORSE), run)
 
 
 def _expiry_cell(held: int, expiring: int) -> Cell:
-    """Expiry of many leases: its delay, its CPU time, and the latencies of others meanwhile."""
+    """Expiry of many leases: its delay, its CPU time, and the latency of concurrent reads."""
     first_ids = itertools.count(held + 1, expiring)
 
     def measure_one(member: Member, ttl_s: int) -> Sample:
@@ -126,27 +128,27 @@ def _expiry_cell(held: int, expiring: int) -> Cell:
         leases.attach_keys(member.address, lease_ids)
         with Meter(pids) as meter, background("prober", member.address, stored_key(0).decode()) as prober:
             leases.wait_expired(member.address)
-            late = time.perf_counter() - due
+            delay_s = time.perf_counter() - due
         return {
-            "late_s": late,
+            "late_s": delay_s,
             "cpu_us": meter.servers_s / expiring * 1e6,
             "probe_p99_ms": prober.result["p99_ms"],
             "longest_ms": prober.result["longest_ms"],
             OTHERS: meter.others,
         }
 
-    def run(setting: Setting) -> Samples:
-        with setting.members() as members:
-            for form, member in members.items():
-                setting.progress.say(f"{held} leases, {form}")
+    def run(settings: Settings) -> Samples:
+        with settings.members() as members:
+            for build, member in members.items():
+                settings.progress.update(f"{held} leases, {build}")
                 fill(member.address)
                 leases.grant(member.address, range(1, held + 1), Meter([]))
             # The leases must live until they have their keys, which takes longer if the members share a core.
-            ttl_s = EXPIRING_TTL_S * (len(members) if setting.is_at_once else 1)
-            return setting.in_turn(lambda contender: measure_one(members[contender.form], ttl_s), ROUNDS_MAX)
+            ttl_s = EXPIRING_TTL_S * (len(members) if settings.is_concurrent else 1)
+            return settings.run_rounds(lambda contender: measure_one(members[contender.build], ttl_s), ROUNDS_MAX)
 
     name = f"expiry of {expiring} leases with a key each, of {held + expiring}, under a one-key range every 5 ms"
-    return Cell(GROUP, name, bars.EXPIRY, run)
+    return Cell(GROUP, name, thresholds.EXPIRY, run)
 
 
 BIG_RANGE: Final = Workload(
@@ -154,7 +156,7 @@ BIG_RANGE: Final = Workload(
     "linearizable range of 1 MiB",
     Request(RANGE, (rpc.RangeRequest(key=BIG_KEY).SerializeToString(),)),
     0,
-    lambda answer: rpc.RangeResponse.FromString(answer).kvs[0].value == BIG_VALUE,
+    lambda response: rpc.RangeResponse.FromString(response).kvs[0].value == BIG_VALUE,
 )
 BIG_PUT: Final = Workload("put of 1 MiB", "put of 1 MiB", Request(PUT, (put_request(BIG_KEY, BIG_VALUE),)), 1, is_put)
 
@@ -168,32 +170,36 @@ def _big_put_cell(clients: int, puts: int) -> Cell:
         before = revision(member.address)
         meter = Meter(pids)
         request = Request(PUT, [BIG_PUT.request.bodies[0]] * puts)
-        found = load.send_all(request, Target(member.address, clients, 1), meter)
-        BIG_PUT.judge(found, expected_bytes, revision(member.address) - before)
-        return sample_of(found, meter, pids)
+        result = load.send_all(request, Target(member.address, clients, 1), meter)
+        BIG_PUT.validate(result, expected_bytes, revision(member.address) - before)
+        return make_sample(result, meter, pids)
 
-    def run(setting: Setting) -> Samples:
-        with setting.members(*ROOMY) as members:
-            return setting.in_turn(lambda contender: measure_one(members[contender.form]))
+    def run(settings: Settings) -> Samples:
+        with settings.members(*LARGE_QUOTA_FLAGS) as members:
+            return settings.run_rounds(lambda contender: measure_one(members[contender.build]))
 
-    return Cell(GROUP, f"{puts} puts of 1 MiB, {clients_text(clients, 1)}", bars.single("put of 1 MiB", clients), run)
+    return Cell(
+        GROUP, f"{puts} puts of 1 MiB, {describe_clients(clients, 1)}", thresholds.single("put of 1 MiB", clients), run
+    )
 
 
 def _big_range_cell(clients: int) -> Cell:
-    def run(setting: Setting) -> Samples:
-        with setting.members(*ROOMY) as members:
+    def run(settings: Settings) -> Samples:
+        with settings.members(*LARGE_QUOTA_FLAGS) as members:
             for member in members.values():
                 BIG_PUT.probe(member.address)
-            return setting.in_turn(
+            return settings.run_rounds(
                 lambda contender: measure(
-                    setting,
+                    settings,
                     BIG_RANGE,
-                    [Target(members[contender.form].address, clients, 1)],
-                    [members[contender.form].process.pid],
+                    [Target(members[contender.build].address, clients, 1)],
+                    [members[contender.build].process.pid],
                 )
             )
 
-    return Cell(GROUP, f"{BIG_RANGE.name}, {clients_text(clients, 1)}", bars.single(BIG_RANGE.kind, clients), run)
+    return Cell(
+        GROUP, f"{BIG_RANGE.name}, {describe_clients(clients, 1)}", thresholds.single(BIG_RANGE.kind, clients), run
+    )
 
 
 def cells(is_quick: bool) -> list[Cell]:
@@ -201,7 +207,7 @@ def cells(is_quick: bool) -> list[Cell]:
     lease_count = 5_000 if is_quick else 100_000
     expiring = 1_000 if is_quick else 20_000
     return [
-        _many_connections_cell(PUT_ONE, min(connections, PUTTING_MAX)),
+        _many_connections_cell(PUT_ONE, min(connections, WRITERS_MAX)),
         _many_connections_cell(RANGE_LINEARIZABLE, connections),
         *(_idle_connections_cell(workload, connections) for workload in (PUT_ONE, RANGE_LINEARIZABLE)),
         _grant_cell(lease_count),

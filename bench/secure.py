@@ -13,12 +13,12 @@ from typing import Final
 
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.proto.auth_pb2 import Permission
-from bench import bars
+from bench import thresholds
 from bench.connection import call
 from bench.figures import Samples
 from bench.load import Target
-from bench.setting import Cell, Setting
-from bench.single import clients_text, measure, warm_up
+from bench.settings import Cell, Settings
+from bench.single import describe_clients, measure, warm_up
 from bench.workloads import PUT_ONE, RANGE_LINEARIZABLE, Workload, fill
 from tests.kit.certs.authority import Authority
 from tests.kit.processes.servers import HeldPort, Member, Ports
@@ -29,37 +29,41 @@ _AUTH: Final = "/etcdserverpb.Auth/"
 
 Members = dict[str, tuple[Member, Target]]
 """By build: a member and how to reach it. The target's connection and stream counts are placeholders."""
-Start = Callable[[Setting], AbstractContextManager[Members]]
+Start = Callable[[Settings], AbstractContextManager[Members]]
 
 
 class TlsPorts(Ports):
     """A second client port, which uses TLS."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         super().__init__()
         self.tls_port = HeldPort()
         urls = f"http://127.0.0.1:{self.client_port.number},https://127.0.0.1:{self.tls_port.number}"
-        self.flags = (f"--listen-client-urls={urls}", f"--cert-file={folder / 'cert'}", f"--key-file={folder / 'key'}")
+        self.flags = (
+            f"--listen-client-urls={urls}",
+            f"--cert-file={directory / 'cert'}",
+            f"--key-file={directory / 'key'}",
+        )
 
 
 @contextlib.contextmanager
-def over_tls(setting: Setting) -> Iterator[Members]:
-    with setting.new_folder() as folder:
+def over_tls(settings: Settings) -> Iterator[Members]:
+    with settings.temporary_directory() as directory:
         certificate, key = Authority().issue_pem("server")
-        (folder / "cert").write_bytes(certificate)
-        (folder / "key").write_bytes(key)
-        ports = {contender.form: TlsPorts(folder) for contender in setting.contenders}
-        with setting.members(ports=ports) as members:
+        (directory / "cert").write_bytes(certificate)
+        (directory / "key").write_bytes(key)
+        ports = {contender.build: TlsPorts(directory) for contender in settings.contenders}
+        with settings.members(ports=ports) as members:
             for member in members.values():
                 fill(member.address)
             yield {
-                form: (member, Target(f"127.0.0.1:{ports[form].tls_port.number}", 1, 1, is_tls=True))
-                for form, member in members.items()
+                build: (member, Target(f"127.0.0.1:{ports[build].tls_port.number}", 1, 1, is_tls=True))
+                for build, member in members.items()
             }
 
 
-def sign_in(address: str) -> str:
-    """Switch authentication on, and return the token of a user who may read and write all keys."""
+def enable_authentication(address: str) -> str:
+    """Enable authentication, and return the token of a user who may read and write all keys."""
     call(address, _AUTH + "RoleAdd", rpc.AuthRoleAddRequest(name="app").SerializeToString())
     everything = Permission(permType=Permission.READWRITE, key=b"\0", range_end=b"\0")
     grant = rpc.AuthRoleGrantPermissionRequest(name="app", perm=everything)
@@ -69,50 +73,50 @@ def sign_in(address: str) -> str:
         call(address, _AUTH + "UserGrantRole", rpc.AuthUserGrantRoleRequest(user=user, role=user).SerializeToString())
     call(address, _AUTH + "AuthEnable", b"")
     request = rpc.AuthenticateRequest(name="app", password="app")
-    answer = call(address, _AUTH + "Authenticate", request.SerializeToString())
-    return rpc.AuthenticateResponse.FromString(answer).token
+    response = call(address, _AUTH + "Authenticate", request.SerializeToString())
+    return rpc.AuthenticateResponse.FromString(response).token
 
 
 @contextlib.contextmanager
-def with_authentication(setting: Setting) -> Iterator[Members]:
-    with setting.members() as members:
+def with_authentication(settings: Settings) -> Iterator[Members]:
+    with settings.members() as members:
         for member in members.values():
             fill(member.address)
         yield {
-            form: (member, Target(member.address, 1, 1, token=sign_in(member.address)))
-            for form, member in members.items()
+            build: (member, Target(member.address, 1, 1, token=enable_authentication(member.address)))
+            for build, member in members.items()
         }
 
 
-def cell(start: Start, how: str, workload: Workload, connections: int, streams: int) -> Cell:
-    def run(setting: Setting) -> Samples:
-        with start(setting) as members:
+def cell(start: Start, security: str, workload: Workload, connections: int, streams: int) -> Cell:
+    def run(settings: Settings) -> Samples:
+        with start(settings) as members:
             targets = {
-                form: Target(place.address, connections, streams, place.is_tls, place.token)
-                for form, (_, place) in members.items()
+                build: Target(template.address, connections, streams, template.is_tls, template.token)
+                for build, (_, template) in members.items()
             }
             for target in targets.values():
                 # h2load hangs if its duration expires during a handshake.
-                warm_up(setting, workload, [target], seconds=1.0)
+                warm_up(settings, workload, [target], seconds=1.0)
 
-            return setting.in_turn(
+            return settings.run_rounds(
                 lambda contender: measure(
-                    setting,
+                    settings,
                     workload,
-                    [targets[contender.form]],
-                    [members[contender.form][0].process.pid],
-                    members[contender.form][0].address,
+                    [targets[contender.build]],
+                    [members[contender.build][0].process.pid],
+                    members[contender.build][0].address,
                 )
             )
 
-    name = f"{workload.name} {how}, {clients_text(connections, streams)}"
-    return Cell(GROUP, name, bars.single(workload.kind, connections * streams), run)
+    name = f"{workload.name} {security}, {describe_clients(connections, streams)}"
+    return Cell(GROUP, name, thresholds.single(workload.kind, connections * streams), run)
 
 
 def cells(is_quick: bool) -> list[Cell]:
     return [
-        cell(start, how, workload, connections, streams)
-        for start, how in ((over_tls, "over TLS"), (with_authentication, "with a token"))
+        cell(start, security, workload, connections, streams)
+        for start, security in ((over_tls, "over TLS"), (with_authentication, "with a token"))
         for workload in (PUT_ONE, RANGE_LINEARIZABLE)
         for connections, streams in CLIENTS
     ]

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from bench import bars
+from bench import thresholds
 from bench.cpu import Meter, memory_mib
 from bench.figures import OTHERS, Sample, Samples
 from bench.load import Load, Target
-from bench.setting import Cell, Setting
+from bench.settings import Cell, Settings
 from bench.workloads import (
     PUT_ONE,
     RANGE_LINEARIZABLE,
@@ -29,7 +29,7 @@ GROUP: Final = "single"
 WARM_UP_S: Final = 0.3
 
 
-def sample_of(load: Load, meter: Meter, pids: Sequence[int]) -> Sample:
+def make_sample(load: Load, meter: Meter, pids: Sequence[int]) -> Sample:
     """The figures of a load on these servers."""
     rss, anonymous = memory_mib(pids)
     return {
@@ -44,7 +44,7 @@ def sample_of(load: Load, meter: Meter, pids: Sequence[int]) -> Sample:
 
 
 def measure(
-    setting: Setting, workload: Workload, targets: Sequence[Target], pids: Sequence[int], plain_address: str = ""
+    settings: Settings, workload: Workload, targets: Sequence[Target], pids: Sequence[int], plain_address: str = ""
 ) -> Sample:
     """Measure one load on a member or cluster. Raises LoadError if the requests were not carried out.
 
@@ -54,35 +54,35 @@ def measure(
     expected_bytes = workload.probe(address, token)
     revision_before = revision(address, token)
     meter = Meter(pids)
-    load = setting.generate(workload.request, targets, setting.seconds, meter)
-    workload.judge(load, expected_bytes, revision(address, token) - revision_before)
+    load = settings.generate(workload.request, targets, settings.seconds, meter)
+    workload.validate(load, expected_bytes, revision(address, token) - revision_before)
     workload.probe(address, token)
-    return sample_of(load, meter, pids)
+    return make_sample(load, meter, pids)
 
 
-def warm_up(setting: Setting, workload: Workload, targets: Sequence[Target], seconds: float = WARM_UP_S) -> None:
-    setting.generate(workload.request, targets, seconds, Meter([]))
+def warm_up(settings: Settings, workload: Workload, targets: Sequence[Target], seconds: float = WARM_UP_S) -> None:
+    settings.generate(workload.request, targets, seconds, Meter([]))
 
 
-def load_cell(group: str, workload: Workload, connections: int, streams: int, claims: bars.Bars) -> Cell:
+def load_cell(group: str, workload: Workload, connections: int, streams: int, limits: thresholds.Thresholds) -> Cell:
     """A cell of one workload on one member."""
 
-    def run(setting: Setting) -> Samples:
-        with setting.members() as members:
-            targets = {form: [Target(member.address, connections, streams)] for form, member in members.items()}
-            for form, member in members.items():
+    def run(settings: Settings) -> Samples:
+        with settings.members() as members:
+            targets = {build: [Target(member.address, connections, streams)] for build, member in members.items()}
+            for build, member in members.items():
                 fill(member.address)
-                warm_up(setting, workload, targets[form])
-            return setting.in_turn(
+                warm_up(settings, workload, targets[build])
+            return settings.run_rounds(
                 lambda contender: measure(
-                    setting, workload, targets[contender.form], [members[contender.form].process.pid]
+                    settings, workload, targets[contender.build], [members[contender.build].process.pid]
                 )
             )
 
-    return Cell(group, f"{workload.name}, {clients_text(connections, streams)}", claims, run)
+    return Cell(group, f"{workload.name}, {describe_clients(connections, streams)}", limits, run)
 
 
-def clients_text(connections: int, streams: int) -> str:
+def describe_clients(connections: int, streams: int) -> str:
     clients = connections * streams
     if clients == 1:
         return "1 client"
@@ -90,17 +90,17 @@ def clients_text(connections: int, streams: int) -> str:
 
 
 def cells(is_quick: bool) -> list[Cell]:
-    every = ((1, 1), (1, 100), (10, 10), (100, 1), (100, 10))
-    few = ((1, 1), (10, 10), (100, 10))
-    shapes = {
-        PUT_ONE: (*every, (1000, 1)),
-        RANGE_LINEARIZABLE: every,
-        RANGE_SERIALIZABLE: every,
-        RANGE_MANY: few,
-        TXN_ONE: few,
+    all_counts = ((1, 1), (1, 100), (10, 10), (100, 1), (100, 10))
+    main_counts = ((1, 1), (10, 10), (100, 10))
+    client_counts = {
+        PUT_ONE: (*all_counts, (1000, 1)),
+        RANGE_LINEARIZABLE: all_counts,
+        RANGE_SERIALIZABLE: all_counts,
+        RANGE_MANY: main_counts,
+        TXN_ONE: main_counts,
     }
     return [
-        load_cell(GROUP, workload, connections, streams, bars.single(workload.kind, connections * streams))
-        for workload, pairs in shapes.items()
+        load_cell(GROUP, workload, connections, streams, thresholds.single(workload.kind, connections * streams))
+        for workload, pairs in client_counts.items()
         for connections, streams in pairs
     ]

@@ -20,7 +20,7 @@ from bench.contenders import FLAGS, Contender
 from bench.cpu import Meter, memory_mib
 from bench.figures import OTHERS, Sample
 from bench.load import Request, Target, send_all
-from bench.setting import Setting
+from bench.settings import Settings
 from bench.workloads import RANGE, TXN, large_key, large_value
 from tests.kit.processes.servers import Member, start
 
@@ -40,13 +40,13 @@ class _Txns(Sequence[bytes]):
         return -(-(self._end - self._first) // PUTS_PER_TXN)
 
     @overload
-    def __getitem__(self, at: int) -> bytes: ...
+    def __getitem__(self, index: int) -> bytes: ...
     @overload
-    def __getitem__(self, at: slice) -> Sequence[bytes]: ...
-    def __getitem__(self, at: int | slice) -> bytes | Sequence[bytes]:
-        if isinstance(at, slice):
-            return [self[one] for one in range(len(self))[at]]
-        first = self._first + at * PUTS_PER_TXN
+    def __getitem__(self, index: slice) -> Sequence[bytes]: ...
+    def __getitem__(self, index: int | slice) -> bytes | Sequence[bytes]:
+        if isinstance(index, slice):
+            return [self[position] for position in range(len(self))[index]]
+        first = self._first + index * PUTS_PER_TXN
         numbers = range(first, min(first + PUTS_PER_TXN, self._end))
         return rpc.TxnRequest(
             success=[
@@ -56,11 +56,11 @@ class _Txns(Sequence[bytes]):
         ).SerializeToString()
 
 
-def put_keys(setting: Setting, address: str, keys: int) -> float:
+def put_keys(settings: Settings, address: str, keys: int) -> float:
     """Put the first keys of the large store and return the elapsed seconds. Raises LoadError."""
     seconds = 0.0
     for first in range(0, keys, CHUNK_KEYS):
-        setting.progress.say(f"{first} of {keys} keys put")
+        settings.progress.update(f"{first} of {keys} keys put")
         request = Request(TXN, _Txns(first, min(first + CHUNK_KEYS, keys)))
         seconds += send_all(request, Target(address, 1, TXNS_IN_FLIGHT), Meter([])).seconds
     return seconds
@@ -68,63 +68,66 @@ def put_keys(setting: Setting, address: str, keys: int) -> float:
 
 def check_count(address: str, keys: int) -> None:
     """Raises LoadError unless the store has the expected number of keys."""
-    question = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True).SerializeToString()
-    found = rpc.RangeResponse.FromString(call(address, RANGE, question)).count
-    if found != keys:
-        raise LoadError(f"the store has {found} keys instead of {keys}")
+    request = rpc.RangeRequest(key=b"\0", range_end=b"\0", count_only=True).SerializeToString()
+    count = rpc.RangeResponse.FromString(call(address, RANGE, request)).count
+    if count != keys:
+        raise LoadError(f"the store has {count} keys instead of {keys}")
 
 
-def fill(setting: Setting, contender: Contender) -> Sample:
-    """Fill a new store, which `started` copies from then on."""
-    place = _place(setting, contender)
-    shutil.rmtree(place, ignore_errors=True)
-    place.mkdir(parents=True)
-    with start(contender.program, place / "data", *FLAGS, *STORE_FLAGS) as member:
+def fill(settings: Settings, contender: Contender) -> Sample:
+    """Fill a new store, which `start_member` copies from then on."""
+    store_dir = _store_directory(settings, contender)
+    shutil.rmtree(store_dir, ignore_errors=True)
+    store_dir.mkdir(parents=True)
+    with start(contender.program, store_dir / "data", *FLAGS, *STORE_FLAGS) as member:
         pids = [member.process.pid]
         with Meter(pids) as meter:
-            seconds = put_keys(setting, member.address, setting.keys)
-        check_count(member.address, setting.keys)
+            seconds = put_keys(settings, member.address, settings.keys)
+        check_count(member.address, settings.keys)
         rss, anonymous = memory_mib(pids)
     sample = {
-        "per_s": setting.keys / seconds,
-        "cpu_us": meter.servers_s / setting.keys * 1e6,
+        "per_s": settings.keys / seconds,
+        "cpu_us": meter.servers_s / settings.keys * 1e6,
         "rss_mib": rss,
         "anon_mib": anonymous,
         OTHERS: meter.others,
     }
-    (place / "sample.json").write_text(json.dumps(sample))
+    (store_dir / "sample.json").write_text(json.dumps(sample))
     return sample
 
 
-def _place(setting: Setting, contender: Contender) -> Path:
-    return (setting.keep or setting.folder) / f"store-{setting.keys}-{contender.form}"
+def _store_directory(settings: Settings, contender: Contender) -> Path:
+    return (settings.keep or settings.directory) / f"store-{settings.keys}-{contender.build}"
 
 
 @contextlib.contextmanager
-def copied(setting: Setting, contender: Contender) -> Iterator[Path]:
+def copy_data_dir(settings: Settings, contender: Contender) -> Iterator[Path]:
     """A private copy of the filled data dir."""
-    place = _place(setting, contender)
-    if not (place / "sample.json").exists():
-        fill(setting, contender)
-    with setting.new_folder() as folder:
-        shutil.copytree(place / "data", folder / "data")
+    store_dir = _store_directory(settings, contender)
+    if not (store_dir / "sample.json").exists():
+        fill(settings, contender)
+    with settings.temporary_directory() as directory:
+        shutil.copytree(store_dir / "data", directory / "data")
         os.sync()
-        yield folder / "data"
+        yield directory / "data"
 
 
 @contextlib.contextmanager
-def started(setting: Setting, contender: Contender) -> Iterator[Member]:
+def start_member(settings: Settings, contender: Contender) -> Iterator[Member]:
     """A member on a private copy of the filled data dir."""
-    with copied(setting, contender) as data_dir, start(contender.program, data_dir, *FLAGS, *STORE_FLAGS) as member:
-        check_count(member.address, setting.keys)
+    with (
+        copy_data_dir(settings, contender) as data_dir,
+        start(contender.program, data_dir, *FLAGS, *STORE_FLAGS) as member,
+    ):
+        check_count(member.address, settings.keys)
         yield member
 
 
 def wait_healthy(member: Member, timeout_s: float = 300.0) -> float:
     """Poll /health every few milliseconds until it reports true; return the elapsed seconds. Raises LoadError."""
-    began = time.perf_counter()
+    start_time = time.perf_counter()
     while not member.is_healthy():
-        if member.process.poll() is not None or time.perf_counter() - began > timeout_s:
+        if member.process.poll() is not None or time.perf_counter() - start_time > timeout_s:
             raise LoadError(f"not healthy\n{member.logs()}")
         time.sleep(0.005)
-    return time.perf_counter() - began
+    return time.perf_counter() - start_time

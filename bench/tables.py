@@ -1,6 +1,6 @@
 """Markdown tables of all figures of a run: `python -m bench.tables run.ndjson`.
 
-A load has throughput (relative to etcd), p50 and p99 in ms, and the server's CPU for each call (relative to etcd).
+A load has throughput (relative to etcd), p50 and p99 in ms, and the server's CPU time per call (relative to etcd).
 All other measurements have their own unit.
 """
 
@@ -17,7 +17,7 @@ from bench.figures import FIGURES
 
 Rows = Mapping[str, Mapping[str, Any]]
 """By build, the objects that `make bench ARGS=--json` printed for one cell."""
-SHOWN_OF_LOADS = ("per_s", "p50_ms", "p99_ms", "cpu_us")
+LOAD_FIGURES = ("per_s", "p50_ms", "p99_ms", "cpu_us")
 
 
 def tables(lines: Iterable[str]) -> Iterator[str]:
@@ -35,26 +35,28 @@ def tables(lines: Iterable[str]) -> Iterator[str]:
 
 
 def _lines(cell: str, rows: Rows) -> Iterator[str]:
-    any_form = next(iter(rows.values()))
-    if not {"per_s", "p50_ms"} <= any_form.keys():
-        for name in any_form:
+    any_build = next(iter(rows.values()))
+    if not {"per_s", "p50_ms"} <= any_build.keys():
+        for name in any_build:
             title, unit, digits = FIGURES[name]
-            ours = (f"{rows[form][name]['ours']:.{digits}f}" if form in rows else "" for form in (UNCOMPILED, COMPILED))
-            yield f"| {cell}: {title}, {unit} | {' | '.join(ours)} | {any_form[name]['etcd']:.{digits}f} |"
+            ours = (
+                f"{rows[build][name]['ours']:.{digits}f}" if build in rows else "" for build in (UNCOMPILED, COMPILED)
+            )
+            yield f"| {cell}: {title}, {unit} | {' | '.join(ours)} | {any_build[name]['etcd']:.{digits}f} |"
         return
-    forms = (_load(rows[form]) if form in rows else "" for form in (UNCOMPILED, COMPILED))
-    yield f"| {cell} | {' | '.join(forms)} | {_load(any_form, of=ETCD)} |"
+    builds = (_format_load(rows[build]) if build in rows else "" for build in (UNCOMPILED, COMPILED))
+    yield f"| {cell} | {' | '.join(builds)} | {_format_load(any_build, side=ETCD)} |"
 
 
-def _load(figures: Mapping[str, Any], of: str = "ours") -> str:
+def _format_load(figures: Mapping[str, Any], side: str = "ours") -> str:
     """`2.48x, 1.09, 3.4, 0.25x`; for etcd, absolute figures: `29,153/s, 2.83, 10.2, 61 us`."""
     shown = []
-    for name in SHOWN_OF_LOADS:
+    for name in LOAD_FIGURES:
         if name not in figures:
             continue
         if name in ("p50_ms", "p99_ms"):
-            shown.append(f"{figures[name][of]:.{2 if name == 'p50_ms' else 1}f}")
-        elif of == ETCD:
+            shown.append(f"{figures[name][side]:.{2 if name == 'p50_ms' else 1}f}")
+        elif side == ETCD:
             shown.append(f"{figures[name][ETCD]:,.0f}" + ("/s" if name == "per_s" else " us"))
         else:
             shown.append(f"{figures[name]['ratio']:.2f}x")

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.server.proto import rpc_pb2 as rpc
-from bench import bars
+from bench import thresholds
 from bench.connection import (
     FRAME_HEAD_BYTES,
     GRPC_PREFIX,
@@ -31,8 +31,8 @@ from bench.connection import (
 from bench.cpu import Meter
 from bench.figures import Sample, Samples
 from bench.load import Load, percentile
-from bench.setting import Cell, Setting
-from bench.single import sample_of
+from bench.settings import Cell, Settings
+from bench.single import make_sample
 from bench.workloads import PUT, put_request
 from tests.kit.processes.servers import Member
 
@@ -40,32 +40,32 @@ GROUP: Final = "watch"
 WATCH: Final = "/etcdserverpb.Watch/Watch"
 MARK: Final = b"<~an event~>"
 VALUE: Final = MARK + b"v" * (256 - len(MARK))
-_CUT_MARK: Final = re.compile(
+_SPLIT_MARK: Final = re.compile(
     b"|".join(
         re.escape(MARK[:cut]) + b"...\\x00[\\x00\\x01]...." + re.escape(MARK[cut:]) for cut in range(1, len(MARK))
     ),
     re.DOTALL,
 )
 """A marker that is split across two DATA frames, with the second frame's header in between."""
-_CUT_BYTES_MAX: Final = len(MARK) + FRAME_HEAD_BYTES - 1
+_SPLIT_BYTES_MAX: Final = len(MARK) + FRAME_HEAD_BYTES - 1
 SETTLE_S: Final = 0.3
 """How long to wait for surplus events."""
-LONGEST_S: Final = 60.0
-GRANTED_AT_ONCE: Final = 1 << 28
+TIMEOUT_S: Final = 60.0
+WINDOW_UPDATE_BYTES: Final = 1 << 28
 
 
 @dataclass(frozen=True, slots=True)
 class Watches:
-    """`connections` with one stream each and `each` watchers per stream. The watchers cycle through `keys`."""
+    """`connections` with one stream each and `per_stream` watchers per stream. The watchers cycle through `keys`."""
 
     connections: int
-    each: int
+    per_stream: int
     keys: Sequence[tuple[bytes, bytes]]
     """Key and range end."""
 
     @property
     def watchers(self) -> int:
-        return self.connections * self.each
+        return self.connections * self.per_stream
 
 
 def count_marks(data: bytes) -> tuple[int, bytes]:
@@ -73,19 +73,19 @@ def count_marks(data: bytes) -> tuple[int, bytes]:
 
     Frames are not parsed: a marker is found at any position, even across a frame boundary.
     """
-    found = data.count(MARK)
-    if data.count(MARK[:1]) != found:
-        found += len(_CUT_MARK.findall(data))
-    begun = data.rfind(MARK[:1], -_CUT_BYTES_MAX) if data else -1
-    if begun < 0 or data.startswith(MARK, begun) or _CUT_MARK.match(data, begun):
-        return found, b""
-    return found, data[begun:]
+    marks = data.count(MARK)
+    if data.count(MARK[:1]) != marks:
+        marks += len(_SPLIT_MARK.findall(data))
+    last_start = data.rfind(MARK[:1], -_SPLIT_BYTES_MAX) if data else -1
+    if last_start < 0 or data.startswith(MARK, last_start) or _SPLIT_MARK.match(data, last_start):
+        return marks, b""
+    return marks, data[last_start:]
 
 
-class _Watching(Connection):
-    """A stream of watchers. Once `counting` is set, every event is reported to `counted`."""
+class _WatchConnection(Connection):
+    """A stream of watchers. Once all of them are created, it reports every event to the tally."""
 
-    takes_data = True
+    wants_data = True
 
     def __init__(self, authority: str, keys: Sequence[tuple[bytes, bytes]], tally: _Tally) -> None:
         super().__init__(WATCH, authority)
@@ -96,26 +96,26 @@ class _Watching(Connection):
         self._partial = b""
         self._is_counting = False
         self._tail = b""
-        self._raw = 0
+        self._unacknowledged_bytes = 0
 
     def begin(self) -> None:
         self._stream = self.open_stream(time.perf_counter())
         for key, end in self._keys:
             create = rpc.WatchCreateRequest(key=key, range_end=end)
-            self.send_on(self._stream, grpc_message(rpc.WatchRequest(create_request=create).SerializeToString()))
+            self.send_message(self._stream, grpc_message(rpc.WatchRequest(create_request=create).SerializeToString()))
         self.flush()
 
-    def received(self, stream: int, data: bytes) -> None:
+    def on_data(self, stream: int, data: bytes) -> None:
         data = self._partial + data
         pos = 0
         while len(data) - pos >= GRPC_PREFIX:
             end = pos + GRPC_PREFIX + int.from_bytes(data[pos + 1 : pos + GRPC_PREFIX], "big")
             if end > len(data):
                 break
-            answer = rpc.WatchResponse.FromString(data[pos + GRPC_PREFIX : end])
-            if answer.canceled:
-                self.failed_whole(answer.cancel_reason or "a watch was cancelled")
-            self.created += answer.created
+            response = rpc.WatchResponse.FromString(data[pos + GRPC_PREFIX : end])
+            if response.canceled:
+                self.on_connection_failed(response.cancel_reason or "a watch was cancelled")
+            self.created += response.created
             pos = end
         self._partial = data[pos:]
         if self.created == len(self._keys):
@@ -126,35 +126,37 @@ class _Watching(Connection):
         if not self._is_counting:
             super().data_received(data)
             return
-        found, self._tail = count_marks(self._tail + data)
-        self._raw += len(data)
-        if self._raw >= GRANTED_AT_ONCE:
-            more = self._raw.to_bytes(4, "big")
-            self._raw = 0
+        marks, self._tail = count_marks(self._tail + data)
+        self._unacknowledged_bytes += len(data)
+        if self._unacknowledged_bytes >= WINDOW_UPDATE_BYTES:
+            increment = self._unacknowledged_bytes.to_bytes(4, "big")
+            self._unacknowledged_bytes = 0
             assert self._transport is not None
-            self._transport.write(frame(WINDOW_UPDATE, 0, 0, more) + frame(WINDOW_UPDATE, 0, self._stream, more))
-        if found:
-            self._tally.count(found)
+            self._transport.write(
+                frame(WINDOW_UPDATE, 0, 0, increment) + frame(WINDOW_UPDATE, 0, self._stream, increment)
+            )
+        if marks:
+            self._tally.count(marks)
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
-        self.failed_whole("a watch stream ended")
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+        self.on_connection_failed("a watch stream ended")
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         self._tally.fail(f"watch: {reason} {self.failure or ''}")
 
 
-class _Putting(Connection):
+class _PutConnection(Connection):
     """A connection whose puts are started by the tally."""
 
     def __init__(self, authority: str, tally: _Tally) -> None:
         super().__init__(PUT, authority)
         self._tally = tally
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         if not is_ok:
-            self.failed_whole("a put failed")
+            self.on_connection_failed("a put failed")
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         self._tally.fail(f"put: {reason} {self.failure or ''}")
 
 
@@ -163,55 +165,55 @@ class _Tally:
 
     def __init__(self, per_put: int, window: int) -> None:
         self.latencies: list[float] = []
-        self.begun = self.events = 0
+        self.puts_started = self.events = 0
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.all_created: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self.uncreated = 0
+        self.streams_pending = 0
         self._per_put = per_put
         self._window = window
         self._waiting: deque[float] = deque()
-        self._told = 0
-        self._connections: list[_Putting] = []
+        self._completed = 0
+        self._connections: list[_PutConnection] = []
         self._bodies: Sequence[bytes] = ()
         self._puts_max = 0
         self._until = 0.0
 
     def on_created(self) -> None:
-        self.uncreated -= 1
-        if not self.uncreated and not self.all_created.done():
+        self.streams_pending -= 1
+        if not self.streams_pending and not self.all_created.done():
             self.all_created.set_result(None)
 
-    def begin(self, connections: list[_Putting], bodies: Sequence[bytes], puts: int, seconds: float) -> None:
+    def begin(self, connections: list[_PutConnection], bodies: Sequence[bytes], puts: int, seconds: float) -> None:
         self._connections = connections
         self._bodies = bodies
         self._puts_max = puts
         self._until = time.perf_counter() + seconds
-        self._go_on(time.perf_counter())
+        self._start_puts(time.perf_counter())
 
-    def _go_on(self, now: float) -> None:
-        is_over = now >= self._until
+    def _start_puts(self, now: float) -> None:
+        is_expired = now >= self._until
         used: set[int] = set()
-        while not is_over and self.begun < self._puts_max and len(self._waiting) < self._window:
-            which = self.begun % len(self._connections)
-            self._connections[which].begin_call(self._bodies[self.begun % len(self._bodies)], now)
-            used.add(which)
+        while not is_expired and self.puts_started < self._puts_max and len(self._waiting) < self._window:
+            index = self.puts_started % len(self._connections)
+            self._connections[index].begin_call(self._bodies[self.puts_started % len(self._bodies)], now)
+            used.add(index)
             self._waiting.append(now)
-            self.begun += 1
-        for which in used:
-            self._connections[which].flush()
+            self.puts_started += 1
+        for index in used:
+            self._connections[index].flush()
         if not self._waiting and not self.done.done():
             self.done.set_result(None)
 
-    def count(self, found: int) -> None:
-        self.events += found
-        told = self.events // self._per_put
-        if told == self._told:
+    def count(self, marks: int) -> None:
+        self.events += marks
+        completed = self.events // self._per_put
+        if completed == self._completed:
             return
         now = time.perf_counter()
-        for _ in range(min(told - self._told, len(self._waiting))):
+        for _ in range(min(completed - self._completed, len(self._waiting))):
             self.latencies.append(now - self._waiting.popleft())
-        self._told = told
-        self._go_on(now)
+        self._completed = completed
+        self._start_puts(now)
 
     def fail(self, reason: str) -> None:
         for future in (self.all_created, self.done):
@@ -224,39 +226,41 @@ async def _drive(
 ) -> Load:
     per_put = sum(key == keys[0] or (end > keys[0] >= key) for key, end in _all_keys(watches))
     tally = _Tally(per_put, window)
-    watching = [
-        _Watching(address, _all_keys(watches)[number * watches.each : (number + 1) * watches.each], tally)
+    watch_connections = [
+        _WatchConnection(
+            address, _all_keys(watches)[number * watches.per_stream : (number + 1) * watches.per_stream], tally
+        )
         for number in range(watches.connections)
     ]
-    putting = [_Putting(address, tally) for _ in range(min(10, window))]
+    put_connections = [_PutConnection(address, tally) for _ in range(min(10, window))]
     try:
-        await connect_all(address, [*watching, *putting])
-        tally.uncreated = len(watching)
-        for stream in watching:
+        await connect_all(address, [*watch_connections, *put_connections])
+        tally.streams_pending = len(watch_connections)
+        for stream in watch_connections:
             stream.begin()
-        await asyncio.wait_for(tally.all_created, LONGEST_S)
+        await asyncio.wait_for(tally.all_created, TIMEOUT_S)
         bodies = [grpc_message(put_request(key, VALUE)) for key in keys]
         with meter:
-            began = time.perf_counter()
-            tally.begin(putting, bodies, puts, seconds)
-            await asyncio.wait_for(tally.done, seconds + LONGEST_S)
-            lasted = time.perf_counter() - began
+            start_time = time.perf_counter()
+            tally.begin(put_connections, bodies, puts, seconds)
+            await asyncio.wait_for(tally.done, seconds + TIMEOUT_S)
+            elapsed_s = time.perf_counter() - start_time
         await asyncio.sleep(SETTLE_S)
     except (OSError, TimeoutError) as error:
         raise LoadError(f"watch: {error!r}, {tally.events} events") from error
     finally:
-        for one in (*watching, *putting):
-            one.close()
-    if tally.events != tally.begun * per_put:
-        raise LoadError(f"watch: {tally.begun} puts made {tally.events} events, not {per_put} each")
+        for connection in (*watch_connections, *put_connections):
+            connection.close()
+    if tally.events != tally.puts_started * per_put:
+        raise LoadError(f"watch: {tally.puts_started} puts produced {tally.events} events, not {per_put} each")
     ordered = sorted(tally.latencies)
     return Load(
         done=tally.events,
         failed=0,
-        seconds=lasted,
+        seconds=elapsed_s,
         p50_s=percentile(ordered, 0.5),
         p99_s=percentile(ordered, 0.99),
-        answer_bytes=0,
+        response_bytes=0,
     )
 
 
@@ -264,14 +268,14 @@ def _all_keys(watches: Watches) -> list[tuple[bytes, bytes]]:
     return [watches.keys[number % len(watches.keys)] for number in range(watches.watchers)]
 
 
-def told(
+def run_watch_load(
     address: str,
     watches: Watches,
     keys: Sequence[bytes],
     meter: Meter,
     *,
     window: int,
-    seconds: float = LONGEST_S,
+    seconds: float = TIMEOUT_S,
     puts: int = 1 << 60,
 ) -> Load:
     """Put the keys round-robin for a duration or a count, with at most `window` puts awaiting events.
@@ -284,38 +288,38 @@ def told(
 def _cell(name: str, watches: Watches, keys: Sequence[bytes], window: int, passes: int) -> Cell:
     """`passes`: how often each key is put in a round; 0 uses the configured duration instead."""
 
-    def measure_one(setting: Setting, member: Member) -> Sample:
+    def measure_one(settings: Settings, member: Member) -> Sample:
         pids = [member.process.pid]
         meter = Meter(pids)
         if passes:
-            load = told(member.address, watches, keys, meter, window=window, puts=passes * len(keys))
+            load = run_watch_load(member.address, watches, keys, meter, window=window, puts=passes * len(keys))
         else:
-            load = told(member.address, watches, keys, meter, window=window, seconds=setting.seconds)
-        return sample_of(load, meter, pids)
+            load = run_watch_load(member.address, watches, keys, meter, window=window, seconds=settings.seconds)
+        return make_sample(load, meter, pids)
 
-    def run(setting: Setting) -> Samples:
-        with setting.members() as members:
+    def run(settings: Settings) -> Samples:
+        with settings.members() as members:
             for member in members.values():
-                told(member.address, watches, keys, Meter([]), window=window, puts=min(len(keys), 1000))
-            return setting.in_turn(lambda contender: measure_one(setting, members[contender.form]))
+                run_watch_load(member.address, watches, keys, Meter([]), window=window, puts=min(len(keys), 1000))
+            return settings.run_rounds(lambda contender: measure_one(settings, members[contender.build]))
 
-    return Cell(GROUP, name, bars.both(*bars.NO_WORSE), run)
+    return Cell(GROUP, name, thresholds.both_builds(*thresholds.NO_WORSE), run)
 
 
 def cells(is_quick: bool) -> list[Cell]:
-    many = 1000 if is_quick else 10_000
+    key_count = 1000 if is_quick else 10_000
     key = b"watched"
-    own = [b"watched/%05d" % number for number in range(many)]
+    distinct_keys = [b"watched/%05d" % number for number in range(key_count)]
     prefix = [(b"watched/", b"watched0")]
     return [
         _cell("events of one key, 1000 watchers on 10 streams", Watches(10, 100, [(key, b"")]), [key], 10, 0),
         _cell("events of one key, 1000 watchers on 1000 streams", Watches(1000, 1, [(key, b"")]), [key], 10, 0),
-        _cell("events of a prefix, 100 watchers on 100 streams", Watches(100, 1, prefix), own[:1000], 100, 0),
-        _cell("events of a prefix, 1 watcher", Watches(1, 1, prefix), own[:1000], 100, 0),
+        _cell("events of a prefix, 100 watchers on 100 streams", Watches(100, 1, prefix), distinct_keys[:1000], 100, 0),
+        _cell("events of a prefix, 1 watcher", Watches(1, 1, prefix), distinct_keys[:1000], 100, 0),
         _cell(
-            f"an event of each of {many} keys, {many} watchers on 100 streams",
-            Watches(100, many // 100, [(one, b"") for one in own]),
-            own,
+            f"an event of each of {key_count} keys, {key_count} watchers on 100 streams",
+            Watches(100, key_count // 100, [(name, b"") for name in distinct_keys]),
+            distinct_keys,
             100,
             1,
         ),

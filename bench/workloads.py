@@ -19,7 +19,7 @@ TXN: Final = "/etcdserverpb.KV/Txn"
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """`kind` selects the bars; `writes` is the number of revisions per call; `check` validates one response."""
+    """`kind` selects the thresholds; `writes` is the number of revisions per call; `check` validates one response."""
 
     kind: str
     name: str
@@ -29,12 +29,12 @@ class Workload:
 
     def probe(self, address: str, token: str = "") -> int:
         """Make one call, validate the response and return its length. Raises LoadError."""
-        answer = call(address, self.request.path, self.request.bodies[0], token=token)
-        if not self.check(answer):
-            raise LoadError(f"{self.name}: a wrong answer")
-        return len(answer) + GRPC_PREFIX
+        response = call(address, self.request.path, self.request.bodies[0], token=token)
+        if not self.check(response):
+            raise LoadError(f"{self.name}: wrong response")
+        return len(response) + GRPC_PREFIX
 
-    def judge(self, load: Load, expected_bytes: int, revisions: int) -> None:
+    def validate(self, load: Load, expected_bytes: int, revisions: int) -> None:
         """Validate a load. Raises LoadError if its results show that some calls were not carried out.
 
         `expected_bytes` is the length of a correct response, `revisions` the number of revisions the store has gained.
@@ -42,10 +42,10 @@ class Workload:
         if load.failed or not load.done:
             raise LoadError(f"{self.name}: {load.done} calls done, {load.failed} failed")
         # Varints in the response header occasionally grow by a byte; an error has no message at all.
-        if not 0.95 * expected_bytes - 2 <= load.answer_bytes:
-            raise LoadError(f"{self.name}: answers of {load.answer_bytes:.0f} bytes instead of {expected_bytes}")
+        if not 0.95 * expected_bytes - 2 <= load.response_bytes:
+            raise LoadError(f"{self.name}: responses of {load.response_bytes:.0f} bytes instead of {expected_bytes}")
         if revisions < load.done * self.writes or (revisions and not self.writes):
-            raise LoadError(f"{self.name}: {load.done} calls made {revisions} revisions")
+            raise LoadError(f"{self.name}: {load.done} calls created {revisions} revisions")
 
 
 def stored_key(number: int) -> bytes:
@@ -72,14 +72,14 @@ def fill(address: str) -> None:
 
 
 def puts_request(keys: list[bytes], value: bytes = VALUE) -> bytes:
-    """A transaction that puts them all."""
+    """A transaction that puts all the keys."""
     puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=key, value=value)) for key in keys]
     return rpc.TxnRequest(success=puts).SerializeToString()
 
 
 def revision(address: str, token: str = "") -> int:
-    answer = call(address, RANGE, rpc.RangeRequest(key=b"no such key").SerializeToString(), token=token)
-    return rpc.RangeResponse.FromString(answer).header.revision
+    response = call(address, RANGE, rpc.RangeRequest(key=b"no such key").SerializeToString(), token=token)
+    return rpc.RangeResponse.FromString(response).header.revision
 
 
 def _txn(key: bytes) -> bytes:
@@ -93,23 +93,23 @@ def _txn(key: bytes) -> bytes:
     ).SerializeToString()
 
 
-def is_put(answer: bytes) -> bool:
-    return rpc.PutResponse.FromString(answer).header.revision > 1
+def is_put(response: bytes) -> bool:
+    return rpc.PutResponse.FromString(response).header.revision > 1
 
 
-def is_one_key(answer: bytes) -> bool:
-    found = rpc.RangeResponse.FromString(answer)
-    return found.count == 1 and found.kvs[0].value == VALUE
+def is_one_key(response: bytes) -> bool:
+    decoded = rpc.RangeResponse.FromString(response)
+    return decoded.count == 1 and decoded.kvs[0].value == VALUE
 
 
-def _is_many_keys(answer: bytes) -> bool:
-    found = rpc.RangeResponse.FromString(answer)
-    return found.count == len(found.kvs) == KEYS and found.kvs[-1].key == stored_key(KEYS - 1)
+def _is_many_keys(response: bytes) -> bool:
+    decoded = rpc.RangeResponse.FromString(response)
+    return decoded.count == len(decoded.kvs) == KEYS and decoded.kvs[-1].key == stored_key(KEYS - 1)
 
 
-def _is_txn(answer: bytes) -> bool:
-    found = rpc.TxnResponse.FromString(answer)
-    return found.succeeded and found.responses[1].response_range.kvs[0].value == VALUE
+def _is_txn(response: bytes) -> bool:
+    decoded = rpc.TxnResponse.FromString(response)
+    return decoded.succeeded and decoded.responses[1].response_range.kvs[0].value == VALUE
 
 
 def _ranges(serializable: bool) -> tuple[bytes, ...]:

@@ -49,11 +49,11 @@ KINDS: Final = {
 
 def describe(field: Any) -> tuple[str, str]:
     """The annotation of a field, and the arguments of its `field` call."""
-    inner = field.message_type
-    kind, annotation = KINDS[field.type] if inner is None else (inner.name, inner.name)
+    nested = field.message_type
+    kind, annotation = KINDS[field.type] if nested is None else (nested.name, nested.name)
     if field.is_repeated:
         return f"Sequence[{annotation}]", f"{field.number}, {kind}, repeated=True"
-    if field.containing_oneof or (inner is not None and field.name in MAY_BE_MISSING):
+    if field.containing_oneof or (nested is not None and field.name in MAY_BE_MISSING):
         return f"{annotation} | None", f"{field.number}, {kind}, optional=True"
     return annotation, f"{field.number}, {kind}"
 
@@ -61,37 +61,37 @@ def describe(field: Any) -> tuple[str, str]:
 class Writer:
     def __init__(self) -> None:
         self.text = HEADER
-        self.done: set[str] = set()
-        self.later: dict[str, list[str]] = {}
+        self.written: set[str] = set()
+        self.deferred: dict[str, list[str]] = {}
         """By message not yet generated: the calls that add fields of its type to earlier messages."""
 
     def message(self, message: Any) -> None:
         self.text += f"\n\nclass {message.name}(Message):\n"
-        for field in sorted(message.fields, key=lambda one: one.number):
-            annotation, told = describe(field)
-            inner = field.message_type
-            if inner is None or inner.name in self.done:
-                self.text += f"    {field.name}: {annotation} = field({told})\n"
+        for field in sorted(message.fields, key=lambda field: field.number):
+            annotation, arguments = describe(field)
+            nested = field.message_type
+            if nested is None or nested.name in self.written:
+                self.text += f"    {field.name}: {annotation} = field({arguments})\n"
             else:
                 self.text += f"    {field.name}: {annotation} = ()\n"
-                added = f'\n\nadd_field({message.name}, "{field.name}", {told})\n'
-                self.later.setdefault(inner.name, []).append(added)
+                call = f'\n\nadd_field({message.name}, "{field.name}", {arguments})\n'
+                self.deferred.setdefault(nested.name, []).append(call)
         if not message.fields:
             self.text += '    """No fields."""\n'
         values = [value for kind in message.enum_types for value in kind.values]
         if values:
             self.text += "\n" + "".join(f"    {value.name}: ClassVar[int] = {value.number}\n" for value in values)
-        self.done.add(message.name)
-        self.text += "".join(self.later.pop(message.name, []))
+        self.written.add(message.name)
+        self.text += "".join(self.deferred.pop(message.name, []))
 
 
-def needed_first(message: Any, all_messages: dict[str, Any], path: tuple[str, ...] = ()) -> list[str]:
+def dependency_order(message: Any, all_messages: dict[str, Any], path: tuple[str, ...] = ()) -> list[str]:
     """The names of a message's dependencies, innermost first, then its own. Cycles are broken at the back edge."""
     names = []
     for field in message.fields:
-        inner = field.message_type
-        if inner is not None and inner.name not in (*path, message.name):
-            names += needed_first(all_messages[inner.name], all_messages, (*path, message.name))
+        nested = field.message_type
+        if nested is not None and nested.name not in (*path, message.name):
+            names += dependency_order(all_messages[nested.name], all_messages, (*path, message.name))
     return [*names, message.name]
 
 
@@ -108,8 +108,8 @@ def main() -> None:
         for message in file.DESCRIPTOR.message_types_by_name.values():
             if message.name in UNUSED:
                 continue
-            for name in needed_first(message, messages):
-                if name not in writer.done:
+            for name in dependency_order(message, messages):
+                if name not in writer.written:
                     writer.message(messages[name])
     TARGET.write_text(writer.text)
 

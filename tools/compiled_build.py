@@ -39,10 +39,10 @@ from distutils.command.build_scripts import build_scripts  # isort: skip
 
 ROOT = Path(__file__).resolve().parent.parent
 MYPY = "mypy==2.4.1"
-PACKED = ("src", "tools", "setup.py", "pyproject.toml", "README.md", "LICENSE", "MANIFEST.in")
+SOURCE_PATHS = ("src", "tools", "setup.py", "pyproject.toml", "README.md", "LICENSE", "MANIFEST.in")
 """The paths that a wheel is built from."""
 GROUP = "balsad"
-NOTE = "built.txt"  # read by balsad.server.config.build_info
+BUILD_NOTE = "built.txt"  # read by balsad.server.config.build_info
 
 PROGRAMS = ("etcd", "etcdctl", "etcdutl", "balsadm")
 """The programs that the launcher starts.
@@ -92,15 +92,17 @@ GROUPS = {GROUP: MODULES, f"{GROUP}_client": CLIENT_MODULES}
 def writable_source() -> Iterator[None]:
     """Use a copy of the source if the checkout is read-only, because setuptools writes into the source tree."""
     written = [ROOT, ROOT / "src", ROOT / "build", *ROOT.glob("src/*.egg-info")]
-    if all(os.access(folder, os.W_OK) for folder in written if folder.exists()):
+    if all(os.access(directory, os.W_OK) for directory in written if directory.exists()):
         yield
         return
-    with TemporaryDirectory(prefix="balsad-source-") as folder:
-        for path in (path for name in PACKED for path in [ROOT / name, *(ROOT / name).rglob("*")] if path.is_file()):
-            target = Path(folder, path.relative_to(ROOT))
+    with TemporaryDirectory(prefix="balsad-source-") as directory:
+        for path in (
+            path for name in SOURCE_PATHS for path in [ROOT / name, *(ROOT / name).rglob("*")] if path.is_file()
+        ):
+            target = Path(directory, path.relative_to(ROOT))
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(path, target)
-        with chdir(folder):
+        with chdir(directory):
             yield
 
 
@@ -113,13 +115,13 @@ prepare_metadata_for_build_wheel = writable_source()(build_meta.prepare_metadata
 prepare_metadata_for_build_editable = build_meta.prepare_metadata_for_build_editable
 
 
-def wish() -> str:
+def compile_setting() -> str:
     return os.environ.get("BALSAD_COMPILE", "").strip()
 
 
-def obstacle() -> str:
+def cannot_compile_reason() -> str:
     """The reason why nothing can be compiled; empty if it is possible."""
-    if wish() == "0":
+    if compile_setting() == "0":
         return "BALSAD_COMPILE is 0"
     if sys.implementation.name != "cpython":
         return f"mypyc does not support {sys.implementation.name}"
@@ -133,27 +135,27 @@ def obstacle() -> str:
 
 @writable_source()
 def get_requires_for_build_wheel(config_settings: Any = None) -> list[str]:
-    needs: list[str] = build_meta.get_requires_for_build_wheel(config_settings)
-    return needs if obstacle() and wish() != "1" else [*needs, MYPY]
+    requirements: list[str] = build_meta.get_requires_for_build_wheel(config_settings)
+    return requirements if cannot_compile_reason() and compile_setting() != "1" else [*requirements, MYPY]
 
 
 def get_requires_for_build_editable(config_settings: Any = None) -> list[str]:
-    needs: list[str] = build_meta.get_requires_for_build_editable(config_settings)
-    return [*needs, MYPY] if wish() == "1" else needs
+    requirements: list[str] = build_meta.get_requires_for_build_editable(config_settings)
+    return [*requirements, MYPY] if compile_setting() == "1" else requirements
 
 
 def modules(patterns: str = MODULES + CLIENT_MODULES) -> list[str]:
     """The paths of the sources to compile, relative to the root. A pattern that matches nothing fails the build."""
     package = ROOT / "src" / "balsad"
-    found: set[Path] = set()
+    paths: set[Path] = set()
     for pattern in patterns.split():
         directory, _, names = pattern.rpartition("/")
         for name in names.strip("{}").split(","):
             matches = list((package / directory).glob(f"{name}.py"))
             if not matches:
                 raise SystemExit(f"tools/compiled_build.py lists {directory}/{name}, which matches no module")
-            found.update(matches)
-    return sorted(str(path.relative_to(ROOT)) for path in found if path.stem not in NOT_COMPILED)
+            paths.update(matches)
+    return sorted(str(path.relative_to(ROOT)) for path in paths if path.stem not in NOT_COMPILED)
 
 
 def extensions() -> list[Extension]:
@@ -169,16 +171,16 @@ def _extensions(group: str, sources: list[str]) -> list[Extension]:
     options = ["--config-file", str(ROOT / "tools" / "compiled.ini"), "--cache-dir", "build/mypy"]
     target = Path("build/mypyc", group)
     try:
-        made: list[Extension] = mypycify(
+        generated: list[Extension] = mypycify(
             [*options, *sources], group_name=group, multi_file=True, target_dir=str(target), verbose=False
         )
     except SystemExit as error:
         raise CannotCompileError("mypyc reported errors in the source") from error
-    for extension in made:
+    for extension in generated:
         # Drop mypyc's -Werror: a new warning from another compiler should not prevent compilation.
         extension.extra_compile_args = ["-O2", "-g0", "-w", "-fvisibility=hidden"]
         extension.depends = [str(path) for path in sorted(target.glob("*.h"))]
-    return made
+    return generated
 
 
 class CannotCompileError(Exception):
@@ -189,34 +191,34 @@ class BuildExt(build_ext):
     """Compiles the result of `extensions` on all cores. If that is not possible, the package remains uncompiled."""
 
     def run(self) -> None:
-        why = obstacle()
-        if not why:
+        reason = cannot_compile_reason()
+        if not reason:
             report(f"compiling {len(modules())} modules, which takes a few minutes (BALSAD_COMPILE=0 skips this)")
             try:
                 self._compile(extensions())
-                self._leave_note(f"compiled for {sys.implementation.name} {sysconfig.get_python_version()}")
+                self._write_build_note(f"compiled for {sys.implementation.name} {sysconfig.get_python_version()}")
                 return
             except CannotCompileError as error:
-                why = str(error)
+                reason = str(error)
             except Exception as error:  # setuptools and its compilers raise many kinds
-                why = f"{type(error).__name__}: {error}"
-        if wish() == "1":
-            raise SystemExit(f"balsad: cannot be compiled: {why}")
+                reason = f"{type(error).__name__}: {error}"
+        if compile_setting() == "1":
+            raise SystemExit(f"balsad: cannot be compiled: {reason}")
         self._clean()
         self.extensions = self.distribution.ext_modules = []
         wheel = self.distribution.get_command_obj("bdist_wheel", create=False)
         if wheel is not None:
             wheel.root_is_pure = True  # nothing was compiled, so the wheel is portable
-        self._leave_note(why)
-        say_pure(why)
+        self._write_build_note(reason)
+        report_uncompiled(reason)
 
-    def _leave_note(self, note: str) -> None:
+    def _write_build_note(self, note: str) -> None:
         if not self.inplace:
-            leave_note(self.build_lib, note)
+            write_build_note(self.build_lib, note)
 
-    def _compile(self, made: list[Extension]) -> None:
-        self.extensions = self.distribution.ext_modules = made
-        self.swig_opts = None  # as before the first time
+    def _compile(self, generated: list[Extension]) -> None:
+        self.extensions = self.distribution.ext_modules = generated
+        self.swig_opts = None  # reset, so that finalize_options can run again
         self.finalize_options()
         self._clean()
         self.parallel = os.cpu_count() or 1
@@ -245,7 +247,7 @@ class BuildPy(build_py):
         if not self.editable_mode:
             write_stubs(Path(self.build_lib, "balsad"))
         if not self.editable_mode and not self.distribution.ext_modules:
-            leave_note(self.build_lib, obstacle())
+            write_build_note(self.build_lib, cannot_compile_reason())
 
 
 class BuildScripts(build_scripts):
@@ -259,67 +261,67 @@ class BuildScripts(build_scripts):
             target.chmod(0o755)
 
 
-def leave_note(build_lib: str, note: str) -> None:
-    """Write into the package, in one line, how it was built."""
-    folder = Path(build_lib, "balsad")
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / NOTE).write_text(f"{' '.join(note.split())[:500]}\n{commit()}\n", encoding="utf-8")
+def write_build_note(build_lib: str, note: str) -> None:
+    """Record in the package how it was built, and from which commit."""
+    directory = Path(build_lib, "balsad")
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / BUILD_NOTE).write_text(f"{' '.join(note.split())[:500]}\n{commit()}\n", encoding="utf-8")
 
 
 def commit() -> str:
     """The short hash of the source's commit; empty where neither the environment nor git knows it."""
-    told = os.environ.get("BALSAD_COMMIT")
-    if told is not None:
-        return told.strip()
+    from_environment = os.environ.get("BALSAD_COMMIT")
+    if from_environment is not None:
+        return from_environment.strip()
     if not (ROOT / ".git").exists():  # git would search the parent directories
         return ""
     try:
-        asked = subprocess.run(
+        result = subprocess.run(
             ["git", "-C", str(ROOT), "rev-parse", "--short=10", "HEAD"], capture_output=True, text=True, check=False
         )
     except OSError:
         return ""
-    return asked.stdout.strip() if asked.returncode == 0 else ""
+    return result.stdout.strip() if result.returncode == 0 else ""
 
 
 def placeholder() -> list[Extension]:
     """A placeholder for the extensions until `build_ext` runs; it makes wheels platform-specific."""
-    if wish() != "1":
+    if compile_setting() != "1":
         if any(command in sys.argv for command in ("editable_wheel", "develop")):
             return []
-        why = obstacle()
-        if why:
+        reason = cannot_compile_reason()
+        if reason:
             if any(command in sys.argv for command in ("bdist_wheel", "build", "install")):
-                say_pure(why)
+                report_uncompiled(reason)
             return []
     return [Extension(f"{GROUP}__mypyc", [])]
 
 
-def say_pure(why: str) -> None:
-    print(f"balsad: installed without compiled modules: {why}", file=sys.stderr)
+def report_uncompiled(reason: str) -> None:
+    print(f"balsad: installed without compiled modules: {reason}", file=sys.stderr)
 
 
-def build_beside() -> Path:
+def build_compiled_copy() -> Path:
     """A compiled balsad in build/compiled, rebuilt only when the source has changed. Raises CannotCompileError."""
-    why = obstacle()
-    if why:
-        raise CannotCompileError(why)
+    reason = cannot_compile_reason()
+    if reason:
+        raise CannotCompileError(reason)
     target = ROOT / "build" / "compiled"
     stamp = target / ".source"
     target.parent.mkdir(exist_ok=True)
     with (target.parent / "compiled.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        state = _source_hash()
-        if stamp.is_file() and stamp.read_text() == state:
+        source_hash = _source_hash()
+        if stamp.is_file() and stamp.read_text() == source_hash:
             return target
         shutil.rmtree(target, ignore_errors=True)
         command = [sys.executable, "setup.py", "-q", "build", "--build-lib", str(target)]
         environment = {**os.environ, "BALSAD_COMPILE": "1"}
-        done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            raise CannotCompileError(f"the build failed:\n{done.stdout}{done.stderr}")
-        if _source_hash() == state:
-            stamp.write_text(state)
+        result = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
+        if result.returncode != 0:
+            raise CannotCompileError(f"the build failed:\n{result.stdout}{result.stderr}")
+        if _source_hash() == source_hash:
+            stamp.write_text(source_hash)
     return target
 
 
@@ -332,6 +334,6 @@ def _source_hash() -> str:
 
 if __name__ == "__main__":
     try:
-        print(build_beside())
+        print(build_compiled_copy())
     except CannotCompileError as reason:
         sys.exit(f"balsad: cannot be compiled: {reason}")

@@ -46,15 +46,19 @@ class ParallelCompiler:
         """The object files of `sources`. Those that are newer than all their inputs are reused."""
         objects: list[str] = self._object_names(sources, 0, output_dir or "")
         headers = options.get("depends") or []
-        stale = [source for source, made in zip(sources, objects, strict=True) if _is_stale(made, [source, *headers])]
+        stale = [
+            source
+            for source, object_file in zip(sources, objects, strict=True)
+            if _is_stale(object_file, [source, *headers])
+        ]
         self._count([source for source in sources if source not in stale])
         modules = [source for source in stale if Path(source).name.startswith("__native")]
-        speedups = (
+        header_flags = (
             self._prepare_headers(Path(modules[0]).parent, output_dir, options) if modules and self._is_gcc else []
         )
 
         def compile_one(source: str) -> None:
-            flags = [*(options.get("extra_postargs") or []), *(speedups if source in modules else [])]
+            flags = [*(options.get("extra_postargs") or []), *(header_flags if source in modules else [])]
             self._compile([source], output_dir=output_dir, **{**options, "extra_postargs": flags})
             self._count([source])
 

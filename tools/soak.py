@@ -1,7 +1,7 @@
 """The long tests, run part by part: `make soak`, or `make soak ARGS='nemesis fuzz'` for some of them.
 
-    make soak ARGS=--list                       the parts, what is in them and about how long they take
-    make soak ARGS='simulation -- -k 1234'     what follows `--` is pytest's
+    make soak ARGS=--list                       list the parts, with descriptions and estimated durations
+    make soak ARGS='simulation -- -k 1234'      pass the arguments after `--` to pytest
 
 A failed part does not prevent the next from running. The output ends with the failures, each with a command that reruns
 it. Property tests draw new examples from the seed in that command; other tests print their seeds above.
@@ -32,7 +32,7 @@ class Part:
     """Tests that are run together."""
 
     name: str
-    what: str
+    description: str
     minutes: int
     """Approximate duration on two idle cores."""
     tests: tuple[str, ...]
@@ -57,41 +57,41 @@ class Outcome:
 
 
 PARTS: Final = (
-    Part("storage", "power cuts of the db, the log and a whole member, histories for bbolt's own check", 15, (
+    Part("storage", "power loss in the database, the WAL and a whole member; files verified by bbolt's checker", 15, (
         "tests/property/test_property_bolt_power_cut.py",
         "tests/property/test_property_wal_power_cut.py",
         "tests/interop/test_interop_power_cut.py",
         "tests/unit/server/storage/test_storage_bolt_real.py",
     )),
-    Part("properties", "laws and models with new examples, ten times", 30, (
+    Part("properties", "property and model tests with new examples, ten rounds", 30, (
         "tests/property",
         "tests/unit",
     ), ("-m", "hypothesis"), rounds=10),
     Part("compiled", "the unit tests of the compiled modules again, on a compiled build", 5, (
         "tests/unit/test_compiled_modules.py",
     ), workers=1),
-    Part("installed", "pip install in both forms, from a checkout and from the sdist", 5, (
+    Part("installed", "pip install, compiled and uncompiled, from a checkout and from the sdist", 5, (
         "tests/interop/test_interop_installed.py",
         "tests/dist/test_installers.py",
         "tests/interop/test_interop_balsadm_package.py",
     ), workers=1),
-    Part("kubernetes", "Kubernetes' own tests of its storage, and API servers with custom resources", 25, (
+    Part("kubernetes", "Kubernetes' storage tests, and API servers with custom resources", 25, (
         "tests/interop/test_interop_kubernetes.py",
         "tests/interop/test_interop_kubernetes_objects.py",
     ), workers=1),
-    Part("past", "the past of 200,000 keys with 1,000,000 versions, and a backup of 1,000,000 keys", 5, (
+    Part("past", "the history of 200,000 keys with 1,000,000 versions, and a backup of 1,000,000 keys", 5, (
         "tests/interop/test_interop_history_size.py",
         "tests/interop/test_interop_backup_size.py",
     ), workers=1),
-    Part("follow", "every change kept: all disks lost under load, followers among faults, a million changes", 60, (
+    Part("follow", "continuous backup: loss of all disks under load, injected faults, a million changes", 60, (
         "tests/interop/test_interop_follow_disaster.py",
         "tests/interop/test_interop_follow_faults.py",
         "tests/interop/test_interop_changes_size.py",
     ), workers=1),
-    Part("moments", "an hour of changes, and a hundred random moments of it restored", 65, (
+    Part("moments", "point-in-time recovery to 100 random times in an hour of changes", 65, (
         "tests/interop/test_interop_follow_hour.py",
     ), workers=1),
-    Part("restores", "1,000 seeds of random backups, restores and damaged files, and the planted faults", 45, (
+    Part("restores", "1,000 seeds of random backups, restores and damaged files, and injected faults", 45, (
         "tests/unit/balsadm/timelines/test_timelines_model.py",
         "tests/interop/test_interop_restore_story.py",
     )),
@@ -101,20 +101,20 @@ PARTS: Final = (
     Part("kills", "200 rounds of kill -9 and SIGSTOP on a member under load", 20, (
         "tests/nemesis/test_nemesis_single.py",
     ), workers=1),
-    Part("nemesis", "three members in network namespaces: every fault, then ten minutes of them at random", 15, (
+    Part("nemesis", "three members in network namespaces: each fault, then ten minutes of random faults", 15, (
         "tests/nemesis/test_nemesis_faults.py",
     ), workers=1),
-    Part("clients", "an hour of locks, watches and writes while members are in trouble; web servers and pools", 65, (
+    Part("clients", "an hour of locks, watches and writes while members fail; web servers and pools", 65, (
         "tests/nemesis/test_nemesis_clients.py",
         "tests/interop/test_interop_services.py",
         "tests/unit/client/test_client_interactive.py",
         "tests/unit/testing/test_testing_members.py",
     ), workers=1),
-    Part("releases", "members among the newest real etcd of each line: led, killed, replaced, rolled up and down", 15, (
+    Part("releases", "mixed clusters with each etcd release: failover, replacement, upgrade and downgrade", 15, (
         "tests/interop/test_interop_releases.py",
         "tests/interop/test_interop_v2_keys_block_join.py",
     ), workers=1),
-    Part("repairs", "each disaster of balsadm recover on every release line, killed at each moment of each step", 60, (
+    Part("repairs", "each balsadm recover scenario on each release line, killed at each point of each step", 60, (
         "tests/interop/test_interop_recover_killed.py",
         "tests/interop/test_interop_recover_member.py",
         "tests/interop/test_interop_recover_quorum.py",
@@ -128,7 +128,7 @@ PARTS: Final = (
         "tests/interop/test_interop_recover_refusals.py",
         "tests/interop/test_interop_balsadm_doctor.py",
     ), workers=1),
-    Part("guard", "guards that repair by themselves: 20,000 worlds of faults, and bad weeks of real clusters", 90, (
+    Part("guard", "automatic repairs: 20,000 simulated fault scenarios, and fault sequences on real clusters", 90, (
         "tests/unit/balsadm/guard/test_guard_model.py",
         "tests/interop/test_interop_guard_actions.py",
         "tests/interop/test_interop_guard_certificate.py",
@@ -143,27 +143,27 @@ PARTS: Final = (
     Part("bench", "the Kubernetes benchmark, at a small size", 5, (
         "tests/unit/bench/test_bench_run.py",
     )),
-    Part("size", "8 GiB under a memory limit of 2 GiB, and balsadm at that size; needs 35 GB of disk space", 40, (
+    Part("size", "8 GiB under a memory limit of 2 GiB, and balsadm at that size; needs 35 GB of disk space", 60, (
         "tests/interop/test_interop_memory_limit.py",
         "tests/interop/test_interop_balsadm_size.py",
     ), ("-s",), workers=1),
-    Part("leases", "a lease that a real leader of five minutes has recorded", 6, (
+    Part("leases", "a lease checkpoint that a real etcd leader writes after five minutes", 6, (
         "tests/interop/test_interop_lease_checkpoints.py",
     )),
     Part("streams", "a range of 100,000 objects of 2 kB as a stream, and the member's memory", 3, (
         "tests/interop/test_interop_range_stream.py",
     ), workers=1),
-    Part("pages", "the pages at 1,000,000 keys, on balsad and on a real etcd; the dashboard's queries", 10, (
+    Part("pages", "the web UI at 1,000,000 keys, on balsad and on a real etcd; the dashboard's queries", 10, (
         "tests/interop/test_interop_ui_size.py",
         "tests/interop/test_interop_dashboard.py",
     ), workers=1),
-    Part("tools", "etcdctl beside the real ones, on balsad and on real servers", 10, (
+    Part("tools", "etcdctl compared with the real binaries, on balsad and on real servers", 10, (
         "tests/interop/test_interop_etcdctl.py",
         "tests/interop/test_interop_etcdctl_v2.py",
         "tests/interop/test_interop_etcdctl_waiting.py",
         "tests/operator",
     )),
-    Part("reference", "what the tests of a single server expect, asked of the real etcd", 5, (
+    Part("reference", "the single-server tests, run against the real etcd", 5, (
         "tests/interop/test_interop_auth_identity.py",
         "tests/interop/test_interop_auth_matrix.py",
         "tests/interop/test_interop_concurrency.py",
@@ -185,7 +185,7 @@ PARTS: Final = (
         "tests/interop/test_interop_grpc_proxy_leasing.py",
         "tests/interop/test_interop_grpc_proxy_watch.py",
     ), workers=1),
-    Part("fuzz", "bytes without sense for every decoder, FUZZ_SECONDS (120) each", 45, ("tests/fuzz",), (
+    Part("fuzz", "random input for every decoder, FUZZ_SECONDS (120) each", 45, ("tests/fuzz",), (
         # It would retain every line that a member logs, which distorts the measurement of the member's memory.
         "-p", "no:logging",
     )),
@@ -195,22 +195,22 @@ PARTS: Final = (
     Part("membership", "creating, growing, shrinking and moving clusters on systemd hosts, for each server", 45, (
         "tests/operator/test_operator_membership.py",
     ), workers=1),
-    Part("simulation", "2,000 seeds of whole clusters on simulated time", 120, ("tests/simulation",)),
+    Part("simulation", "2,000 seeds of whole clusters in simulated time", 120, ("tests/simulation",)),
 )  # fmt: skip
 
 
-def run(part: Part, place: str, options: list[str]) -> Outcome:
-    """Run a part; what pytest prints is passed on as it comes."""
-    print(f"\n=== {place}: {part.name}: {part.what}; about {part.minutes} minutes", flush=True)
+def run(part: Part, position: str, options: list[str]) -> Outcome:
+    """Run a part and stream pytest's output."""
+    print(f"\n=== {position}: {part.name}: {part.description}; about {part.minutes} minutes", flush=True)
     start = time.monotonic()
     status = 0
     failed: dict[str, None] = {}
     for _ in range(part.rounds):
-        ended, again = _run_once(part, options)
-        failed.update(dict.fromkeys(again))
-        status = status or ended
-        if ended == INTERRUPTED:
-            status = ended
+        round_status, rerun_commands = _run_once(part, options)
+        failed.update(dict.fromkeys(rerun_commands))
+        status = status or round_status
+        if round_status == INTERRUPTED:
+            status = round_status
             break
     return Outcome(part, status, time.monotonic() - start, tuple(failed))
 
@@ -218,9 +218,9 @@ def run(part: Part, place: str, options: list[str]) -> Outcome:
 def _run_once(part: Part, options: list[str]) -> tuple[int, list[str]]:
     """pytest's exit status, and the commands that run the failed tests again."""
     seed = random.SystemRandom().randrange(1 << 32)
-    side_by_side = ["-n", str(part.workers), "--dist", "worksteal"] if part.workers > 1 else []
-    told = ["--timeout=7200", f"--hypothesis-seed={seed}"]
-    command = [sys.executable, "-m", "pytest", *part.tests, *told, "--durations=5", *side_by_side, *part.options]
+    parallel = ["-n", str(part.workers), "--dist", "worksteal"] if part.workers > 1 else []
+    common_options = ["--timeout=7200", f"--hypothesis-seed={seed}"]
+    command = [sys.executable, "-m", "pytest", *part.tests, *common_options, "--durations=5", *parallel, *part.options]
     failed: list[str] = []
     with subprocess.Popen(
         [*command, *options],
@@ -232,13 +232,13 @@ def _run_once(part: Part, options: list[str]) -> tuple[int, list[str]]:
         assert process.stdout is not None
         line = b""
         # Read chunks rather than lines, so that pytest's progress dots appear immediately.
-        while piece := _read(process.stdout.fileno()):
-            sys.stdout.buffer.write(piece)
+        while chunk := _read(process.stdout.fileno()):
+            sys.stdout.buffer.write(chunk)
             sys.stdout.buffer.flush()
-            *whole, line = (line + piece).split(b"\n")
-            failed += [found[1] for text in whole if (found := FAILED.match(text.decode(errors="replace")))]
-    again = f"BALSAD_SOAK=1 {shlex.quote(sys.executable)} -m pytest {' '.join(told)}"
-    return process.returncode, [f"{again} {shlex.quote(name)}" for name in failed]
+            *complete_lines, line = (line + chunk).split(b"\n")
+            failed += [match[1] for text in complete_lines if (match := FAILED.match(text.decode(errors="replace")))]
+    rerun = f"BALSAD_SOAK=1 {shlex.quote(sys.executable)} -m pytest {' '.join(common_options)}"
+    return process.returncode, [f"{rerun} {shlex.quote(name)}" for name in failed]
 
 
 def _read(descriptor: int) -> bytes:
@@ -250,36 +250,36 @@ def _read(descriptor: int) -> bytes:
 
 
 def main(arguments: list[str]) -> int:
-    cut = arguments.index("--") if "--" in arguments else len(arguments)
-    options = arguments[cut + 1 :]
+    separator = arguments.index("--") if "--" in arguments else len(arguments)
+    options = arguments[separator + 1 :]
     parser = argparse.ArgumentParser(
         prog="make soak ARGS=", usage="make soak ARGS='[--list] [PART ...] [-- PYTEST ...]'"
     )
     names = [part.name for part in PARTS]
-    parser.add_argument("--list", action="store_true", help="the parts, and about how long they take")
+    parser.add_argument("--list", action="store_true", help="list the parts and their estimated durations")
     parser.add_argument("part", nargs="*", help=", ".join(names))
-    asked = parser.parse_args(arguments[:cut])
-    unknown = [name for name in asked.part if name not in names]
+    parsed = parser.parse_args(arguments[:separator])
+    unknown = [name for name in parsed.part if name not in names]
     if unknown:
-        parser.error(f"there is no part {unknown[0]}: there are {', '.join(names)}")
-    parts = [part for part in PARTS if not asked.part or part.name in asked.part]
-    if asked.list:
+        parser.error(f"unknown part {unknown[0]}; choose from {', '.join(names)}")
+    parts = [part for part in PARTS if not parsed.part or part.name in parsed.part]
+    if parsed.list:
         for part in parts:
-            print(f"{part.name:11} {part.minutes:4} min  {part.what}")
+            print(f"{part.name:11} {part.minutes:4} min  {part.description}")
         return 0
-    ended: list[Outcome] = []
+    outcomes: list[Outcome] = []
     for number, part in enumerate(parts, 1):
-        ended.append(run(part, f"part {number} of {len(parts)}", options))
-        if ended[-1].status == INTERRUPTED:
+        outcomes.append(run(part, f"part {number} of {len(parts)}", options))
+        if outcomes[-1].status == INTERRUPTED:
             break
     print()
-    for outcome in ended:
+    for outcome in outcomes:
         # Exit status 5: the pytest arguments selected no tests.
-        word = {0: "passed", INTERRUPTED: "interrupted", 5: "nothing to run"}.get(outcome.status, "FAILED")
-        print(f"{outcome.part.name:11} {word} in {outcome.seconds / 60:.1f} min")
+        result = {0: "passed", INTERRUPTED: "interrupted", 5: "nothing to run"}.get(outcome.status, "FAILED")
+        print(f"{outcome.part.name:11} {result} in {outcome.seconds / 60:.1f} min")
         for command in outcome.failed:
             print(f"    {command}")
-    return int(any(outcome.status not in (0, 5) for outcome in ended))
+    return int(any(outcome.status not in (0, 5) for outcome in outcomes))
 
 
 if __name__ == "__main__":

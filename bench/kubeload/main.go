@@ -4,7 +4,7 @@
 //	kubeload -endpoints URL -pods 500000 -size 6000 -rate 2000 -for 60s run
 //
 // run: guarded updates of pods and node leases at a fixed rate (0: as fast as -workers can), one watch with previous
-// values for each API server, a paged list of all pods now and then, compactions, and a linearizable read every 10 ms.
+// values for each API server, a paged list of all pods at intervals, compactions, and a linearizable read every 10 ms.
 // With -after-defrag it then defragments each member under the same load, and continues for that duration.
 // Latencies are measured from the time when a request was due, and include failed requests. The last line is JSON.
 // SIGTERM ends -for early. With -verify, it then counts the acknowledged updates that the cluster no longer has.
@@ -33,13 +33,13 @@ import (
 )
 
 var (
-	endpoints = flag.String("endpoints", "http://127.0.0.1:2379", "client URLs, with commas")
+	endpoints = flag.String("endpoints", "http://127.0.0.1:2379", "comma-separated client URLs")
 	pods      = flag.Int("pods", 100000, "number of pods")
-	size      = flag.Int("size", 6000, "bytes of a pod")
+	size      = flag.Int("size", 6000, "size of a pod in bytes")
 	nodes     = flag.Int("nodes", 5000, "number of node leases, 450 bytes each")
-	rate      = flag.Int("rate", 2000, "updates a second; 0: as many as possible")
-	workers   = flag.Int("workers", 200, "updates under way at most")
-	servers   = flag.Int("servers", 3, "API servers: each watches pods and leases")
+	rate      = flag.Int("rate", 2000, "updates per second; 0: unlimited")
+	workers   = flag.Int("workers", 200, "maximum number of concurrent updates")
+	servers   = flag.Int("servers", 3, "number of API servers; each watches pods and leases")
 	length    = flag.Duration("for", 30*time.Second, "how long to run")
 	listEvery = flag.Duration("list", 20*time.Second, "pause between lists of all pods; 0: none")
 	compact   = flag.Duration("compact", 15*time.Second, "pause between compactions; 0: none")
@@ -84,7 +84,7 @@ func fill(c *clientv3.Client) {
 	batch := max(1, min(128, 600000 / *size))
 	var next atomic.Int64
 	var group sync.WaitGroup
-	begun := time.Now()
+	started := time.Now()
 	for range 8 {
 		group.Go(func() {
 			for {
@@ -109,10 +109,11 @@ func fill(c *clientv3.Client) {
 		})
 	}
 	group.Wait()
-	fmt.Printf("{\"filled\": %d, \"seconds\": %.1f}\n", *pods, time.Since(begun).Seconds())
+	fmt.Printf("{\"filled\": %d, \"seconds\": %.1f}\n", *pods, time.Since(started).Seconds())
 }
 
-// update writes as the API server does: only if the key is as it was last seen, and else reads it.
+// update writes as the API server does: only if the key is unchanged since it was last seen.
+// Otherwise it reads the key and retries.
 func update(ctx context.Context, c *clientv3.Client, seen *sync.Map) error {
 	key, n := fmt.Sprintf("/registry/leases/kube-node-lease/node-%05d", rand.Intn(*nodes)), 450
 	if rand.Intn(2) == 0 {
@@ -139,12 +140,12 @@ func update(ctx context.Context, c *clientv3.Client, seen *sync.Map) error {
 func list(ctx context.Context, c *clientv3.Client, pages *times) error {
 	from, revision := "/registry/pods/", int64(0)
 	for {
-		begun := time.Now()
+		started := time.Now()
 		a, err := c.Get(ctx, from, clientv3.WithRange("/registry/pods0"), clientv3.WithLimit(500), clientv3.WithRev(revision))
 		if err != nil {
 			return err
 		}
-		pages.add(time.Since(begun))
+		pages.add(time.Since(started))
 		if !a.More {
 			return nil
 		}
@@ -201,11 +202,11 @@ func run(c *clientv3.Client) {
 	var updates [3]times // before, during and after the defragmentation
 	var defragBegan, defragEnded atomic.Int64
 	var events, failed, updated, expired atomic.Int64
-	note := func(t *times, begun time.Time, err error) {
+	record := func(t *times, started time.Time, err error) {
 		if ctx.Err() != nil {
 			return
 		}
-		t.add(time.Since(begun))
+		t.add(time.Since(started))
 		if err != nil && failed.Add(1) <= 3 {
 			log.Print(err)
 		}
@@ -222,13 +223,13 @@ func run(c *clientv3.Client) {
 	}
 	var seen sync.Map
 	var next atomic.Int64
-	begun := time.Now()
+	started := time.Now()
 	for range *workers {
 		go func() {
 			for ctx.Err() == nil {
 				due := time.Now()
 				if *rate > 0 {
-					due = begun.Add(time.Duration(next.Add(1)) * time.Second / time.Duration(*rate))
+					due = started.Add(time.Duration(next.Add(1)) * time.Second / time.Duration(*rate))
 					time.Sleep(time.Until(due))
 				}
 				err := update(ctx, c, &seen)
@@ -242,7 +243,7 @@ func run(c *clientv3.Client) {
 				} else if ended := defragEnded.Load(); ended != 0 && due.UnixNano() > ended {
 					phase = 2
 				}
-				note(&updates[phase], due, err)
+				record(&updates[phase], due, err)
 			}
 		}()
 	}
@@ -250,14 +251,14 @@ func run(c *clientv3.Client) {
 	go every(ctx, 10*time.Millisecond, func() {
 		due := time.Now()
 		_, err := reader.Get(ctx, podKey(rand.Intn(*pods)))
-		note(&reads, due, err)
+		record(&reads, due, err)
 	})
 	go every(ctx, *listEvery, func() {
 		due := time.Now()
 		if err := list(ctx, lister, &pages); errors.Is(err, rpctypes.ErrCompacted) {
 			expired.Add(1) // the list took longer than the history is kept
 		} else {
-			note(&lists, due, err)
+			record(&lists, due, err)
 		}
 	})
 	var before int64
@@ -288,7 +289,7 @@ func run(c *clientv3.Client) {
 		"update_during_ms": updates[1].summary(), "update_after_ms": updates[2].summary(),
 		"defrag_s": time.Duration(defragEnded.Load() - defragBegan.Load()).Seconds(), "read_ms": reads.summary(),
 		"page_ms": pages.summary(), "list_ms": lists.summary(), "events": events.Load(), "failed": failed.Load(),
-		"lists_expired": expired.Load(), "updates_per_s": float64(updated.Load()) / time.Since(begun).Seconds()}
+		"lists_expired": expired.Load(), "updates_per_s": float64(updated.Load()) / time.Since(started).Seconds()}
 	if *verify {
 		result["lost"] = lostUpdates(c, &seen)
 	}

@@ -43,10 +43,10 @@ class Pusher(Connection):
         self._ends = ends
         self.left = CALLS
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         self.left -= 1
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         self.left = 0
         self._ends[f"connection: {reason}"] += 1
 
@@ -148,10 +148,10 @@ def slow_txn() -> bytes:
 class Silent(Connection):
     """How its calls end is of no interest."""
 
-    def ended(self, stream: int, is_ok: bool, started: float, now: float) -> None:
+    def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         pass
 
-    def failed_whole(self, reason: str) -> None:
+    def on_connection_failed(self, reason: str) -> None:
         pass
 
 

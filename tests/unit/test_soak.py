@@ -18,28 +18,28 @@ import soak  # noqa: E402
 
 def test_every_soak_test_belongs_to_a_part() -> None:
     """A file that reads BALSAD_SOAK has a longer variant, which some part must run."""
-    # Without those that test this, and the tests that are run once more, compiled.
+    # Exclude the tests of the test setup itself, and the rerun on a compiled build.
     long = [
         path.relative_to(ROOT)
         for path in sorted((ROOT / "tests").rglob("test_*.py"))
         if "BALSAD_SOAK" in path.read_text()
         and path.name not in ("test_soak.py", "test_compiled_modules.py", "test_examples.py", "test_suite_rules.py")
     ]
-    # A part with a mark runs some tests of a file.
-    places = [Path(test) for part in soak.PARTS if "-m" not in part.options for test in part.tests]
+    # A part that selects by marker runs only some tests of a file.
+    part_paths = [Path(test) for part in soak.PARTS if "-m" not in part.options for test in part.tests]
 
-    assert all((ROOT / place).exists() for place in places)
-    assert [path for path in long if not any(path.is_relative_to(place) for place in places)] == []
+    assert all((ROOT / part_path).exists() for part_path in part_paths)
+    assert [path for path in long if not any(path.is_relative_to(part_path) for part_path in part_paths)] == []
     assert len(long) >= 9
 
 
 def test_parts_are_listed_and_chosen() -> None:
-    told = subprocess.run([*SOAK, "--list", "fuzz", "kills"], capture_output=True, text=True, check=True).stdout
-    assert [line.split()[0] for line in told.splitlines()] == ["kills", "fuzz"]
+    output = subprocess.run([*SOAK, "--list", "fuzz", "kills"], capture_output=True, text=True, check=True).stdout
+    assert [line.split()[0] for line in output.splitlines()] == ["kills", "fuzz"]
 
     wrong = subprocess.run([*SOAK, "fuz"], capture_output=True, text=True, check=False)
     assert wrong.returncode == 2
-    assert "there is no part fuz: there are storage, " in wrong.stderr
+    assert "unknown part fuz; choose from storage, " in wrong.stderr
 
 
 @pytest.mark.slow
@@ -47,7 +47,7 @@ def test_parts_are_listed_and_chosen() -> None:
 def test_failures_are_listed_with_their_rerun_commands(
     tmp_path: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Other parts run all the same; the tests see that this is the long form."""
+    """The remaining parts still run, and the tests see BALSAD_SOAK=1."""
     (tmp_path / "test_one.py").write_text("def test_bad():\n    assert 1 == 2, 'seed 17'\n")
     (tmp_path / "test_two.py").write_text("import os\ndef test_good():\n    assert os.environ['BALSAD_SOAK'] == '1'\n")
     bad = soak.Part("bad", "one that fails", 1, (str(tmp_path / "test_one.py"),))
@@ -55,10 +55,10 @@ def test_failures_are_listed_with_their_rerun_commands(
     monkeypatch.setattr(soak, "PARTS", (bad, good))
     assert soak.main(["--", f"--rootdir={tmp_path}", "-p", "no:cacheprovider", "-c", "/dev/null"]) == 1
 
-    told = capfd.readouterr().out
-    assert "=== part 1 of 2: bad: one that fails; about 1 minutes" in told
-    assert "seed 17" in told
-    assert "\nbad         FAILED in " in told
-    assert "\ngood        passed in " in told
-    again = r"^    BALSAD_SOAK=1 \S+ -m pytest --timeout=7200 --hypothesis-seed=\d+ \S*test_one.py::test_bad$"
-    assert re.search(again, told, re.MULTILINE)
+    output = capfd.readouterr().out
+    assert "=== part 1 of 2: bad: one that fails; about 1 minutes" in output
+    assert "seed 17" in output
+    assert "\nbad         FAILED in " in output
+    assert "\ngood        passed in " in output
+    rerun = r"^    BALSAD_SOAK=1 \S+ -m pytest --timeout=7200 --hypothesis-seed=\d+ \S*test_one.py::test_bad$"
+    assert re.search(rerun, output, re.MULTILINE)

@@ -12,14 +12,14 @@ HERE = Path(__file__).resolve().parent
 
 def version() -> str:
     """The version, from an sdist's metadata or from balsad's source."""
-    described = HERE / "PKG-INFO"
-    if described.exists():
-        found = re.search(r"^Version: (.+)$", described.read_text(), re.MULTILINE)
+    metadata = HERE / "PKG-INFO"
+    if metadata.exists():
+        match = re.search(r"^Version: (.+)$", metadata.read_text(), re.MULTILINE)
     else:
         source = HERE.parents[1] / "src" / "balsad" / "__init__.py"
-        found = re.search(r'^__version__(?:: \w+)? = "(.+)"$', source.read_text(), re.MULTILINE)
-    assert found, "balsad's version is not where it was"
-    return found[1]
+        match = re.search(r'^__version__(?:: \w+)? = "(.+)"$', source.read_text(), re.MULTILINE)
+    assert match, "cannot find balsad's version"
+    return match[1]
 
 
 setup(version=version(), install_requires=[f"balsad[ops]=={version()}"])

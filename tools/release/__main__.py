@@ -36,8 +36,8 @@ PARTS = {
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="make dist", description=__doc__)
-    parser.add_argument("parts", nargs="*", choices=[*PARTS, []], help="all, if none is named")
-    parser.add_argument("--dist", type=Path, default=ROOT / "dist", help="folder for the files")
+    parser.add_argument("parts", nargs="*", choices=[*PARTS, []], help="artifacts to build (default: all)")
+    parser.add_argument("--dist", type=Path, default=ROOT / "dist", help="output directory (default: dist)")
     options = parser.parse_args()
     options.dist.mkdir(parents=True, exist_ok=True)
     release = source.read()

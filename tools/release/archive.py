@@ -23,7 +23,7 @@ EXTRAS: Final = "ops,jwt"
 
 TOOL: Final = ("balsad.ctl.etcdctl", "balsad.server.offline.errors", "balsad.base.typed_text")
 CLIENT: Final = ("balsad.ctl.context", "balsad.client", "balsad.client.loops", "balsad.errors")
-LOADED: Final = {
+PRELOADED: Final = {
     "etcdctl": (
         *("balsad.ctl.etcdctl_tree", "balsad.ctl.usage", *TOOL, *CLIENT, "balsad.ctl.printers.simple"),
         *("balsad.ctl.commands.get", "balsad.ctl.commands.put"),
@@ -37,7 +37,7 @@ HOME: Final = "/usr/lib/balsad"
 """The default prefix of Python and OpenSSL until they locate the real one. No file contains the build directory."""
 
 # Unused standard modules, and readline, whose licence would apply to the whole archive.
-LEFT_OUT: Final = (
+EXCLUDED: Final = (
     *("test", "idlelib", "tkinter", "turtledemo", "turtle.py", "ensurepip", "pydoc_data", "lib2to3", "sqlite3"),
     *("curses", "dbm", "_pyrepl", "site-packages", "config-*", "EXTERNALLY-MANAGED", "LICENSE.txt"),
     *("lib-dynload/_test*", "lib-dynload/_ctypes_test*", "lib-dynload/_xxtest*", "lib-dynload/xx*"),
@@ -50,14 +50,14 @@ def build(source: Source) -> Path:
     """The unpacked archive, in the cache. Raises: CannotBuildError."""
     wheel = wheels.compiled(source, PYTHON)
     name = f"balsad-{source.version}-linux-{conda.machine().go}"
-    made_from = digest("packaging/", "tools/release/", "README", "LICENSE", "requirements-dev.txt")
-    target = conda.cache() / "archive" / f"{wheel.parent.name}-{made_from}" / name
+    inputs_digest = digest("packaging/", "tools/release/", "README", "LICENSE", "requirements-dev.txt")
+    target = conda.cache() / "archive" / f"{wheel.parent.name}-{inputs_digest}" / name
     if target.is_dir():
         return target
     print(f"archive: {name}", flush=True)
-    making = target.parent.with_name(f"{target.parent.name}.new")
-    shutil.rmtree(making, ignore_errors=True)
-    top = making / name
+    staging = target.parent.with_name(f"{target.parent.name}.new")
+    shutil.rmtree(staging, ignore_errors=True)
+    top = staging / name
     home = top / "lib" / "balsad"
     python = conda.environment(f"python{PYTHON}", [*conda.pinned_python(), "pip"])
     _copy_python(python, home)
@@ -65,24 +65,24 @@ def build(source: Source) -> Path:
     _install(wheel, packages)
     _copy_libraries(python, home)
     _strip(home)
-    _forget_folder(home, str(python))
-    _copy_texts(top)
+    _replace_build_prefix(home, str(python))
+    _copy_documents(top)
     licenses.collect(python, packages, top / "licenses")
     _make_commands(top, home)
     _compile_modules(home, source)
-    making.rename(target.parent)
+    staging.rename(target.parent)
     return target
 
 
-def pack(folder: Path, dist: Path, source: Source) -> list[Path]:
+def pack(directory: Path, dist: Path, source: Source) -> list[Path]:
     """Write the directory as .tar.zst and .tar.gz."""
-    data = packing.tar_bytes(folder, epoch=source.epoch, below=f"{folder.name}/")
-    made = []
-    for suffix, packed in ((".tar.zst", packing.zstandard_packed), (".tar.gz", packing.gzipped)):
-        path = dist / f"{folder.name}{suffix}"
-        path.write_bytes(packed(data))
-        made.append(path)
-    return made
+    data = packing.tar_bytes(directory, epoch=source.epoch, prefix=f"{directory.name}/")
+    written = []
+    for suffix, compress in ((".tar.zst", packing.compress_zstd), (".tar.gz", packing.compress_gzip)):
+        path = dist / f"{directory.name}{suffix}"
+        path.write_bytes(compress(data))
+        written.append(path)
+    return written
 
 
 def _copy_python(python: Path, home: Path) -> None:
@@ -91,7 +91,7 @@ def _copy_python(python: Path, home: Path) -> None:
     shutil.copy(python / "bin" / f"python{PYTHON}", home / "bin" / "python3")
     (home / "bin" / f"python{PYTHON}").symlink_to("python3")
     shutil.copytree(python / library, home / library, ignore=shutil.ignore_patterns("__pycache__"))
-    for pattern in LEFT_OUT:
+    for pattern in EXCLUDED:
         for path in (home / library).glob(pattern):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
     (home / "ssl").mkdir()
@@ -114,34 +114,34 @@ def _install(wheel: Path, packages: Path) -> None:
         shutil.rmtree(tests)
 
 
-def _objects(home: Path) -> list[Path]:
+def _elf_files(home: Path) -> list[Path]:
     """All files that contain machine code."""
-    found = [path for path in home.rglob("*") if path.is_file() and not path.is_symlink()]
-    return [path for path in found if path.stat().st_size > 4 and path.open("rb").read(4) == b"\x7fELF"]
+    files = [path for path in home.rglob("*") if path.is_file() and not path.is_symlink()]
+    return [path for path in files if path.stat().st_size > 4 and path.open("rb").read(4) == b"\x7fELF"]
 
 
-def _needed(paths: Iterable[Path]) -> set[str]:
-    listed = subprocess.run([conda.tool("readelf"), "-d", *map(str, paths)], capture_output=True, text=True, check=True)
-    return set(re.findall(r"\(NEEDED\).*\[(.+)\]", listed.stdout))
+def _needed_libraries(paths: Iterable[Path]) -> set[str]:
+    result = subprocess.run([conda.tool("readelf"), "-d", *map(str, paths)], capture_output=True, text=True, check=True)
+    return set(re.findall(r"\(NEEDED\).*\[(.+)\]", result.stdout))
 
 
 def _copy_libraries(python: Path, home: Path) -> None:
     """Copy the required shared libraries from the environment. Those that it lacks belong to glibc."""
-    asked: set[str] = set()
-    while missing := _needed(_objects(home)) - asked:
-        asked |= missing
+    seen: set[str] = set()
+    while missing := _needed_libraries(_elf_files(home)) - seen:
+        seen |= missing
         for name in sorted(missing):
             if (python / "lib" / name).exists():
                 shutil.copyfile(python / "lib" / name, home / "lib" / name)
 
 
 def _strip(home: Path) -> None:
-    for path in _objects(home):
+    for path in _elf_files(home):
         path.chmod(0o755)
         wheels.run([conda.tool("strip"), "--strip-unneeded", str(path)])
 
 
-def _forget_folder(home: Path, old: str) -> None:
+def _replace_build_prefix(home: Path, old: str) -> None:
     """Replace the build directory, which is the installation prefix of Python and OpenSSL, with HOME."""
     for path in home.rglob("*"):
         if path.is_symlink() or not path.is_file():
@@ -151,20 +151,20 @@ def _forget_folder(home: Path, old: str) -> None:
             continue
         if data.startswith(b"\x7fELF"):
 
-            def shortened(found: re.Match[bytes]) -> bytes:
-                return found[0].replace(old.encode(), HOME.encode()).ljust(len(found[0]), b"\0")
+            def replace_padded(match: re.Match[bytes]) -> bytes:
+                return match[0].replace(old.encode(), HOME.encode()).ljust(len(match[0]), b"\0")
 
-            data = re.sub(re.escape(old.encode()) + rb"[^\0]*\0", shortened, data)
+            data = re.sub(re.escape(old.encode()) + rb"[^\0]*\0", replace_padded, data)
         else:
             data = data.replace(old.encode(), HOME.encode())
         path.write_bytes(data)
 
 
-def _copy_texts(top: Path) -> None:
+def _copy_documents(top: Path) -> None:
     shutil.copyfile(ROOT / "LICENSE", top / "LICENSE")
     shutil.copyfile(ROOT / "packaging" / "archive" / "README.md", top / "README.md")
-    for folder in ("systemd", "monitoring"):
-        shutil.copytree(ROOT / "packaging" / folder, top / folder, ignore=shutil.ignore_patterns("*.test.yaml"))
+    for directory in ("systemd", "monitoring"):
+        shutil.copytree(ROOT / "packaging" / directory, top / directory, ignore=shutil.ignore_patterns("*.test.yaml"))
 
 
 def _make_commands(top: Path, home: Path) -> None:
@@ -191,14 +191,14 @@ def _compile_modules(home: Path, source: Source) -> None:
     (home / "modules").mkdir()
     # Not -I, which would ignore the hash seed: these files depend on the iteration order of sets.
     variables.pop("PYTHONPATH", None)
-    for name, modules in LOADED.items():
+    for name, modules in PRELOADED.items():
         packages = home / "lib" / f"python{PYTHON}" / "site-packages"
         script = Path(__file__).with_name("modules.py")
         wheels.run([python, "-sPSB", str(script), str(home / "modules" / name), str(packages), *modules], env=variables)
     for path in packing.names(home):
-        if path.suffix == ".py" and "lib" in path.parts and not _cached(home / path).is_file():
+        if path.suffix == ".py" and "lib" in path.parts and not _bytecode_path(home / path).is_file():
             raise CannotBuildError(f"{path} was not compiled")
 
 
-def _cached(module: Path) -> Path:
+def _bytecode_path(module: Path) -> Path:
     return module.parent / "__pycache__" / f"{module.stem}.cpython-{PYTHON.replace('.', '')}.pyc"

@@ -18,7 +18,7 @@ from typing import Final
 from .source import ROOT, Source
 
 SRC: Final = ROOT / "src"
-WANTED: Final = ("balsad.client", "balsad.etcd3")
+PACKAGES: Final = ("balsad.client", "balsad.etcd3")
 DIRECTORY: Final = "balsad_client"
 TAG: Final = "py3-none-any"
 _DESCRIPTION: Final = """An etcd client without grpcio, for programs with and without asyncio.
@@ -74,45 +74,47 @@ def record(contents: dict[str, bytes], own_name: str) -> str:
 
 
 def zipped(contents: dict[str, bytes], epoch: int) -> bytes:
-    packed = io.BytesIO()
-    at = time.gmtime(epoch)
-    with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as file:
+    buffer = io.BytesIO()
+    timestamp = time.gmtime(epoch)
+    with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as file:
         for name, data in contents.items():
-            entry = zipfile.ZipInfo(name, at[:6])
+            entry = zipfile.ZipInfo(name, timestamp[:6])
             entry.compress_type, entry.external_attr = zipfile.ZIP_DEFLATED, 0o644 << 16
             file.writestr(entry, data)
-    return packed.getvalue()
+    return buffer.getvalue()
 
 
 def modules() -> list[Path]:
     """The source files of the client and all that it imports, including lazy imports."""
-    found: set[Path] = set()
-    left = [path for name in WANTED for path in (SRC / name.replace(".", "/")).glob("*.py")]
-    while left:
-        path = left.pop()
-        if path not in found:
-            found.add(path)
-            left += [parent / "__init__.py" for parent in path.parents if parent.is_relative_to(SRC / "balsad")]
-            left += [one for name in imports(path) if (one := file_of(name)) is not None]
-    return sorted(found)
+    visited: set[Path] = set()
+    pending = [path for name in PACKAGES for path in (SRC / name.replace(".", "/")).glob("*.py")]
+    while pending:
+        path = pending.pop()
+        if path not in visited:
+            visited.add(path)
+            pending += [parent / "__init__.py" for parent in path.parents if parent.is_relative_to(SRC / "balsad")]
+            pending += [file for name in imports(path) if (file := find_module_file(name)) is not None]
+    return sorted(visited)
 
 
 def imports(path: Path) -> Iterator[str]:
     """The names that a module imports at run time, excluding imports for type checking only."""
-    left: list[ast.AST] = [ast.parse(path.read_bytes())]
-    while left:
-        node = left.pop()
+    pending: list[ast.AST] = [ast.parse(path.read_bytes())]
+    while pending:
+        node = pending.pop()
         if isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test):
-            left += node.orelse
+            pending += node.orelse
             continue
         if isinstance(node, ast.Import):
-            yield from (one.name for one in node.names)
+            yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module:
             yield node.module
-            yield from (f"{node.module}.{one.name}" for one in node.names)
-        left += ast.iter_child_nodes(node)
+            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+        pending += ast.iter_child_nodes(node)
 
 
-def file_of(name: str) -> Path | None:
+def find_module_file(name: str) -> Path | None:
     path = SRC / name.replace(".", "/")
-    return next((one for one in (path / "__init__.py", path.with_suffix(".py")) if one.is_file()), None)
+    return next(
+        (candidate for candidate in (path / "__init__.py", path.with_suffix(".py")) if candidate.is_file()), None
+    )

@@ -37,36 +37,40 @@ MACHINES: Final = {
 
 
 def machine() -> Machine:
-    found = MACHINES.get(platform.machine())
-    if found is None or platform.system() != "Linux":
-        here = f"{platform.system()} on {platform.machine()}"
-        raise CannotBuildError(f"releases are built on Linux, on x86_64 or aarch64; this is {here}")
-    return found
+    architecture = MACHINES.get(platform.machine())
+    if architecture is None or platform.system() != "Linux":
+        current = f"{platform.system()} on {platform.machine()}"
+        raise CannotBuildError(f"releases are built on Linux, on x86_64 or aarch64; this is {current}")
+    return architecture
 
 
 def cache() -> Path:
     """Where environments and compiled modules are kept: BALSAD_DIST_CACHE, or the user's cache."""
-    own = os.environ.get("BALSAD_DIST_CACHE")
-    return Path(own) if own else Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "balsad" / "dist"
+    override = os.environ.get("BALSAD_DIST_CACHE")
+    return (
+        Path(override)
+        if override
+        else Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "balsad" / "dist"
+    )
 
 
 def environment(name: str, packages: Sequence[str]) -> Path:
     """An environment directory with these packages, created on first use. Raises CannotBuildError."""
-    wanted = sorted(package.format(conda=machine().conda) for package in packages)
-    target = cache() / f"{name}-{hashlib.sha256(' '.join(wanted).encode()).hexdigest()[:10]}"
+    specs = sorted(package.format(conda=machine().conda) for package in packages)
+    target = cache() / f"{name}-{hashlib.sha256(' '.join(specs).encode()).hexdigest()[:10]}"
     complete = target / ".complete"
     if complete.exists():
         return target
     program = next(filter(None, map(shutil.which, PROGRAMS)), None)
     if program is None:
-        raise CannotBuildError(f"one of {', '.join(PROGRAMS)} is needed on PATH: it brings Python and the compiler")
-    print(f"{name}: {' '.join(wanted)}", flush=True)
+        raise CannotBuildError(f"one of {', '.join(PROGRAMS)} must be on PATH to install Python and the compiler")
+    print(f"{name}: {' '.join(specs)}", flush=True)
     shutil.rmtree(target, ignore_errors=True)
-    command = [program, "create", "-y", "-q", "-p", str(target), "-c", "conda-forge", "--override-channels", *wanted]
+    command = [program, "create", "-y", "-q", "-p", str(target), "-c", "conda-forge", "--override-channels", *specs]
     variables = {**os.environ, "MAMBA_ROOT_PREFIX": str(cache() / "packages")}
-    done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise CannotBuildError(f"{program} could not install {' '.join(wanted)}:\n{done.stdout}{done.stderr}")
+    result = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise CannotBuildError(f"{program} could not install {' '.join(specs)}:\n{result.stdout}{result.stderr}")
     complete.touch()
     return target
 
@@ -85,8 +89,8 @@ def compilers() -> Path:
 
 def tool(name: str) -> str:
     """The path of a program of binutils or gcc, for this machine."""
-    (found,) = compilers().glob(f"bin/{machine().kernel}-conda-linux-gnu-{name}")
-    return str(found)
+    (path,) = compilers().glob(f"bin/{machine().kernel}-conda-linux-gnu-{name}")
+    return str(path)
 
 
 def compiler() -> list[str]:

@@ -33,7 +33,7 @@ ACCOUNTS: Final = {
     "etc/group": "root:x:0:\nnobody:x:65534:\n",
     "etc/nsswitch.conf": "passwd: files\ngroup: files\nhosts: files dns\n",
 }
-OPEN: Final = frozenset({"tmp", "var/lib/etcd"})
+WORLD_WRITABLE: Final = frozenset({"tmp", "var/lib/etcd"})
 """World-writable directories."""
 
 
@@ -43,7 +43,10 @@ def build(archive: Path, dist: Path, source: Source) -> Path:
     shutil.rmtree(work, ignore_errors=True)
     _make_base(work / "base")
     _make_programs(archive, work / "programs")
-    layers = [packing.tar_bytes(work / name, epoch=source.epoch, open_to_all=OPEN) for name in ("base", "programs")]
+    layers = [
+        packing.tar_bytes(work / name, epoch=source.epoch, world_writable=WORLD_WRITABLE)
+        for name in ("base", "programs")
+    ]
     shutil.rmtree(work)
     path = dist / f"balsad-{source.version}-image-{conda.machine().go}.tar"
     path.write_bytes(_archive(layers, source))
@@ -52,15 +55,15 @@ def build(archive: Path, dist: Path, source: Source) -> Path:
 
 def _make_base(root: Path) -> None:
     libraries = conda.environment("glibc", GLIBC) / f"{conda.machine().kernel}-conda-linux-gnu" / "sysroot" / "lib64"
-    folder = root / ("lib64" if conda.machine().kernel == "x86_64" else "lib")
-    folder.mkdir(parents=True)
+    directory = root / ("lib64" if conda.machine().kernel == "x86_64" else "lib")
+    directory.mkdir(parents=True)
     for pattern in LIBRARIES:
         for path in libraries.glob(pattern):
-            shutil.copy(path, folder / path.name)
+            shutil.copy(path, directory / path.name)
     for name, text in ACCOUNTS.items():
         (root / name).parent.mkdir(parents=True, exist_ok=True)
         (root / name).write_text(text)
-    for name in OPEN:
+    for name in WORLD_WRITABLE:
         (root / name).mkdir(parents=True)
 
 
@@ -77,21 +80,21 @@ def _archive(layers: list[bytes], source: Source) -> bytes:
     """The files of an OCI layout, with `manifest.json` beside them for older versions of docker."""
     blobs: dict[str, bytes] = {}
 
-    def keep(data: bytes, media_type: str) -> dict[str, Any]:
+    def add_blob(data: bytes, media_type: str) -> dict[str, Any]:
         digest = hashlib.sha256(data).hexdigest()
         blobs[f"blobs/sha256/{digest}"] = data
         return {"mediaType": f"application/vnd.oci.image.{media_type}", "digest": f"sha256:{digest}", "size": len(data)}
 
-    kept = [keep(packing.gzipped(layer), "layer.v1.tar+gzip") for layer in layers]
-    config = keep(_json(_config(layers, source)), "config.v1+json")
-    manifest = keep(_json({"schemaVersion": 2, "config": config, "layers": kept}), "manifest.v1+json")
+    layer_descriptors = [add_blob(packing.compress_gzip(layer), "layer.v1.tar+gzip") for layer in layers]
+    config = add_blob(_json(_config(layers, source)), "config.v1+json")
+    manifest = add_blob(_json({"schemaVersion": 2, "config": config, "layers": layer_descriptors}), "manifest.v1+json")
     name = f"{NAME}:{source.version}"
     manifest["annotations"] = {
         "org.opencontainers.image.ref.name": name,
         "io.containerd.image.name": f"{REGISTRY}/{name}",
     }
-    paths = [f"blobs/{one['digest'].replace(':', '/')}" for one in (config, *kept)]
-    listed = {
+    paths = [f"blobs/{descriptor['digest'].replace(':', '/')}" for descriptor in (config, *layer_descriptors)]
+    files = {
         "oci-layout": _json({"imageLayoutVersion": "1.0.0"}),
         "index.json": _json({"schemaVersion": 2, "manifests": [manifest]}),
         "manifest.json": _json([{"Config": paths[0], "RepoTags": [name], "Layers": paths[1:]}]),
@@ -99,7 +102,7 @@ def _archive(layers: list[bytes], source: Source) -> bytes:
     }
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as tar:
-        for path, data in sorted(listed.items()):
+        for path, data in sorted(files.items()):
             entry = tarfile.TarInfo(path)
             entry.size, entry.mtime = len(data), source.epoch
             tar.addfile(entry, io.BytesIO(data))

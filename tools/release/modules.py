@@ -35,39 +35,39 @@ def main(target: str, packages: str, names: list[str]) -> None:
     generated: dict[str, CodeType] = {}
     run: Any = exec
 
-    def run_and_keep(code: str | CodeType, *scopes: Any) -> None:
+    def exec_and_record(code: str | CodeType, *scopes: Any) -> None:
         if isinstance(code, str):
             text, code = code, compile(code, "<string>", "exec", dont_inherit=True)
             generated[text] = code
         run(code, *scopes)
 
-    vars(builtins)["exec"] = run_and_keep
+    vars(builtins)["exec"] = exec_and_record
     for name in names:
         importlib.import_module(name)
-    found = modules()
+    entries = modules()
     with open(target, "wb") as file:
-        file.write(packed(found, {text: marshal.dumps(code) for text, code in generated.items()}, patterns()))
+        file.write(pack(entries, {text: marshal.dumps(code) for text, code in generated.items()}, patterns()))
 
 
-def packed(
-    found: dict[str, tuple[str, bool, bytes]],
+def pack(
+    entries: dict[str, tuple[str, bool, bytes]],
     generated: dict[str, bytes],
     compiled: dict[tuple[str | bytes, int], tuple[Any, ...]],
 ) -> bytes:
     """The file's content. Offsets in the table have a fixed width, so the table's size is known in advance."""
-    parts = [code for _, _, code in found.values()] + [marshal.dumps(generated), marshal.dumps(compiled)]
+    parts = [code for _, _, code in entries.values()] + [marshal.dumps(generated), marshal.dumps(compiled)]
 
     def table(start: int) -> bytes:
-        offsets = [start + sum(map(len, parts[:at])) for at in range(len(parts))]
-        places = [(offset, len(part)) for offset, part in zip(offsets, parts, strict=True)]
-        named = zip(found.items(), places, strict=False)
-        told = {name: (path, is_package, *place) for (name, (path, is_package, _)), place in named}
-        return marshal.dumps((told, *places[-2:]))
+        offsets = [start + sum(map(len, parts[:position])) for position in range(len(parts))]
+        spans = [(offset, len(part)) for offset, part in zip(offsets, parts, strict=True)]
+        named = zip(entries.items(), spans, strict=False)
+        index = {name: (path, is_package, *span) for (name, (path, is_package, _)), span in named}
+        return marshal.dumps((index, *spans[-2:]))
 
     size = len(table(0))
-    whole = table(4 + size)
-    assert len(whole) == size
-    return b"".join([size.to_bytes(4, "little"), whole, *parts])
+    encoded_table = table(4 + size)
+    assert len(encoded_table) == size
+    return b"".join([size.to_bytes(4, "little"), encoded_table, *parts])
 
 
 def patterns() -> dict[tuple[str | bytes, int], tuple[Any, ...]]:
@@ -75,16 +75,16 @@ def patterns() -> dict[tuple[str | bytes, int], tuple[Any, ...]]:
     internals: Any = re
     compiler = internals._compiler
 
-    def keep(pattern: str | bytes, flags: int, code: list[int], *groups: Any) -> tuple[Any, ...]:
+    def record_arguments(pattern: str | bytes, flags: int, code: list[int], *groups: Any) -> tuple[Any, ...]:
         return pattern, int(flags), [int(part) for part in code], *groups
 
-    compiler._sre = SimpleNamespace(**{**vars(_sre), "compile": keep})
+    compiler._sre = SimpleNamespace(**{**vars(_sre), "compile": record_arguments})
     return {(pattern, flags): compiler.compile(pattern, flags) for _, pattern, flags in internals._cache}
 
 
 def modules() -> dict[str, tuple[str, bool, bytes]]:
     """All modules that were imported from files in the archive."""
-    found = {}
+    entries = {}
     for name, module in sorted(sys.modules.items()):
         if name in NOT_NEEDED:
             continue
@@ -92,10 +92,10 @@ def modules() -> dict[str, tuple[str, bool, bytes]]:
         if isinstance(loader, SourceFileLoader) and loader.path.startswith(f"{sys.prefix}/"):
             with open(cache_from_source(loader.path), "rb") as file:
                 code = file.read()[HEADER:]
-            found[name] = (os.path.relpath(loader.path, sys.prefix), loader.is_package(name), code)
+            entries[name] = (os.path.relpath(loader.path, sys.prefix), loader.is_package(name), code)
         elif isinstance(loader, ExtensionFileLoader):
-            found[name] = (os.path.relpath(loader.path, sys.prefix), False, b"")
-    return found
+            entries[name] = (os.path.relpath(loader.path, sys.prefix), False, b"")
+    return entries
 
 
 if __name__ == "__main__":

@@ -17,7 +17,7 @@ from . import conda, packing, wheels
 from .archive import COMMANDS
 from .source import ROOT, CannotBuildError, Source
 
-OURS: Final = ROOT / "packaging" / "packages"
+PACKAGING: Final = ROOT / "packaging" / "packages"
 SUMMARY: Final = "etcd in Python, with etcdctl, etcdutl and balsadm"
 DESCRIPTION: Final = """\
 A server that takes the place of etcd, its tools, and balsadm, which backs up and repairs etcd clusters.
@@ -45,8 +45,8 @@ def build(archive: Path, dist: Path, source: Source, kinds: Collection[str] = ("
     with tempfile.TemporaryDirectory(prefix="balsad-packages-") as scratch:
         tree = Path(scratch, "tree")
         _lay_out(archive, tree)
-        made = [_write_deb(tree, dist, source)] if "deb" in kinds else []
-        return made + ([_write_rpm(tree, dist, source, Path(scratch, "rpm"))] if "rpm" in kinds else [])
+        written = [_write_deb(tree, dist, source)] if "deb" in kinds else []
+        return written + ([_write_rpm(tree, dist, source, Path(scratch, "rpm"))] if "rpm" in kinds else [])
 
 
 def _lay_out(archive: Path, tree: Path) -> None:
@@ -54,10 +54,10 @@ def _lay_out(archive: Path, tree: Path) -> None:
     for name in COMMANDS:
         shutil.copy(archive / name, tree / "usr" / "bin" / name)
     shutil.copytree(archive / "lib", tree / "usr" / "lib", symlinks=True)
-    texts = tree / "usr" / "share" / "doc" / "balsad"
-    shutil.copytree(archive / "licenses", texts / "licenses")
-    shutil.copytree(archive / "monitoring", texts / "monitoring")
-    shutil.copyfile(archive / "LICENSE", texts / "copyright")
+    doc_dir = tree / "usr" / "share" / "doc" / "balsad"
+    shutil.copytree(archive / "licenses", doc_dir / "licenses")
+    shutil.copytree(archive / "monitoring", doc_dir / "monitoring")
+    shutil.copyfile(archive / "LICENSE", doc_dir / "copyright")
     units = tree / "usr" / "lib" / "systemd" / "system"
     units.mkdir(parents=True)
     for path in (*archive.glob("systemd/*.service"), *archive.glob("systemd/*.timer")):
@@ -93,20 +93,20 @@ Description: {SUMMARY}
 {"".join(f" {line}{chr(10)}" for line in DESCRIPTION.splitlines())}""",
         "conffiles": "/etc/default/etcd\n",
         "md5sums": "".join(f"{hashlib.md5((tree / path).read_bytes()).hexdigest()}  {path}\n" for path in files),
-        "postinst": f'#!/bin/sh\nset -e\n[ "$1" = configure ] || exit 0\n{(OURS / "install.sh").read_text()}',
-        "prerm": f'#!/bin/sh\nset -e\n[ "$1" = remove ] || exit 0\n{(OURS / "remove.sh").read_text()}',
+        "postinst": f'#!/bin/sh\nset -e\n[ "$1" = configure ] || exit 0\n{(PACKAGING / "install.sh").read_text()}',
+        "prerm": f'#!/bin/sh\nset -e\n[ "$1" = remove ] || exit 0\n{(PACKAGING / "remove.sh").read_text()}',
         "postrm": f"#!/bin/sh\n{RELOAD}\n",
     }
-    with tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as directory:
         for name, text in control.items():
-            Path(folder, name).write_text(text)
-            Path(folder, name).chmod(0o755 if text.startswith("#!") else 0o644)
-        described = packing.tar_bytes(Path(folder), epoch=source.epoch, below="./")
+            Path(directory, name).write_text(text)
+            Path(directory, name).chmod(0o755 if text.startswith("#!") else 0o644)
+        control_tar = packing.tar_bytes(Path(directory), epoch=source.epoch, prefix="./")
     parts = {
         "debian-binary": b"2.0\n",
-        "control.tar.xz": lzma.compress(described),
+        "control.tar.xz": lzma.compress(control_tar),
         # A fast compression preset; the archive is the option for a small download.
-        "data.tar.xz": lzma.compress(preset=3, data=packing.tar_bytes(tree, epoch=source.epoch, below="./")),
+        "data.tar.xz": lzma.compress(preset=3, data=packing.tar_bytes(tree, epoch=source.epoch, prefix="./")),
     }
     path = dist / f"balsad_{source.version}_{machine}.deb"
     path.write_bytes(b"!<arch>\n" + b"".join(_ar_entry(name, data, source.epoch) for name, data in parts.items()))
@@ -120,20 +120,20 @@ def _ar_entry(name: str, data: bytes, epoch: int) -> bytes:
 
 def _write_rpm(tree: Path, dist: Path, source: Source, work: Path) -> Path:
     machine = RPM_MACHINES[conda.machine().go]
-    for one in (tree, *tree.rglob("*")):  # rpmbuild only clamps times later than the release's
-        os.utime(one, (source.epoch, source.epoch), follow_symlinks=False)
+    for entry in (tree, *tree.rglob("*")):  # rpmbuild only clamps times later than the release's
+        os.utime(entry, (source.epoch, source.epoch), follow_symlinks=False)
     values = {
         "VERSION": source.version,
         "ETCD": _etcd_version(),
         "SUMMARY": SUMMARY,
         "DESCRIPTION": DESCRIPTION.rstrip(),
         "TREE": str(tree),
-        "INSTALL": (OURS / "install.sh").read_text().rstrip(),
-        "ADOPT": (OURS / "adopt.sh").read_text().rstrip().replace("%", "%%").replace("${ROOT:-}", ""),
-        "REMOVE": (OURS / "remove.sh").read_text().rstrip(),
+        "INSTALL": (PACKAGING / "install.sh").read_text().rstrip(),
+        "ADOPT": (PACKAGING / "adopt.sh").read_text().rstrip().replace("%", "%%").replace("${ROOT:-}", ""),
+        "REMOVE": (PACKAGING / "remove.sh").read_text().rstrip(),
         "RELOAD": RELOAD,
     }
-    spec = (OURS / "balsad.spec").read_text()
+    spec = (PACKAGING / "balsad.spec").read_text()
     for name, value in values.items():
         spec = spec.replace(f"@{name}@", value)
     work.mkdir()
@@ -141,18 +141,18 @@ def _write_rpm(tree: Path, dist: Path, source: Source, work: Path) -> Path:
     program = shutil.which("rpmbuild") or str(conda.environment("rpm", ["rpm-tools"]) / "bin" / "rpmbuild")
     command = [program, "-bb", "--quiet", "--target", machine, "--define", f"_topdir {work}", str(work / "balsad.spec")]
     wheels.run(command, env=wheels.environment(source))
-    (made,) = work.glob("RPMS/*/*.rpm")
-    path = dist / made.name
-    shutil.copyfile(made, path)
+    (rpm,) = work.glob("RPMS/*/*.rpm")
+    path = dist / rpm.name
+    shutil.copyfile(rpm, path)
     return path
 
 
 def _etcd_version() -> str:
     """The etcd release that a member emulates by default."""
-    asked = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", "from balsad.server.config.versions import ETCD_VERSION; print(ETCD_VERSION)"],
         capture_output=True, text=True, check=False, env={**os.environ, "PYTHONPATH": str(ROOT / "src")},
     )  # fmt: skip
-    if asked.returncode != 0:
-        raise CannotBuildError(f"balsad does not start:\n{asked.stderr}")
-    return asked.stdout.strip()
+    if result.returncode != 0:
+        raise CannotBuildError(f"cannot import balsad to read its etcd version:\n{result.stderr}")
+    return result.stdout.strip()

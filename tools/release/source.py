@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parents[2]
-PACKED: Final = ("src", "tools", "packaging", "docs", "setup.py", "pyproject.toml", "MANIFEST.in")
-TEXTS: Final = ("README.md", "README.zh.md", "LICENSE", "CHANGELOG.md", "requirements-dev.txt")
+SOURCE_PATHS: Final = ("src", "tools", "packaging", "docs", "setup.py", "pyproject.toml", "MANIFEST.in")
+DOCUMENTS: Final = ("README.md", "README.zh.md", "LICENSE", "CHANGELOG.md", "requirements-dev.txt")
 
 
 class CannotBuildError(Exception):
@@ -32,46 +32,46 @@ class Source:
 def read() -> Source:
     """Describe the checkout. All artifacts take their version from `balsad.__version__`."""
     text = (ROOT / "src" / "balsad" / "__init__.py").read_text(encoding="utf-8")
-    found = re.search(r'^__version__ = "(.+)"$', text, re.MULTILINE)
-    assert found, "src/balsad/__init__.py has no __version__"
+    match = re.search(r'^__version__ = "(.+)"$', text, re.MULTILINE)
+    assert match, "src/balsad/__init__.py has no __version__"
     commit = _git("rev-parse", "--short=10", "HEAD")
     if commit and _git("status", "--porcelain", "--untracked-files=no"):
         commit += "+"
     epoch = os.environ.get("SOURCE_DATE_EPOCH") or _git("log", "-1", "--format=%ct") or "1577836800"
-    return Source(found[1], commit, int(epoch))
+    return Source(match[1], commit, int(epoch))
 
 
 def _git(*arguments: str) -> str:
     try:
-        done = subprocess.run(["git", "-C", str(ROOT), *arguments], capture_output=True, text=True, check=False)
+        result = subprocess.run(["git", "-C", str(ROOT), *arguments], capture_output=True, text=True, check=False)
     except FileNotFoundError:
         return ""
-    return done.stdout.strip() if done.returncode == 0 else ""
+    return result.stdout.strip() if result.returncode == 0 else ""
 
 
 def files() -> list[Path]:
     """The source files, relative to the root: those tracked by git or, without git, all except build output."""
-    tracked = _git("ls-files", "-z", "--", *PACKED, *TEXTS)
+    tracked = _git("ls-files", "-z", "--", *SOURCE_PATHS, *DOCUMENTS)
     if tracked:
         return sorted(path for path in map(Path, tracked.split("\0")) if (ROOT / path).is_file())
-    found = [ROOT / name for name in TEXTS]
-    found += [path for name in PACKED for path in [ROOT / name, *(ROOT / name).rglob("*")]]
-    leftovers = ("__pycache__", ".egg-info", ".so")
+    candidates = [ROOT / name for name in DOCUMENTS]
+    candidates += [path for name in SOURCE_PATHS for path in [ROOT / name, *(ROOT / name).rglob("*")]]
+    build_output = ("__pycache__", ".egg-info", ".so")
     return sorted(
         path.relative_to(ROOT)
-        for path in found
-        if path.is_file() and not any(part.endswith(leftovers) for part in path.parts)
+        for path in candidates
+        if path.is_file() and not any(part.endswith(build_output) for part in path.parts)
     )
 
 
 def copy_to(target: Path) -> None:
     """Make `target` a copy of the source. Unchanged files keep their timestamps, so builds there are incremental."""
-    wanted = files()
+    source_files = files()
     for path in sorted(target.rglob("*"), reverse=True):
-        inside = path.relative_to(target)
-        if inside.parts[0] in (*PACKED, *TEXTS) and path.is_file() and inside not in wanted:
+        relative = path.relative_to(target)
+        if relative.parts[0] in (*SOURCE_PATHS, *DOCUMENTS) and path.is_file() and relative not in source_files:
             path.unlink()
-    for path in wanted:
+    for path in source_files:
         copy, original = target / path, ROOT / path
         if not copy.is_file() or copy.read_bytes() != original.read_bytes():
             copy.parent.mkdir(parents=True, exist_ok=True)
@@ -81,8 +81,8 @@ def copy_to(target: Path) -> None:
 
 def digest(*patterns: str) -> str:
     """A hash of the source files below these paths."""
-    summed = hashlib.sha256()
+    sha256 = hashlib.sha256()
     for path in files():
         if str(path).startswith(patterns):
-            summed.update(f"{path}\0".encode() + (ROOT / path).read_bytes())
-    return summed.hexdigest()[:16]
+            sha256.update(f"{path}\0".encode() + (ROOT / path).read_bytes())
+    return sha256.hexdigest()[:16]

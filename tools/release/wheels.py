@@ -24,8 +24,8 @@ GLIBC: Final = "2_17"
 
 def build(source: Source, dist: Path) -> list[Path]:
     """Write all wheels and the sdist."""
-    made = [_copy(compiled(source, python), dist) for python in PYTHONS]
-    return [*made, *pure(source, dist)]
+    written = [_copy(compiled(source, python), dist) for python in PYTHONS]
+    return [*written, *pure(source, dist)]
 
 
 def pure(source: Source, dist: Path) -> list[Path]:
@@ -37,8 +37,8 @@ def pure(source: Source, dist: Path) -> list[Path]:
         variables = {**environment(source), "BALSAD_COMPILE": "0"}
         for arguments in (["bdist_wheel"], ["sdist", "--formats=tar"]):
             run([sys.executable, "setup.py", "-q", *arguments, "-d", scratch], cwd=work, env=variables)
-        made = [_copy(path, dist) for path in Path(scratch).glob("*.whl")]
-        return made + [_sorted_sdist(path, dist, source) for path in Path(scratch).glob("*.tar")]
+        written = [_copy(path, dist) for path in Path(scratch).glob("*.whl")]
+        return written + [_sorted_sdist(path, dist, source) for path in Path(scratch).glob("*.tar")]
 
 
 def _copy(wheel: Path, dist: Path) -> Path:
@@ -47,10 +47,10 @@ def _copy(wheel: Path, dist: Path) -> Path:
 
 def _sorted_sdist(path: Path, dist: Path, source: Source) -> Path:
     """Repack the sdist reproducibly, because setuptools writes the build time into it."""
-    with tempfile.TemporaryDirectory() as folder, tarfile.open(path) as tar:
-        tar.extractall(folder, filter="data")
+    with tempfile.TemporaryDirectory() as directory, tarfile.open(path) as tar:
+        tar.extractall(directory, filter="data")
         packed = dist / f"{path.name}.gz"
-        packed.write_bytes(packing.gzipped(packing.tar_bytes(Path(folder), epoch=source.epoch)))
+        packed.write_bytes(packing.compress_gzip(packing.tar_bytes(Path(directory), epoch=source.epoch)))
         return packed
 
 
@@ -67,14 +67,14 @@ def compiled(source: Source, python: str) -> Path:
         "tools/launcher",
         "tools/upgrade",
     )
-    kept = conda.cache() / "wheels" / f"{tag}-{source.commit or 'unknown'}-{sources}"
+    cached = conda.cache() / "wheels" / f"{tag}-{source.commit or 'unknown'}-{sources}"
     with _lock(tag):
-        if not kept.is_dir():
+        if not cached.is_dir():
             program = interpreter(python)
             if not any(program.parent.glob("mypy")):
                 run([str(program), "-m", "pip", "install", "-q", *_build_requirements()])
-            _build(source, program, tag, kept)
-    (wheel,) = kept.glob("*.whl")
+            _build(source, program, tag, cached)
+    (wheel,) = cached.glob("*.whl")
     return wheel
 
 
@@ -98,14 +98,14 @@ def _build_requirements() -> list[str]:
     return ["setuptools>=77", "mypy", "-c", str(ROOT / "requirements-dev.txt")]
 
 
-def _build(source: Source, interpreter: Path, tag: str, kept: Path) -> None:
+def _build(source: Source, interpreter: Path, tag: str, cached: Path) -> None:
     """Compile in a persistent directory, so that the next build compiles only what has changed."""
     work = conda.cache() / "build" / tag
     work.mkdir(parents=True, exist_ok=True)
     copy_to(work)
     compiler = " ".join(conda.compiler())
-    tools_used = {"CC": compiler, "LDSHARED": f"{compiler} -pthread -shared"}
-    variables = {**environment(source), **tools_used, "BALSAD_COMPILE": "1"}
+    compiler_variables = {"CC": compiler, "LDSHARED": f"{compiler} -pthread -shared"}
+    variables = {**environment(source), **compiler_variables, "BALSAD_COMPILE": "1"}
     setup = [str(interpreter), "setup.py", "-q"]
     print(f"wheel {tag}: compiling", flush=True)
     run([*setup, "build"], cwd=work, env=variables)
@@ -113,13 +113,13 @@ def _build(source: Source, interpreter: Path, tag: str, kept: Path) -> None:
     shutil.rmtree(raw, ignore_errors=True)
     run([*setup, "bdist_wheel", "--skip-build", "-d", str(raw)], cwd=work, env=variables)
     (wheel,) = raw.glob("*.whl")
-    made = kept.with_name(f"{kept.name}.new")
-    shutil.rmtree(made, ignore_errors=True)
+    staging = cached.with_name(f"{cached.name}.new")
+    shutil.rmtree(staging, ignore_errors=True)
     tools = conda.compilers() / "bin"
     variables["PATH"] = f"{tools}{os.pathsep}{variables['PATH']}"
     platform = f"manylinux_{GLIBC}_{conda.machine().kernel}"
-    run([str(tools / "auditwheel"), "repair", "--plat", platform, "-w", str(made), str(wheel)], env=variables)
-    made.rename(kept)
+    run([str(tools / "auditwheel"), "repair", "--plat", platform, "-w", str(staging), str(wheel)], env=variables)
+    staging.rename(cached)
 
 
 def pip() -> list[str]:
@@ -129,11 +129,11 @@ def pip() -> list[str]:
 
 def environment(source: Source) -> dict[str, str]:
     """Environment variables for a release build. The hash seed is fixed because output depends on set order."""
-    told = {"SOURCE_DATE_EPOCH": str(source.epoch), "BALSAD_COMMIT": source.commit, "PYTHONHASHSEED": "0"}
-    return {**os.environ, **told}
+    fixed = {"SOURCE_DATE_EPOCH": str(source.epoch), "BALSAD_COMMIT": source.commit, "PYTHONHASHSEED": "0"}
+    return {**os.environ, **fixed}
 
 
 def run(command: list[str], *, cwd: Path = ROOT, env: dict[str, str] | None = None) -> None:
-    done = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise CannotBuildError(f"{' '.join(command)} failed:\n{(done.stdout + done.stderr)[-4000:]}")
+    result = subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise CannotBuildError(f"{' '.join(command)} failed:\n{(result.stdout + result.stderr)[-4000:]}")

@@ -14,7 +14,7 @@ from bench import h2load, load, single
 from bench.connection import LoadError, call
 from bench.cpu import Meter
 from bench.load import Load, Request, Target
-from bench.setting import Generate
+from bench.settings import Generate
 from bench.workloads import PUT_ONE, RANGE_LINEARIZABLE, VALUE, Workload, stored_key
 from tests.kit.fakes.misbehaving_member import LyingMember
 
@@ -27,15 +27,15 @@ GENERATORS = [
 
 @pytest.fixture
 def member() -> Iterator[LyingMember]:
-    with LyingMember() as one:
+    with LyingMember() as fake:
         for number in range(1000):
-            one.keys[stored_key(number)] = VALUE
-        yield one
+            fake.keys[stored_key(number)] = VALUE
+        yield fake
 
 
 def measure(generate: Generate, workload: Workload, member: LyingMember) -> dict[str, float]:
-    setting: Any = type("Setting", (), {"generate": staticmethod(generate), "seconds": 0.3})
-    return dict(single.measure(setting, workload, [Target(member.address, 2, 3)], []))
+    settings: Any = type("Settings", (), {"generate": staticmethod(generate), "seconds": 0.3})
+    return dict(single.measure(settings, workload, [Target(member.address, 2, 3)], []))
 
 
 @pytest.mark.parametrize("generate", GENERATORS)
@@ -48,62 +48,62 @@ def test_bench_honest_member_is_measured(member: LyingMember, generate: Generate
 
 
 @pytest.mark.parametrize("generate", GENERATORS)
-def test_bench_lost_puts_are_found(member: LyingMember, generate: Generate) -> None:
+def test_bench_lost_puts_are_detected(member: LyingMember, generate: Generate) -> None:
     member.loses = True
 
-    with pytest.raises(LoadError, match="made 0 revisions"):
+    with pytest.raises(LoadError, match="created 0 revisions"):
         measure(generate, PUT_ONE, member)
 
 
 @pytest.mark.parametrize("generate", GENERATORS)
 @pytest.mark.parametrize("workload", [PUT_ONE, RANGE_LINEARIZABLE], ids=lambda workload: workload.kind)
-def test_bench_refused_calls_are_found(member: LyingMember, generate: Generate, workload: Workload) -> None:
-    """h2load does not look at grpc-status: the answers it saw are too short."""
+def test_bench_refused_calls_are_detected(member: LyingMember, generate: Generate, workload: Workload) -> None:
+    """h2load ignores grpc-status, so failures show as responses that are too short."""
     member.refuses_every = 7
 
-    with pytest.raises(LoadError, match=r"calls failed|answers of|made \d+ revisions|not today"):
+    with pytest.raises(LoadError, match=r"calls failed|responses of|created \d+ revisions|not today"):
         measure(generate, workload, member)
 
 
 @pytest.mark.parametrize("generate", GENERATORS)
-def test_bench_wrong_answers_are_found(member: LyingMember, generate: Generate) -> None:
+def test_bench_wrong_responses_are_detected(member: LyingMember, generate: Generate) -> None:
     member.empties = True
 
-    with pytest.raises(LoadError, match="a wrong answer"):
+    with pytest.raises(LoadError, match="wrong response"):
         measure(generate, RANGE_LINEARIZABLE, member)
 
 
-def test_bench_answers_that_become_short_under_load_are_found() -> None:
-    found = Load(done=1000, failed=0, seconds=1.0, p50_s=0.1, p99_s=0.1, answer_bytes=40.0)
+def test_bench_responses_that_become_short_under_load_are_detected() -> None:
+    result = Load(done=1000, failed=0, seconds=1.0, p50_s=0.1, p99_s=0.1, response_bytes=40.0)
 
-    with pytest.raises(LoadError, match="answers of 40 bytes instead of 300"):
-        RANGE_LINEARIZABLE.judge(found, 300, 0)
+    with pytest.raises(LoadError, match="responses of 40 bytes instead of 300"):
+        RANGE_LINEARIZABLE.validate(result, 300, 0)
 
 
-def test_bench_reads_that_write_are_found() -> None:
-    found = Load(done=1000, failed=0, seconds=1.0, p50_s=0.1, p99_s=0.1, answer_bytes=300.0)
+def test_bench_reads_that_write_are_detected() -> None:
+    result = Load(done=1000, failed=0, seconds=1.0, p50_s=0.1, p99_s=0.1, response_bytes=300.0)
 
-    with pytest.raises(LoadError, match="made 1 revisions"):
-        RANGE_LINEARIZABLE.judge(found, 300, 1)
+    with pytest.raises(LoadError, match="created 1 revisions"):
+        RANGE_LINEARIZABLE.validate(result, 300, 1)
 
 
 def test_bench_every_body_is_sent_once(member: LyingMember) -> None:
     bodies = [rpc.PutRequest(key=b"%d" % number).SerializeToString() for number in range(101)]
 
-    found = load.send_all(Request(PUT_ONE.request.path, bodies), Target(member.address, 3, 5), Meter([]))
+    result = load.send_all(Request(PUT_ONE.request.path, bodies), Target(member.address, 3, 5), Meter([]))
 
-    assert found.done == 101
+    assert result.done == 101
     assert {b"%d" % number for number in range(101)} <= member.keys.keys()
 
 
-def test_bench_a_server_that_ends_is_an_error(member: LyingMember) -> None:
+def test_bench_stopped_server_is_an_error(member: LyingMember) -> None:
     member.stop()
 
     with pytest.raises(LoadError):
         load.generate(PUT_ONE.request, [Target(member.address, 1, 1)], 0.1, Meter([]))
 
 
-def test_bench_long_messages_keep_within_the_windows_of_the_server() -> None:
+def test_bench_long_messages_respect_the_flow_control_windows() -> None:
     """grpcio's server gives a stream 64 KiB at first; it drops a client that sends more."""
     sizes: list[int] = []
 
@@ -116,17 +116,17 @@ def test_bench_long_messages_keep_within_the_windows_of_the_server() -> None:
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
     try:
-        answer = call(f"127.0.0.1:{port}", "/a.B/C", b"x" * 1_000_000)
-        found = load.send_all(Request("/a.B/C", [b"y" * 200_000] * 8), Target(f"127.0.0.1:{port}", 1, 4), Meter([]))
+        response = call(f"127.0.0.1:{port}", "/a.B/C", b"x" * 1_000_000)
+        result = load.send_all(Request("/a.B/C", [b"y" * 200_000] * 8), Target(f"127.0.0.1:{port}", 1, 4), Meter([]))
     finally:
         server.stop(None)
 
-    assert answer == b"x" * 300_000
-    assert found.done == 8
+    assert response == b"x" * 300_000
+    assert result.done == 8
     assert sizes == [1_000_000] + [200_000] * 8
 
 
-def test_bench_shares_of_h2load_are_the_whole() -> None:
+def test_bench_h2load_shares_cover_all_connections() -> None:
     shares = h2load._shares([Target("a", 10, 10), Target("b", 2, 10)], 4)
 
     assert [share.connections for share in shares] == [2, 3, 2, 3, 1, 1]

@@ -11,25 +11,25 @@ from bench import page, published
 from bench.contenders import ROOT
 from bench.figures import FIGURES, Row
 from bench.report import json_line
-from bench.run import chosen, conditions_of, parse_arguments
+from bench.run import describe_conditions, parse_arguments, select_cells
 
-CONDITIONS = conditions_of(parse_arguments([]))
+CONDITIONS = describe_conditions(parse_arguments([]))
 
 
-def result(cell: str, form: str, ours: float, **conditions: object) -> str:
+def result(cell: str, build: str, ours: float, **conditions: object) -> str:
     """A line of a run in which each of etcd's figures is 100."""
     group, _, name = cell.partition(": ")
-    row = Row(group, name, form, [dict.fromkeys(FIGURES, ours)], [dict.fromkeys(FIGURES, 100.0)], ())
+    row = Row(group, name, build, [dict.fromkeys(FIGURES, ours)], [dict.fromkeys(FIGURES, 100.0)], ())
     return json_line(row, CONDITIONS | conditions)
 
 
 def complete_run() -> list[str]:
-    forms = (("uncompiled", 770.0), ("compiled", 880.0))
-    return [result(cell, form, ours) for cell in sorted(published.CELLS) for form, ours in forms]
+    builds = (("uncompiled", 770.0), ("compiled", 880.0))
+    return [result(cell, build, ours) for cell in sorted(published.CELLS) for build, ours in builds]
 
 
 def test_every_published_cell_can_be_measured() -> None:
-    assert {f"{cell.group}: {cell.name}" for cell in chosen(parse_arguments(["--published"]))} == published.CELLS
+    assert {f"{cell.group}: {cell.name}" for cell in select_cells(parse_arguments(["--published"]))} == published.CELLS
 
 
 def test_page_chart_and_readmes_show_the_run() -> None:

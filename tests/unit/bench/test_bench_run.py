@@ -11,7 +11,7 @@ import pytest
 from bench.run import GROUPS, main
 
 
-def test_bench_cells_have_names_of_their_own() -> None:
+def test_bench_cells_have_unique_names() -> None:
     names = [(cell.group, cell.name) for group in GROUPS.values() for cell in group(False)]
 
     assert len(names) == len(set(names)) > 40
@@ -30,12 +30,12 @@ def test_bench_list_names_what_would_be_measured(capsys: pytest.CaptureFixture[s
 def test_bench_measures_both_servers(tmp_path: Path, capsys: pytest.CaptureFixture[str], flags: list[str]) -> None:
     status = main(["--quick", "--seconds=0.2", "--keys=2000", "--json", f"--dir={tmp_path}", *flags])
 
-    found = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+    rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert status == 0
-    assert [one["form"] for one in found] == ["uncompiled"]
-    for one in found:
-        assert all(figure["ours"] >= 0 and figure["etcd"] >= 0 for figure in one["figures"].values())
-        assert one["bars"]
+    assert [row["form"] for row in rows] == ["uncompiled"]
+    for row in rows:
+        assert all(figure["ours"] >= 0 and figure["etcd"] >= 0 for figure in row["figures"].values())
+        assert row["bars"]
     assert not list(tmp_path.iterdir()), "data dirs are left behind"
 
 

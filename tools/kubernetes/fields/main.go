@@ -1,9 +1,9 @@
-// Command fields writes down how Kubernetes' objects lie in etcd: for each kind its fields, with number, type and the
-// name that JSON gives them. It reads them off the struct tags of the published Go types.
+// Command fields records how Kubernetes objects are stored in etcd: the fields of each kind, with number, type and
+// JSON name. It reads them from the struct tags of the published Go types.
 //
 //	go run ./fields ../../src/balsad/balsadm/k8s/fields.json.gz
 //
-// What it writes is explained in src/balsad/balsadm/k8s/fields.py, which reads it.
+// The output format is described in src/balsad/balsadm/k8s/fields.py, which reads it.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	"balsad/tools/kubernetes/scheme"
 )
 
-// Types whose JSON is made by hand, each with a reader of its own in src/balsad/balsadm/k8s/values.py.
+// Types with a custom JSON encoding; each has its own decoder in src/balsad/balsadm/k8s/values.py.
 var byHand = map[string]string{
 	"k8s.io/apimachinery/pkg/apis/meta/v1.Time":       "time",
 	"k8s.io/apimachinery/pkg/apis/meta/v1.MicroTime":  "microtime",
@@ -64,7 +64,7 @@ func main() {
 	fmt.Printf("%d kinds, %d messages\n", len(made.Kinds), len(made.Types))
 }
 
-// message gives the number of a struct in the table, and adds it if it is new.
+// message returns the index of a struct in the table, and adds it if it is new.
 func (t *table) message(goType reflect.Type) int {
 	if at, ok := t.known[goType]; ok {
 		return at
@@ -99,7 +99,7 @@ func (t *table) message(goType reflect.Type) int {
 	return at
 }
 
-// shape says what a field holds.
+// shape describes the type of a field.
 func (t *table) shape(goType reflect.Type) string {
 	name := goType.PkgPath() + "." + goType.Name()
 	if strings.HasPrefix(goType.PkgPath(), "k8s.io/apiextensions-apiserver/") {

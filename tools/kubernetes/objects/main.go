@@ -1,5 +1,5 @@
-// Command objects makes test data: each object of a YAML file as Kubernetes stores it in etcd, beside the YAML that
-// kubectl shows of it.
+// Command objects generates test data: each object of a YAML file as Kubernetes stores it in etcd, with the YAML that
+// kubectl prints for it.
 //
 //	go run ./objects objects/objects.yaml ../../tests/unit/balsadm/k8s/objects.json
 package main
@@ -95,7 +95,7 @@ func encode(known *runtime.Scheme, decoder runtime.Decoder, document []byte) (*s
 	return &stored{Kind: named.Kind, Value: value.Bytes(), YAML: string(shown), Free: free.Bytes()}, nil
 }
 
-// show does what the API server and kubectl add to and take from a stored object.
+// show adds and removes the fields of a stored object as the API server and kubectl do.
 func show(asJSON []byte) ([]byte, error) {
 	var whole map[string]any
 	if err := yaml.Unmarshal(asJSON, &whole); err != nil {

@@ -1,4 +1,4 @@
-// Package scheme knows every kind that Kubernetes keeps in etcd.
+// Package scheme registers every kind that Kubernetes stores in etcd.
 package scheme
 
 import (
@@ -64,7 +64,7 @@ import (
 	apiregistrationv1beta1 "k8s.io/kube-aggregator/pkg/apis/apiregistration/v1beta1"
 )
 
-// New makes a scheme with all of them.
+// New returns a scheme with all kinds registered.
 func New() *runtime.Scheme {
 	made := runtime.NewScheme()
 	for _, add := range []func(*runtime.Scheme) error{
