@@ -50,11 +50,11 @@ class Pusher(Connection):
         self.left = 0
         self._ends[f"connection: {reason}"] += 1
 
-    def _judge(self, block: bytes) -> bool:
+    def _check_trailers(self, block: bytes) -> bool:
         for text in REFUSALS:
             if text.encode() in block:
                 self._ends[text] += 1
-        return super()._judge(block)
+        return super()._check_trailers(block)
 
 
 def resident_mib(member: Member) -> int:
