@@ -35,6 +35,11 @@ NAME: Final = "pipeline"
 class PostRefusedError(Exception):
     """The other member refused a post."""
 
+    def __init__(self, message: str = "", response_text: str = "") -> None:
+        super().__init__(message)
+        self.response_text = response_text
+        """The other member's explanation, if `message` does not include it."""
+
 
 async def post(link: Link, path: str, send: Callable[[Url], Awaitable[HttpResponse]]) -> None:
     """Post to the URL that worked last. After a failure the next post uses the next URL.
@@ -58,7 +63,7 @@ def _check_response(link: Link, response: HttpResponse, where: str) -> None:
         link.transport.backend.on_removed()
         raise PostRefusedError(REMOVED)
     if status != 412:
-        raise PostRefusedError(f'unexpected http status {reason(status)} while posting to "{where}"')
+        raise PostRefusedError(f'unexpected http status {reason(status)} while posting to "{where}"', response.text)
     text = response.text
     if text == INCOMPATIBLE_VERSION:
         log.error("request sent was ignored by peer", extra={"remote-peer-id": link.peer_name})

@@ -2,6 +2,9 @@
 
     u64 length, raftpb.Message (MsgSnap)   the bytes of the bbolt file
 
+Raft sends a member nothing but heartbeats until the result of its snapshot is reported, and retries a failure with the
+next heartbeat. To back off, the sender therefore delays the report of a failure. The database is closed meanwhile.
+
 Source: etcd rafthttp snapshot_sender.go.
 """
 
@@ -11,10 +14,12 @@ import asyncio
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final
 
+from balsad.base.go.durations import format_seconds
 from balsad.base.go.sizes import human_bytes
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.codec import frame_message
 from balsad.server.peer.pipeline import PostRefusedError, post
+from balsad.server.peer.snapshot_backoff import SnapshotBackoff
 from balsad.server.raft.messages import Message
 from balsad.server.storage import StorageError
 from balsad.server.transport.http1_client import RequestFailedError, go_error
@@ -32,6 +37,7 @@ RESPONSE_S_MAX: Final = 600.0
 """Timeout for the response, before which the other member syncs the file to its disk."""
 NAME: Final = "sendMsgSnap"
 PATH: Final = "/raft/snapshot"
+REMOTE_ERROR_CHARS_MAX: Final = 500
 
 
 class SnapshotSender:
@@ -40,12 +46,14 @@ class SnapshotSender:
     def __init__(self, link: Link) -> None:
         self._link = link
         self._tasks = TaskSet()
+        self._backoff = SnapshotBackoff()
+        self._delayed_report: asyncio.TimerHandle | None = None
 
     def send(self, message: Message, db: DbSnapshot) -> None:
         """Send a snapshot and report the result; `db` is closed at the end."""
         counts = self._link.counts
-        if counts.snapshot_sends_in_flight:
-            # Raft continues when the result of the snapshot in progress is reported.
+        if counts.snapshot_sends_in_flight or self._delayed_report is not None:
+            # Raft continues when the result of the earlier snapshot is reported.
             db.close()
             return
         counts.snapshot_sends_in_flight += 1
@@ -58,6 +66,8 @@ class SnapshotSender:
 
     def stop(self) -> None:
         self._tasks.stop()
+        if self._delayed_report is not None:
+            self._delayed_report.cancel()
 
     async def wait_closed(self) -> None:
         await self._tasks.wait()
@@ -80,20 +90,40 @@ class SnapshotSender:
         try:
             await self._post(frame, db)
         except (RequestFailedError, PostRefusedError, StorageError, OSError) as error:
-            text = go_error(error)
-            log.warning("failed to send database snapshot", extra={**fields, "error": text})
-            link.status.deactivate(NAME, "post", text)
-            counts.send_failures += 1
-            counts.snapshot_send_failures += 1
-            transport.report_unreachable(link.peer_id)
-            transport.report_snapshot(link.peer_id, False)
+            self._on_failure(error, begun, fields)
         else:
+            self._backoff.reset()
             link.status.activate()
             transport.report_snapshot(link.peer_id, True)
             log.info("sent database snapshot", extra=fields)
             counts.bytes_sent += size
             counts.snapshot_sends += 1
             transport.observe_snapshot_send(link.peer_id, loop.time() - begun)
+
+    def _on_failure(self, error: Exception, started_at: float, fields: dict[str, object]) -> None:
+        """Log and count a failed attempt, and report it to raft when the next attempt is due."""
+        loop = asyncio.get_running_loop()
+        link = self._link
+        delay_s = self._backoff.record_failure(started_at=started_at, failed_at=loop.time())
+        text = go_error(error)
+        details: dict[str, object] = {"error": text}
+        if isinstance(error, PostRefusedError) and error.response_text:
+            details["remote-error"] = error.response_text[:REMOTE_ERROR_CHARS_MAX]
+        details["consecutive-failures"] = self._backoff.failures
+        details["retry-after"] = format_seconds(round(delay_s, 3))
+        log.warning("failed to send database snapshot", extra={**fields, **details})
+        link.status.deactivate(NAME, "post", text)
+        link.counts.send_failures += 1
+        link.counts.snapshot_send_failures += 1
+        link.transport.report_unreachable(link.peer_id)
+        if delay_s:
+            self._delayed_report = loop.call_later(delay_s, self._report_failure)
+        else:
+            self._report_failure()
+
+    def _report_failure(self) -> None:
+        self._delayed_report = None
+        self._link.transport.report_snapshot(self._link.peer_id, False)
 
     async def _post(self, frame: bytes, db: DbSnapshot) -> None:
         client = self._link.transport.client
