@@ -49,13 +49,16 @@ def test_timers_fire_in_order_and_can_be_cancelled() -> None:
 
 def test_a_cancelled_timer_that_is_due_does_not_hold_up_the_next() -> None:
     loop = SmallLoop()
+    fired: list[str] = []
 
     async def main() -> None:
-        for _ in range(5):
-            loop.call_later(0, print).cancel()
+        for number in range(5):
+            loop.call_later(0, fired.append, "cancelled").cancel()
             await sleep(loop, 0.001)
+            fired.append(f"timer {number}")
 
     loop.run(main())
+    assert fired == [f"timer {number}" for number in range(5)]
 
 
 def test_a_cancelled_task_cleans_up_and_says_so() -> None:

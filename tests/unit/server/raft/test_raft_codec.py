@@ -253,24 +253,27 @@ def test_unknown_fields_are_skipped(entry: Entry, noise: bytes) -> None:
     assert decode_entry(unknown + encode_entry(entry) + unknown) == entry
 
 
-DECODERS = [
-    decode_entry,
-    decode_hard_state,
-    decode_conf_state,
-    decode_snapshot,
-    decode_conf_change,
-    decode_conf_change_v2,
-    decode_message,
-]
+ENCODERS: dict[Any, Any] = {
+    decode_entry: encode_entry,
+    decode_hard_state: encode_hard_state,
+    decode_conf_state: encode_conf_state,
+    decode_snapshot: encode_snapshot,
+    decode_conf_change: encode_conf_change,
+    decode_conf_change_v2: encode_conf_change_v2,
+    decode_message: encode_message,
+}
+DECODERS = list(ENCODERS)
 
 
 @given(st.binary(max_size=60), st.sampled_from(DECODERS))
 def test_any_bytes_are_read_or_refused(noise: bytes, decode: Any) -> None:
-    """No exception but WireError, whatever arrives."""
+    """Arbitrary input raises WireError, or decodes to a value that survives a round trip."""
     try:
-        decode(noise)
+        decoded = decode(noise)
     except WireError:
-        pass
+        return
+    encode = ENCODERS[decode]
+    assert encode(decode(encode(decoded))) == encode(decoded)
 
 
 @given(messages.filter(lambda message: bool(message.entries)), st.data())

@@ -92,11 +92,19 @@ def test_a_premature_end_of_the_connection_is_reported(end: int) -> None:
         reader.feed_eof()
 
 
-@given(data=st.binary(max_size=300))
-def test_garbage_fails_only_the_response(data: bytes) -> None:
-    reader = AnswerReader()
+def read_chunked(*pieces: bytes) -> tuple[bytes, bytes] | None:
+    """The body and the surplus of a chunked response that ends after `pieces`; None if it is rejected."""
     try:
-        reader.feed(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + data)
+        reader, body = read(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", *pieces)
         reader.feed_eof()
     except BrokenAnswerError:
-        pass
+        return None
+    assert reader.is_complete
+    return body, reader.surplus
+
+
+@given(data=st.binary(max_size=300))
+def test_garbage_fails_only_the_response(data: bytes) -> None:
+    """Garbage raises only BrokenAnswerError, however it is split, and does not affect the next response."""
+    assert read_chunked(data) == read_chunked(*(bytes([byte]) for byte in data))
+    assert read_chunked(b"3\r\nabc\r\n0\r\n\r\n", data) == (b"abc", data)
