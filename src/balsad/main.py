@@ -68,6 +68,8 @@ from balsad.server.transport.ports import bind, listen
 from balsad.server.transport.tls.expiry import export_expiry
 
 if TYPE_CHECKING:
+    from balsad.server.api.audit.recorder import Recorder
+    from balsad.server.api.tracing.calls import Tracing
     from balsad.server.env import Env
     from balsad.server.transport import ServerTls
 
@@ -107,12 +109,7 @@ async def run(
             servers = _Servers(config, stack)
             if config.memory_mlock:
                 _lock_memory()
-            recorder = open_recorder(config, env.clock)
-            if recorder is not None:
-                stack.callback(recorder.close)
-            tracing = open_tracing(config)
-            if tracing is not None:
-                stack.callback(tracing.close)
+            recorder, tracing = _open_audit_and_tracing(config, env, stack)
             tls = client_tls(config, env)
             config = find_level(await _find_initial_cluster(config, env), env.disk)
             peer_tls = _start_log(config, env)
@@ -142,17 +139,9 @@ async def run(
             if tracing is not None:
                 tracing.trace(servers.grpc, config.level)
             if config.listen_ui_urls:
-                from balsad.balsadm.ui.in_member import open_pages
-
-                stack.callback(open_pages(servers.ui, config, servers.grpc, member.metrics, member.auth))
+                _mount_ui(member, servers, stack)
             await stack.enter_async_context(_ended(member, peers, servers))
-            await servers.serve_peers()
-            if config.initial_corrupt_check and not member.booted.is_new:
-                await peers.corruption.check_start()
-            published: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            _log_urls(config, member)
-            member.start(lambda: published.set_result(None))
-            await outcome.wait(published)
+            await _join_cluster(member, peers, servers, outcome)
             if not outcome.is_removed:
                 log.info("ready to serve client requests")
                 await servers.serve_clients(tls)
@@ -337,6 +326,19 @@ def _lock_memory() -> None:
         raise StartError(f"mlock error: {reason_of(error)}; {cure}") from None
 
 
+def _open_audit_and_tracing(
+    config: ServerConfig, env: Env, stack: contextlib.AsyncExitStack
+) -> tuple[Recorder | None, Tracing | None]:
+    """Open the audit log and the trace exporter, if they are configured; `stack` closes them."""
+    recorder = open_recorder(config, env.clock)
+    if recorder is not None:
+        stack.callback(recorder.close)
+    tracing = open_tracing(config)
+    if tracing is not None:
+        stack.callback(tracing.close)
+    return recorder, tracing
+
+
 def _start_log(config: ServerConfig, env: Env) -> PeerTls | None:
     """Log the start; returns the TLS settings for other members."""
     initialized = env.disk.is_dir(config.member_dir)
@@ -364,6 +366,24 @@ async def _ask_others(config: ServerConfig, env: Env, asker: PeerClient) -> Exis
     if config.force_new_cluster:
         await warn_of_running(config, env.disk, asker)
     return await find_cluster(config, asker) if needs_existing(config, env) else None
+
+
+def _mount_ui(member: Member, servers: _Servers, stack: contextlib.AsyncExitStack) -> None:
+    """Add the handlers of the web UI; `stack` closes them."""
+    from balsad.balsadm.ui.in_member import open_pages
+
+    stack.callback(open_pages(servers.ui, member.config, servers.grpc, member.metrics, member.auth))
+
+
+async def _join_cluster(member: Member, peers: MemberPeers, servers: _Servers, outcome: _Outcome) -> None:
+    """Serve other members and start raft; returns when the member has published its attributes or was removed."""
+    await servers.serve_peers()
+    if member.config.initial_corrupt_check and not member.booted.is_new:
+        await peers.corruption.check_start()
+    published: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    _log_urls(member.config, member)
+    member.start(lambda: published.set_result(None))
+    await outcome.wait(published)
 
 
 def _take_process(member: Member) -> None:

@@ -112,16 +112,22 @@ def grpc_families(
     `minor`: the methods of etcd 3.`minor` are reported even before their first call.
     """
     known = _ZERO_LABELS if minor < 7 else {**_ZERO_LABELS, _RANGE_STREAM: _labels(*_RANGE_STREAM)}
+    counted = list(methods)
+    families = [*_call_families(counted, known), *_traffic_families(counted)]
+    if handling is not None:
+        families.append(_duration_family(handling, known))
+    return families
+
+
+def _call_families(methods: list[MethodCounts], known: Mapping[tuple[str, str], Labels]) -> list[Family]:
+    """Counters of calls and messages. The `known` methods are reported even before their first call."""
     started: list[Sample] = []
     handled: list[Sample] = []
     received: list[Sample] = []
     sent: list[Sample] = []
-    bytes_in = bytes_out = 0
     seen: set[tuple[str, str]] = set()
     for method in methods:
         key = (method.service, method.name)
-        bytes_in += method.bytes_in
-        bytes_out += method.bytes_out
         if key not in known and not method.started:
             continue
         seen.add(key)
@@ -141,7 +147,7 @@ def grpc_families(
             received.append((labels, 0))
             sent.append((labels, 0))
             handled += [((("grpc_code", code), *labels), 0) for code in CODES]
-    families = [
+    return [
         Family("grpc_server_started_total", "counter", "Total number of RPCs started on the server.", started),
         Family(
             "grpc_server_handled_total",
@@ -161,32 +167,37 @@ def grpc_families(
             "Total number of gRPC stream messages sent by the server.",
             sent,
         ),
+    ]
+
+
+def _traffic_families(methods: list[MethodCounts]) -> list[Family]:
+    """Counters of the bytes of all methods together."""
+    return [
         single(
             "etcd_network_client_grpc_received_bytes_total",
             "counter",
             "The total number of bytes received from grpc clients.",
-            bytes_in,
+            sum(method.bytes_in for method in methods),
         ),
         single(
             "etcd_network_client_grpc_sent_bytes_total",
             "counter",
             "The total number of bytes sent to grpc clients.",
-            bytes_out,
+            sum(method.bytes_out for method in methods),
         ),
     ]
-    if handling is not None:
-        for service, name in known:
-            handling.of(grpc_type(service, name), service, name)
-        durations: list[Sample] = [
-            (tuple(zip(handling.labels, values, strict=True)), cell) for values, cell in handling.items()
-        ]
-        families.append(
-            Family(
-                "grpc_server_handling_seconds",
-                "histogram",
-                "Histogram of response latency (seconds) of gRPC that had been "
-                "application-level handled by the server.",
-                durations,
-            )
-        )
-    return families
+
+
+def _duration_family(handling: Labelled[Histogram], known: Iterable[tuple[str, str]]) -> Family:
+    """Histograms of call durations, including empty ones for the `known` methods."""
+    for service, name in known:
+        handling.of(grpc_type(service, name), service, name)
+    durations: list[Sample] = [
+        (tuple(zip(handling.labels, values, strict=True)), cell) for values, cell in handling.items()
+    ]
+    return Family(
+        "grpc_server_handling_seconds",
+        "histogram",
+        "Histogram of response latency (seconds) of gRPC that had been application-level handled by the server.",
+        durations,
+    )

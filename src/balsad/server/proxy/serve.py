@@ -28,6 +28,7 @@ from balsad.server.transport import DESCRIPTORS_RESERVED, Limits, RpcServer
 from balsad.server.transport.ports import bind, listen
 
 if TYPE_CHECKING:
+    from balsad.server.api.web.mux import Mux
     from balsad.server.proxy.leasing import Leasing
 
 BACKOFF_MAX_S: Final = 5.0
@@ -44,16 +45,7 @@ async def serve(settings: Settings) -> None:
     monitoring.serves_grpc = False
     bound = listen(bind(settings.listen_address))
     _log.info("listening for gRPC proxy client requests", extra={"address": settings.listen_address})
-    channel = Channel(
-        loop,
-        settings.endpoints,
-        tls=settings.client_tls,
-        random=random.random,
-        backoff_max_s=BACKOFF_MAX_S,
-        keepalive_time_s=settings.member_keepalive_time_s,
-        keepalive_timeout_s=settings.member_keepalive_timeout_s,
-        pings_idle=settings.pings_idle_members,
-    )
+    channel = _member_channel(loop, settings)
     upstream = Upstream(channel, send_bytes_max=settings.send_bytes_max, receive_bytes_max=settings.receive_bytes_max)
     proxy_client: Client | None = None
     if settings.advertise_client_url:
@@ -65,11 +57,7 @@ async def serve(settings: Settings) -> None:
     handlers = ProxyHandlers(settings, metrics, client, proxy_client)
     server.http = monitoring.http = mux = handlers.mux()
     if settings.enable_pprof:
-        from balsad.server.api import pprof_pages
-
-        for path, handler in pprof_pages().items():
-            mux.add(path, handler)
-        _log.info("gRPC proxy enabled pprof", extra={"path": "/debug/pprof"})
+        _add_pprof(mux)
     register(server, upstream)
     namespace = Namespace(settings.namespace)
     leasing: Leasing | None = None
@@ -114,6 +102,28 @@ async def serve(settings: Settings) -> None:
         await client.close()
         if proxy_client is not None:
             await proxy_client.close()
+
+
+def _member_channel(loop: asyncio.AbstractEventLoop, settings: Settings) -> Channel:
+    """The connection to the cluster, not started yet."""
+    return Channel(
+        loop,
+        settings.endpoints,
+        tls=settings.client_tls,
+        random=random.random,
+        backoff_max_s=BACKOFF_MAX_S,
+        keepalive_time_s=settings.member_keepalive_time_s,
+        keepalive_timeout_s=settings.member_keepalive_timeout_s,
+        pings_idle=settings.pings_idle_members,
+    )
+
+
+def _add_pprof(mux: Mux) -> None:
+    from balsad.server.api import pprof_pages
+
+    for path, handler in pprof_pages().items():
+        mux.add(path, handler)
+    _log.info("gRPC proxy enabled pprof", extra={"path": "/debug/pprof"})
 
 
 async def _sync(client: Client, interval_s: float) -> None:
