@@ -4,6 +4,8 @@
     claims/CLUSTER-ID/20261218T1500-2    a takeover, or a second backup that was requested in the same hour
     claims/names/20261218T150002Z        reserves a backup name, because several clusters may share a target
 
+A claim also has `cluster` and `addresses`, which distinguish clusters with the same ID.
+
 A claim whose backup has no manifest expires after TAKE_OVER_S. The runner that made it need not wait: it runs only
 once at a time, so its earlier process is dead.
 

@@ -9,11 +9,14 @@ from pkgutil import resolve_name
 
 import pytest
 
+from balsad.balsadm.membership.add import AddPlan
 from balsad.balsadm.repair.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.repair.runner import KINDS
-from balsad.balsadm.repair.steps import set_timeout
+from balsad.balsadm.repair.steps import facts_of, plan_of, set_timeout
 
 SAMPLES = sorted((Path(__file__).parent / "journals").glob("*.jsonl"))
+RESUMED = SAMPLES[0].with_stem("member-add-resumed")
+"""A `member add` on a host that already had a unit; it was killed, and resumed with --timeout=7m."""
 
 
 @pytest.mark.parametrize("sample", SAMPLES, ids=lambda path: path.stem)
@@ -42,3 +45,25 @@ def test_another_timeout_changes_nothing_else_in_a_plan(name: str, tmp_path: Pat
     after = Journal(str(tmp_path)).read()
     assert json.dumps(after.facts) == re.sub(r'"timeout_s": [\d.]+', '"timeout_s": 777.0', before) != before
     assert after.done == done
+
+
+def test_a_timeout_line_overrides_the_timeout_of_the_plan(tmp_path: Path) -> None:
+    lines = RESUMED.read_text().splitlines(keepends=True)
+    position = [json.loads(line)["step"] for line in lines].index("timeout")
+    timeouts = []
+    for count in (position, position + 1):
+        (tmp_path / FILE).write_text("".join(lines[:count]))
+        timeouts.append(plan_of(AddPlan, Journal(str(tmp_path)).read()).timeout_s)
+
+    assert timeouts == [300, 420]
+
+
+def test_a_plan_with_replaced_files_loads_completely(tmp_path: Path) -> None:
+    (tmp_path / FILE).write_bytes(RESUMED.read_bytes())
+    journal = Journal(str(tmp_path)).read()
+
+    plan = plan_of(AddPlan, journal)
+
+    assert not journal.is_damaged
+    assert plan.installation.replaced == ("/etc/systemd/system/etcd.service",)
+    assert json.loads(json.dumps(facts_of(plan)))["installation"] == journal.facts["installation"]
