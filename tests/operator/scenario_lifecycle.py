@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 from tests.kit.certs.pki import days_left
-from tests.kit.hosts.tls_cluster import TlsCluster, run_scenarios
+from tests.kit.hosts.tls_cluster import UNIT, TlsCluster, run_scenarios
 from tests.kit.processes.sandbox import ROOT
 
 
@@ -110,6 +110,15 @@ def failed_member_is_undone(cluster: TlsCluster) -> None:
         print(paths)
         assert not [path for path in paths if host.run(f"grep -l max-txn-ops=many {path}", check=False)]
     cluster.balsadm("restart", "--dry-run")
+
+
+def broken_edit_is_refused(cluster: TlsCluster) -> None:
+    """Needs the layout "guide"."""
+    host, pids = cluster.hosts[1], cluster.pids()
+    host.write(UNIT, host.run(f"cat {UNIT}").rstrip() + " --snapshot-cuont=5\n")
+    assert "restart-settings-invalid" in finding_ids(cluster.balsadm("restart", "--yes", code=3))
+    assert cluster.pids() == pids
+    cluster.balsadm("restart", "etcd02", "--unset=snapshot-cuont", "--yes")
 
 
 def restart_refused_while_degraded(cluster: TlsCluster) -> None:

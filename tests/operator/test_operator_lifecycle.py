@@ -46,3 +46,9 @@ def test_matrix(scenarios: str, layout: str, server: str, tmp_path: Path) -> Non
 @soak
 def test_restart_is_refused_until_all_members_are_healthy(tmp_path: Path) -> None:
     play(SCENARIOS, "restart_refused_while_degraded+restart_with_setting", tmp_path)
+
+
+@soak
+@pytest.mark.parametrize("server", ["3.5", "balsad"])
+def test_restart_refuses_a_broken_manual_edit(server: str, tmp_path: Path) -> None:
+    play(SCENARIOS, "broken_edit_is_refused", tmp_path, server=server)

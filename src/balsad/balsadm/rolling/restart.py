@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from balsad.balsadm.context import Context
-from balsad.balsadm.inventory.hosts import MemberHost
 from balsad.balsadm.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.repair.cluster_client import ClusterClient
 from balsad.balsadm.repair.host_lock import HostLock
@@ -14,7 +13,7 @@ from balsad.balsadm.repair.steps import Outcome, Step
 from balsad.balsadm.rolling.engine import BACKUP, MemberChange, RollingRepair, announce, check_ready
 from balsad.balsadm.rolling.files import FileChange
 from balsad.balsadm.rolling.installers import Task
-from balsad.balsadm.rolling.members import inspect_members
+from balsad.balsadm.rolling.members import InspectedMember, inspect_members
 from balsad.balsadm.rolling.settings import Changes, read_settings
 from balsad.balsadm.texts import Note
 from balsad.server.config.flag_table import FLAGS
@@ -34,7 +33,7 @@ def plan_restart(
     names: Sequence[str],
     settings: Changes,
     timeout_s: float,
-    next_version: Callable[[MemberHost, str], str],
+    next_version: Callable[[InspectedMember, str], str],
 ) -> RestartPlan:
     """Plan a restart of the named members, or of all. Changes nothing. Raises Problem.
 
@@ -58,7 +57,7 @@ def plan_restart(
             continue
         assert member.status is not None
         host, installer = inspected[member.name].require_control(Task.RESTART), inspected[member.name].installer
-        version = next_version(host, member.status.version)
+        version = next_version(inspected[member.name], member.status.version)
         files: tuple[FileChange, ...] = ()
         if settings:
             stored = read_settings(host)

@@ -52,7 +52,7 @@ _WITHOUT_KEY: Final = re.compile(
 """Flags for which etcd's config file has no key, or one that depends on the release."""
 _WRAPPERS: Final = ("sh", "bash", "docker", "podman", "nerdctl")
 _TYPED: Final = re.compile(r"true|false|0|-?[1-9]\d*")
-_ERRORS: Final = (yaml.YAMLError, ValueError, KeyError, IndexError, TypeError, AttributeError)
+PARSE_ERRORS: Final = (yaml.YAMLError, ValueError, KeyError, IndexError, TypeError, AttributeError)
 
 
 def variable_name(setting: str) -> str:
@@ -163,7 +163,7 @@ class MemberSettings:
             is_exact = is_exact and (
                 os.path.basename(self.command[0]) not in _WRAPPERS or edited.command == self.command
             )
-        except _ERRORS:
+        except PARSE_ERRORS:
             is_exact = False
         if not is_exact:
             raise self._refusal(changes, program, image)
@@ -203,6 +203,16 @@ class MemberSettings:
 
 def read_settings(host: MemberHost) -> MemberSettings:
     """Read the settings of a member that runs as a systemd unit or a static pod. Raises Problem."""
+    settings = read_unparsed_settings(host)
+    try:
+        _ = settings.values
+    except PARSE_ERRORS as error:
+        raise _unreadable(host) from error
+    return settings
+
+
+def read_unparsed_settings(host: MemberHost) -> MemberSettings:
+    """`read_settings`, except that the YAML config file may be invalid, or missing from `files`. Raises Problem."""
     machine = host.machine
     files: dict[str, str] = {}
 
@@ -225,11 +235,14 @@ def read_settings(host: MemberHost) -> MemberSettings:
     try:
         load(*settings.environment_paths)
         load(*filter(None, [settings.config_path]))
-        _ = settings.values
-    except _ERRORS as error:
-        source = host.manifest or host.service
-        raise Problem("settings-unreadable", code=REFUSED, member=host.name, host=host.place, source=source) from error
+    except PARSE_ERRORS as error:
+        raise _unreadable(host) from error
     return settings
+
+
+def _unreadable(host: MemberHost) -> Problem:
+    source = host.manifest or host.service
+    return Problem("settings-unreadable", code=REFUSED, member=host.name, host=host.place, source=source)
 
 
 class _Editor:

@@ -5,6 +5,7 @@
     check.py            the read-only check: version path, settings and data
     translation.py      settings that a release has removed or renamed
     next_start.py       whether a member's release accepts the settings of `balsadm restart`
+    stored_settings.py  whether a member would start with the settings that are now in its files
     stored_data.py      the member list and the v2 content that each member has stored
     plan.py             the plan, as the journal stores it
     planner.py          plans `--to` and `--finalize`

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from balsad.balsadm.context import Context
-from balsad.balsadm.inventory.hosts import MemberHost
 from balsad.balsadm.problem import REFUSED, Problem
 from balsad.balsadm.rolling.installed_program import check_installed_program
+from balsad.balsadm.rolling.members import InspectedMember
 from balsad.balsadm.rolling.release import Release
 from balsad.balsadm.rolling.settings import Changes
+from balsad.balsadm.upgrade.stored_settings import check_stored_settings
 from balsad.balsadm.upgrade.translation import find_unsupported
 
 
-def check_next_start(context: Context, changes: Changes, host: MemberHost, running: str) -> str:
+def check_next_start(context: Context, changes: Changes, member: InspectedMember, running: str) -> str:
     """The version that a member, which now reports `running`, must report after a restart with these changes."""
     # balsad's version follows its level. An unknown program may be balsad, which accepts the most settings.
-    release = check_installed_program(context, host, running) or Release(version=running, balsad="-")
-    require_supported(host.name, changes, release)
+    release = check_installed_program(context, member.host, running) or Release(version=running, balsad="-")
+    require_supported(member.name, changes, release)
+    check_stored_settings(member, changes, release)
     return release.version
 
 

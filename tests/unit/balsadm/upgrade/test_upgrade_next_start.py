@@ -12,6 +12,7 @@ import pytest
 from balsad.balsadm.inventory.hosts import MemberHost
 from balsad.balsadm.problem import Problem
 from balsad.balsadm.rolling import installed_program
+from balsad.balsadm.rolling.members import InspectedMember
 from balsad.balsadm.rolling.release import release_of_service
 from balsad.balsadm.rolling.settings import MemberSettings
 from balsad.balsadm.upgrade import next_start
@@ -32,7 +33,7 @@ def program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def outcome(running: str, changes: dict | None = None) -> str:
     """The expected version, or the ID of the refusal."""
     try:
-        return next_start.check_next_start(Mock(), changes or {}, MemberHost(name="a"), running)
+        return next_start.check_next_start(Mock(), changes or {}, InspectedMember(host=MemberHost(name="a")), running)
     except Problem as problem:
         return problem.id
 
