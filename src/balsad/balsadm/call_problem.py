@@ -26,7 +26,7 @@ def problem_of_call(error: RequestError, asked: Sequence[str], user: str) -> Pro
         reason = why_unreachable(cause)
         code = USAGE if _is_our_certificate(reason) else FAILED
         return Problem("unreachable", code=code, endpoints=endpoints, reason=reason)
-    if not user and any(words in error.text for words in _USER_WANTED):
+    if not user and any(phrase in error.text for phrase in _USER_WANTED):
         return Problem("user-wanted", code=USAGE, reason=error.text)
     if "permission denied" in error.text:
         return Problem("not-permitted", code=USAGE, user=user, reason=error.text)

@@ -70,8 +70,10 @@ class ClusterFile:
     def by_endpoints(self, endpoints: list[str]) -> KnownCluster | None:
         """The only cluster to which all these endpoints belong."""
         wanted = {_address(endpoint) for endpoint in endpoints}
-        found = [one for one in self.clusters.values() if wanted <= {_address(known) for known in one.endpoints}]
-        return found[0] if wanted and len(found) == 1 else None
+        matches = [
+            cluster for cluster in self.clusters.values() if wanted <= {_address(known) for known in cluster.endpoints}
+        ]
+        return matches[0] if wanted and len(matches) == 1 else None
 
 
 def _address(endpoint: str) -> str:
@@ -89,8 +91,8 @@ def paths(environ: Mapping[str, str]) -> list[str]:
 
 def path_to_write(environ: Mapping[str, str]) -> str:
     """The file to which `cluster add` writes: root's clusters are the machine's, as its timers need them."""
-    found = paths(environ)
-    return found[0] if os.geteuid() == 0 else found[-1]
+    candidates = paths(environ)
+    return candidates[0] if os.geteuid() == 0 else candidates[-1]
 
 
 def load(environ: Mapping[str, str]) -> ClusterFile:

@@ -31,5 +31,5 @@ class Finding:
 
 def without_advice(text: str) -> str:
     """The text of a finding without a last sentence that introduces its remedy; for listing it as a symptom."""
-    found = re.fullmatch(r"(.*(?:\.(?= )|。)).*[:：]", text, re.DOTALL)
-    return found[1] if found else text
+    match = re.fullmatch(r"(.*(?:\.(?= )|。)).*[:：]", text, re.DOTALL)
+    return match[1] if match else text

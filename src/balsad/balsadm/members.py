@@ -79,17 +79,17 @@ class MemberStatus:
 
 def foreign_member_error(member: MemberStatus) -> Problem:
     """The error for a member at whose address another cluster responds."""
-    found = 0 if member.status is None else member.status.header.cluster_id
-    facts = {"found": f"{found:x}", "wanted": f"{member.cluster_id:x}"}
+    actual_id = 0 if member.status is None else member.status.header.cluster_id
+    facts = {"found": f"{actual_id:x}", "wanted": f"{member.cluster_id:x}"}
     return Problem("member-of-another", code=REFUSED, name=member.name, **facts)
 
 
 def cluster_health(members: Sequence[MemberStatus]) -> ClusterHealth:
     """The verdict on the cluster that these members form."""
-    return classify([_probe_of(member) for member in members])
+    return classify([_probe_or_failure(member) for member in members])
 
 
-def _probe_of(member: MemberStatus) -> Probe:
+def _probe_or_failure(member: MemberStatus) -> Probe:
     if member.probe is not None:
         return member.probe
     return Probe(member_id=member.member.ID, is_learner=member.member.isLearner, contact=Contact.FAILED)
@@ -98,7 +98,7 @@ def _probe_of(member: MemberStatus) -> Probe:
 def record_raft_traffic(members: Sequence[MemberStatus], is_heard: Mapping[int, bool]) -> None:
     """Revise the verdicts with what the leader reports: by member ID, whether it receives messages from it."""
     for member in members:
-        member.probe = replace(_probe_of(member), is_heard=is_heard.get(member.member.ID))
+        member.probe = replace(_probe_or_failure(member), is_heard=is_heard.get(member.member.ID))
     _assign_verdicts(members)
 
 
@@ -208,7 +208,7 @@ async def probe_members(
 
     await run_concurrently(client, map(probe, members))
     await _probe_other_endpoints(client, members, timeout_s)
-    leaderless = [member for member in members if _probe_of(member).read is Read.NO_LEADER]
+    leaderless = [member for member in members if _probe_or_failure(member).read is Read.NO_LEADER]
     if leaderless and cluster_health(members).has_quorum:
         # They may have been probed just before an election ended.
         await sleep(client.loop, _LEADER_WAIT_S)
@@ -292,7 +292,7 @@ async def without_foreign_endpoints(
 async def alarms(client: Client) -> dict[int, str]:
     """Alarms by member ID; empty without a quorum."""
     try:
-        found = await client.maintenance.alarms(timeout=PROBE_TIMEOUT_S)
+        response = await client.maintenance.alarms(timeout=PROBE_TIMEOUT_S)
     except RequestError:
         return {}
-    return {alarm.memberID: ALARMS.get(alarm.alarm, str(alarm.alarm)) for alarm in found.alarms}
+    return {alarm.memberID: ALARMS.get(alarm.alarm, str(alarm.alarm)) for alarm in response.alarms}

@@ -19,27 +19,27 @@ def to_plain(value: Any) -> dict[str, Any]:
 def of_plain(kind: type[T], value: object) -> T:
     """Raises ValueError where a field without a default is missing, or a value has another shape."""
     try:
-        return typing.cast(T, _made(kind, value))
+        return typing.cast(T, _convert(kind, value))
     except (KeyError, TypeError, AttributeError) as error:
         raise ValueError(f"{kind.__name__}: {error}") from error
 
 
-def _made(kind: Any, value: Any) -> Any:
+def _convert(kind: Any, value: Any) -> Any:
     origin, inner = typing.get_origin(kind), typing.get_args(kind)
     if origin in (typing.Union, types.UnionType):  # X | None
-        return None if value is None else _made(inner[0], value)
+        return None if value is None else _convert(inner[0], value)
     if origin is tuple:
         items = [inner[0]] * len(value) if inner[-1] is Ellipsis else list(inner)
-        return tuple(_made(one, item) for one, item in zip(items, value, strict=True))
+        return tuple(_convert(item_kind, item) for item_kind, item in zip(items, value, strict=True))
     if origin is Mapping:
-        return {name: _made(inner[1], item) for name, item in value.items()}
+        return {name: _convert(inner[1], item) for name, item in value.items()}
     if origin is Sequence:
-        return [_made(inner[0], item) for item in value]
+        return [_convert(inner[0], item) for item in value]
     if not is_dataclass(kind):
         return kind(value) if kind in (str, int, float, bool) else value
     kinds, needed = _fields(typing.cast(type, kind))
-    there = value.keys()
-    given = {name: _made(one, value[name]) for name, one in kinds.items() if name in there}
+    present = value.keys()
+    given = {name: _convert(field_kind, value[name]) for name, field_kind in kinds.items() if name in present}
     if missing := needed - set(given):
         raise KeyError(", ".join(sorted(missing)))
     return kind(**given)  # type: ignore[operator]
@@ -48,5 +48,5 @@ def _made(kind: Any, value: Any) -> Any:
 @cache
 def _fields(kind: type[Any]) -> tuple[dict[str, Any], set[str]]:
     """The types of all fields, and the names of those that have no default."""
-    needed = {one.name for one in fields(kind) if one.default is MISSING and one.default_factory is MISSING}
+    needed = {field.name for field in fields(kind) if field.default is MISSING and field.default_factory is MISSING}
     return typing.get_type_hints(kind), needed

@@ -88,12 +88,12 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
 
 
 def _with_status(probe: Probe, status: StatusResponse, cluster_id: int) -> Probe:
-    alarms = (found for text in status.errors if (found := _ALARM.search(text)))
+    alarms = (match for text in status.errors if (match := _ALARM.search(text)))
     return replace(
         probe,
         progress=Progress(leader_id=status.leader, committed=status.raftIndex, applied=status.raftAppliedIndex),
         is_foreign=cluster_id not in (0, status.header.cluster_id),
-        alarms=frozenset((int(found[1] or 0), found[2]) for found in alarms),
+        alarms=frozenset((int(match[1] or 0), match[2]) for match in alarms),
     )
 
 

@@ -32,9 +32,9 @@ def backup_names(context: Context) -> list[str]:
 def key_prefixes(context: Context, typed: str) -> list[str]:
     """The keys that start with `typed`, each cut after its next slash. One request each, however many keys it has."""
     prefix = os.fsencode(typed)
-    found: list[str] = []
+    prefixes: list[str] = []
     start = prefix or b"\0"
-    while len(found) < _KEYS_MAX:
+    while len(prefixes) < _KEYS_MAX:
         request = context.session.client.kv.get(
             start, prefix + b"\xff", limit=1, keys_only=True, serializable=True, timeout=_TIMEOUT_S
         )
@@ -42,6 +42,6 @@ def key_prefixes(context: Context, typed: str) -> list[str]:
         if not keys:
             break
         segment, slash, _ = keys[0].key[len(prefix) :].partition(b"/")
-        found.append(os.fsdecode(prefix + segment + slash))
+        prefixes.append(os.fsdecode(prefix + segment + slash))
         start = prefix + segment + (b"0" if slash else b"\0")  # "0" follows "/".
-    return found
+    return prefixes

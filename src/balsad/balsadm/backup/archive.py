@@ -88,14 +88,18 @@ class Archive:
     def find(self, name: str) -> Backup:
         """A backup by its name or a unique prefix of it. Raises Problem."""
         directories = self._directories(self.target.list(name if _NAME.match(name) else ""))
-        names = [one for one, files in directories.items() if one.startswith(name) and manifests.FILE_NAME in files]
+        names = [
+            candidate
+            for candidate, files in directories.items()
+            if candidate.startswith(name) and manifests.FILE_NAME in files
+        ]
         names = [name] if name in names else names
-        found = list(filter(None, (self._read(one, directories[one]) for one in names)))
-        if len(found) > 1:
-            raise Problem("several-backups", code=USAGE, name=name, found=", ".join(one.name for one in found))
-        if found:
-            return found[0]
-        if damaged := [one for one in names if one in self.damaged]:
+        matches = list(filter(None, (self._read(candidate, directories[candidate]) for candidate in names)))
+        if len(matches) > 1:
+            raise Problem("several-backups", code=USAGE, name=name, found=", ".join(backup.name for backup in matches))
+        if matches:
+            return matches[0]
+        if damaged := [candidate for candidate in names if candidate in self.damaged]:
             raise Problem("manifest-altered", name=damaged[0], url=self.target.url)
         raise Problem("no-such-backup", code=USAGE, name=name, url=self.target.url)
 
@@ -122,7 +126,7 @@ class Archive:
             if (note := f"{name}/{manifests.FILE_NAME}: {error}") not in self.notes:
                 self.notes.append(note)
             return None
-        verdicts = sorted((one for one in files if one.startswith((VERIFIED_PREFIX, FAILURE))), key=_verdict_order)
+        verdicts = sorted((file for file in files if file.startswith((VERIFIED_PREFIX, FAILURE))), key=_verdict_order)
         sizes = {f"{name}/{file}": size for file, size in files.items()}
         # A listing is not atomic, so a missing part is confirmed by a second one.
         is_complete = _has_all_parts(manifest, sizes) or self.is_stored(manifest)
@@ -216,8 +220,10 @@ class Archive:
 
     def remove(self, backups: Sequence[Backup]) -> None:
         """Remove backups, manifests first, so that an interruption leaves nothing that looks like a backup."""
-        self.target.delete([f"{one.name}/{manifests.FILE_NAME}" for one in backups])
-        self.target.delete([f"{one.name}/{file}" for one in backups for file in one.files if _OWN_FILE.fullmatch(file)])
+        self.target.delete([f"{backup.name}/{manifests.FILE_NAME}" for backup in backups])
+        self.target.delete(
+            [f"{backup.name}/{file}" for backup in backups for file in backup.files if _OWN_FILE.fullmatch(file)]
+        )
 
     def remove_incomplete(self, now: datetime) -> int:
         """Remove old claims, and the files of runs that never wrote a manifest. Returns the number of such runs."""
@@ -231,7 +237,9 @@ class Archive:
                 count += 1
         claims = [item.name for item in items if item.name.startswith(CLAIMS)]
         before = now - 2 * INCOMPLETE_AGE
-        self.target.delete([one for one in claims if _is_before(before, one.rpartition("/")[2][:13], "%Y%m%dT%H%M")])
+        self.target.delete(
+            [claim for claim in claims if _is_before(before, claim.rpartition("/")[2][:13], "%Y%m%dT%H%M")]
+        )
         return count
 
 

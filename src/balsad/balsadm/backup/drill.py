@@ -207,21 +207,21 @@ async def _contents(client: Client, total: int) -> dict[str, int]:
     """Key counts by the first two path components (`/registry/pods/`); the remainder is under `...`."""
     from balsad.client import prefix_end
 
-    found: dict[str, int] = {}
+    counts: dict[str, int] = {}
     key = _EVERYTHING
     for _ in range(PREFIXES_MAX):
         first = await client.kv.get(key, _EVERYTHING, limit=1, keys_only=True)
         if not first.kvs:
-            return found
+            return counts
         prefix = parent_prefix(first.kvs[0].key)
         key = prefix_end(prefix) if prefix else first.kvs[0].key + b"\0"
         count = (await client.kv.get(prefix, prefix=True, count_only=True)).count if prefix else 1
         name = prefix.decode(errors="backslashreplace")
-        found[name] = found.get(name, 0) + count
+        counts[name] = counts.get(name, 0) + count
         if key == _EVERYTHING:
-            return found
-    found["..."] = max(0, total - sum(found.values()))
-    return found
+            return counts
+    counts["..."] = max(0, total - sum(counts.values()))
+    return counts
 
 
 def parent_prefix(key: bytes) -> bytes:

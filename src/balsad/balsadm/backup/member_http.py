@@ -41,7 +41,7 @@ class MemberHttp:
                 return None
             return member_ms - (before + after) // 2 if after - before < _TIMEOUT_S * 1000 else None
 
-        offsets = sorted(one for one in in_order(measure, self._endpoints, 8) if one is not None)
+        offsets = sorted(offset for offset in in_order(measure, self._endpoints, 8) if offset is not None)
         if not offsets:
             return None
         median = min(offsets[(len(offsets) - 1) // 2], offsets[len(offsets) // 2], key=abs)

@@ -39,13 +39,17 @@ def write_metrics(path: str, cluster: str, values: Mapping[str, float]) -> None:
         fcntl.flock(directory, fcntl.LOCK_EX)
         if os.path.exists(path):
             with open(path, errors="replace") as file:
-                known = {(found[1], found[2]): found[3] for line in file if (found := _LINE.match(line))}
+                known = {(match[1], match[2]): match[3] for line in file if (match := _LINE.match(line))}
         name = cluster.replace("\\", r"\\").replace('"', r"\"")
         known |= {(metric, name): f"{value:.10g}" for metric, value in values.items()}
         lines = []
         for metric, text in HELP.items():
             full = full_name(metric)
-            rows = [f'{full}{{cluster="{of}"}} {value}' for (one, of), value in known.items() if one == metric]
+            rows = [
+                f'{full}{{cluster="{row_cluster}"}} {value}'
+                for (row_metric, row_cluster), value in known.items()
+                if row_metric == metric
+            ]
             if rows:
                 lines += [f"# HELP {full} {text}", f"# TYPE {full} gauge", *rows]
         temporary = f"{path}.new"

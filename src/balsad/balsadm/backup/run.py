@@ -140,21 +140,23 @@ class BackupRun:
             resumed = self._resume()
             if resumed is None:
                 runner = f"{socket.gethostname()}:{spool.directory}"
-                found = claim(target, placement.claim_key, runner, self._clock, self._options.once_per_s, self._cluster)
-                if isinstance(found, OtherRunner):
-                    outcome.made_by = found
-                    if found.is_done:
+                claim_result = claim(
+                    target, placement.claim_key, runner, self._clock, self._options.once_per_s, self._cluster
+                )
+                if isinstance(claim_result, OtherRunner):
+                    outcome.made_by = claim_result
+                    if claim_result.is_done:
                         spool.clear()  # an interrupted run may have left its snapshot
                         spool.mark_used()
                     return outcome
-                held = found
+                held = claim_result
             else:
                 held, draft = resumed
             drill = Drill() if self._options.prove else None
             try:
                 if resumed is None:
                     draft = self._take_snapshot(held, placement)
-                made = self._make(draft, drill, placement)
+                manifest = self._make(draft, drill, placement)
             except BaseException:
                 if spool.unfinished() is None:  # no later run can resume it: another runner may try at once
                     with suppress(Problem):
@@ -165,9 +167,9 @@ class BackupRun:
                     drill.close()
             spool.clear()
             spool.mark_used()
-        self._prune(made)
-        if not self._archive.is_stored(made):
-            outcome.failures.append(("backup-gone", {"name": made.name, "url": target.url}))
+        self._prune(manifest)
+        if not self._archive.is_stored(manifest):
+            outcome.failures.append(("backup-gone", {"name": manifest.name, "url": target.url}))
         return outcome
 
     # ---- snapshot
@@ -246,35 +248,35 @@ class BackupRun:
             sending = pool.submit(self._send_parts, draft)
             if drill is not None:
                 outcome.verdict = self._drill(drill, draft)
-            made = replace(draft, parts=tuple(sending.result()))
+            manifest = replace(draft, parts=tuple(sending.result()))
         if outcome.verdict is not None:
-            contents = self._put_contents(made.name, outcome.verdict.contents)
-            made = replace(made, hash=outcome.verdict.hash, keys=outcome.verdict.keys, contents=contents)
+            contents = self._put_contents(manifest.name, outcome.verdict.contents)
+            manifest = replace(manifest, hash=outcome.verdict.hash, keys=outcome.verdict.keys, contents=contents)
         is_readable = AGE not in options.packer.steps or bool(options.identities)
         how = "read back" if is_readable else "before packing"
         if options.prove and not is_readable:
-            made = replace(made, proof=how)
-        self._check_member(made)
+            manifest = replace(manifest, proof=how)
+        self._check_member(manifest)
         source_fault = next((finding for finding, _ in outcome.failures if finding in SOURCE_FAULTS), "")
-        planned, made = made.timeline, replace(made, source_fault=source_fault)
+        planned, manifest = manifest.timeline, replace(manifest, source_fault=source_fault)
         try:
-            made = placement.commit(made, self._spool.snapshot, is_suspect=bool(source_fault))
+            manifest = placement.commit(manifest, self._spool.snapshot, is_suspect=bool(source_fault))
         except Problem as problem:
             if problem.id == "timeline-changed":
                 self._spool.clear()
             raise
-        assert planned is not None and made.timeline is not None
-        outcome.has_started_timeline = not planned.directory and planned.id == made.timeline.id
+        assert planned is not None and manifest.timeline is not None
+        outcome.has_started_timeline = not planned.directory and planned.id == manifest.timeline.id
         if outcome.verdict is not None:
             record_verdict(
-                self._archive, made.name, outcome.verdict, outcome.live, how, self._clock(), outcome.failures
+                self._archive, manifest.name, outcome.verdict, outcome.live, how, self._clock(), outcome.failures
             )
-        self._archive.write_manifest(made)
-        record_backup(self._archive.target, made)
-        outcome.manifest = made
-        self._progress.saved(made)
+        self._archive.write_manifest(manifest)
+        record_backup(self._archive.target, manifest)
+        outcome.manifest = manifest
+        self._progress.saved(manifest)
         outcome.seconds["all"] = time.monotonic() - begin
-        return made
+        return manifest
 
     def _drill(self, drill: Drill, draft: Manifest) -> Verdict:
         """Raises Problem if the snapshot does not restore: it is no backup, and must not be resumed."""
@@ -308,7 +310,7 @@ class BackupRun:
             with open(spool.snapshot, "rb") as file:
                 file.seek((number - 1) * draft.piece)
                 data = self._options.packer.pack(file.read(draft.piece))
-            part = _facts_of(data)
+            part = _size_and_hash(data)
             with writing:
                 spool.record_part(number, part)
                 self._outcome.sent += 1
@@ -334,24 +336,28 @@ class BackupRun:
         """Key names are in it, so it is packed like the parts."""
         data = self._options.packer.pack(json.dumps({"keys": contents}).encode())
         self._archive.write(f"{backup}/{CONTENTS}", data)
-        return _facts_of(data)
+        return _size_and_hash(data)
 
-    def _check_member(self, made: Manifest) -> None:
+    def _check_member(self, manifest: Manifest) -> None:
         """Add the failures that are the fault of the member that supplied the snapshot."""
         outcome, verdict, live = self._outcome, self._outcome.verdict, self._outcome.live
         if verdict is not None and live is not None and verdict.equals(live) is False:
-            fields = {"member": made.member.name, "other": live.member, "revision": made.revision}
+            fields = {"member": manifest.member.name, "other": live.member, "revision": manifest.revision}
             outcome.failures.append(("hash-differs", fields))
-        if made.member.behind:
-            outcome.failures.append(("member-behind", {"member": made.member.name, "behind": made.member.behind}))
+        if manifest.member.behind:
+            outcome.failures.append(
+                ("member-behind", {"member": manifest.member.name, "behind": manifest.member.behind})
+            )
 
     # ---- retention
 
-    def _prune(self, made: Manifest) -> None:
+    def _prune(self, manifest: Manifest) -> None:
         """Remove expired backups, never the one that was just taken. A target that refuses deletes is no error."""
         archive, outcome, now = self._archive, self._outcome, self._clock()
         history = load_catalog(archive).history_of(self._cluster)
-        expired = [backup for backup in expired_backups(history, self._options.keep, now) if backup.name != made.name]
+        expired = [
+            backup for backup in expired_backups(history, self._options.keep, now) if backup.name != manifest.name
+        ]
         try:
             remove_backups(archive, expired)
             outcome.removed = [backup.name for backup in expired]
@@ -361,7 +367,7 @@ class BackupRun:
         outcome.kept = len(history.backups) - len(outcome.removed)
 
 
-def _facts_of(data: bytes) -> FileFacts:
+def _size_and_hash(data: bytes) -> FileFacts:
     return FileFacts(len(data), hashlib.sha256(data).hexdigest())
 
 

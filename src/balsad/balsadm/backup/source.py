@@ -65,12 +65,14 @@ class Source:
         """The member `wanted`, else a follower that is not behind: the leader is busier."""
         self._seen = self._loop.run(probe_cluster(self._client, self._timeout_s))
         self._alarms = self._loop.run(alarms(self._client))
-        reachable = [one for one in self._seen if one.is_alive]
-        self.newest = max((one.revision for one in reachable), default=0)
+        reachable = [member for member in self._seen if member.is_alive]
+        self.newest = max((member.revision for member in reachable), default=0)
         if wanted:
-            named = [one for one in self._seen if wanted in (one.name, f"{one.member.ID:x}", one.endpoint)]
+            named = [
+                member for member in self._seen if wanted in (member.name, f"{member.member.ID:x}", member.endpoint)
+            ]
             if not named:
-                known = ", ".join(one.name for one in self._seen)
+                known = ", ".join(member.name for member in self._seen)
                 raise Problem("no-such-member", code=USAGE, name=wanted, known=known)
             chosen = named[0]
             if chosen.status is None:
@@ -84,18 +86,23 @@ class Source:
         self._loop.run(self._catch_up(chosen))
         return chosen
 
-    def _rank(self, one: MemberStatus) -> tuple[bool, bool, bool, int]:
-        is_corrupt = self._alarms.get(one.member.ID) == "CORRUPT"
-        is_far_behind = self.newest - one.revision > 1000
-        return is_corrupt, one.role == "learner" or is_far_behind, one.role == "leader", self.newest - one.revision
+    def _rank(self, member: MemberStatus) -> tuple[bool, bool, bool, int]:
+        is_corrupt = self._alarms.get(member.member.ID) == "CORRUPT"
+        is_far_behind = self.newest - member.revision > 1000
+        return (
+            is_corrupt,
+            member.role == "learner" or is_far_behind,
+            member.role == "leader",
+            self.newest - member.revision,
+        )
 
     async def _catch_up(self, chosen: MemberStatus) -> None:
         """Members are a few milliseconds apart; one that stays behind for longer has a fault."""
         until = self._loop.time() + _CATCH_UP_S
-        async with single_endpoint(self._client, chosen.endpoint) as one:
+        async with single_endpoint(self._client, chosen.endpoint) as client:
             while chosen.revision < self.newest and self._loop.time() < until:
                 await sleep(self._loop, _PAUSE_S)
-                chosen.status = await one.maintenance.status(timeout=self._timeout_s)
+                chosen.status = await client.maintenance.status(timeout=self._timeout_s)
 
     def saved_member(self, chosen: MemberStatus, revision: int) -> SavedMember:
         """The member, as the manifest names it."""
@@ -112,9 +119,11 @@ class Source:
     def position(self) -> ResponseHeader | None:
         """The cluster's revision and term by a linearizable read; None without a quorum."""
         voters = [
-            one for one in self._seen if one.is_alive and one.role != "learner" and one.status and one.status.leader
+            member
+            for member in self._seen
+            if member.is_alive and member.role != "learner" and member.status and member.status.leader
         ]
-        for voter in sorted(voters, key=lambda one: one.role != "leader"):
+        for voter in sorted(voters, key=lambda member: member.role != "leader"):
             with suppress(RequestError):
                 read = call_endpoint(
                     self._client, voter.endpoint, lambda member: read_position(member, self._timeout_s)
@@ -139,11 +148,11 @@ class Source:
 
     async def _save(self, chosen: MemberStatus, file: Any, progress: Callable[[int], object]) -> str:
         digest, tail = hashlib.sha256(), b""
-        async with single_endpoint(self._client, chosen.endpoint) as one:
+        async with single_endpoint(self._client, chosen.endpoint) as client:
             # The stream has no time limit, so it would wait for ever for a member that has gone since it was chosen.
-            await one.maintenance.status(timeout=self._timeout_s)
+            await client.maintenance.status(timeout=self._timeout_s)
             # The last 32 bytes are the hash of all before them: they are held back until something follows.
-            async for response in one.maintenance.snapshot():
+            async for response in client.maintenance.snapshot():
                 file.write(response.blob)
                 progress(len(response.blob))
                 tail += response.blob
@@ -158,15 +167,17 @@ class Source:
         """The hash of a member that is not `name`, a follower if there is one; of itself where it is alone."""
         if not self._seen:
             self._seen = self._loop.run(probe_cluster(self._client, self._timeout_s))
-        others = [one for one in self._seen if one.is_alive and one.role != "learner"]
-        others.sort(key=lambda one: (one.name == name, one.role == "leader"))
-        timeout_s = _HASH_S + max((one.status.dbSize for one in others if one.status), default=0) / _HASH_BYTES_PER_S
+        others = [member for member in self._seen if member.is_alive and member.role != "learner"]
+        others.sort(key=lambda member: (member.name == name, member.role == "leader"))
+        timeout_s = (
+            _HASH_S + max((member.status.dbSize for member in others if member.status), default=0) / _HASH_BYTES_PER_S
+        )
         for other in others:
             # the revision was compacted meanwhile, the member has not reached it, or the member is down
             with suppress(RequestError):
-                asked = call_endpoint(
-                    self._client, other.endpoint, lambda one: one.maintenance.hash_kv(revision, timeout=timeout_s)
+                request = call_endpoint(
+                    self._client, other.endpoint, lambda client: client.maintenance.hash_kv(revision, timeout=timeout_s)
                 )
-                live = self._loop.run(asked)
+                live = self._loop.run(request)
                 return LiveHash(other.name, live.hash, live.compact_revision)
         return None

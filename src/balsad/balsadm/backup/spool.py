@@ -113,13 +113,13 @@ class Spool:
 
     def parts(self) -> dict[int, FileFacts]:
         """Size and SHA-256 of what was sent, or was about to be; a truncated last line is ignored."""
-        found = {}
+        parts = {}
         with contextlib.suppress(FileNotFoundError), open(self._parts) as file:
             for line in file:
                 with contextlib.suppress(ValueError, KeyError):
                     part = json.loads(line)
-                    found[part["number"]] = FileFacts(part["size"], part["sha256"])
-        return found
+                    parts[part["number"]] = FileFacts(part["size"], part["sha256"])
+        return parts
 
     def record_part(self, number: int, part: FileFacts) -> None:
         """Called before the part is sent. Raises Problem."""

@@ -97,5 +97,7 @@ def record_verdict(
     if live is not None:
         equal = verdict.equals(live)
         compared = {"member": live.member, "hash": live.hash, "compacted": live.compacted, "equal": equal}
-    found = {"how": how, "hash": verdict.hash, "compacted": verdict.compacted, "keys": verdict.keys}
-    archive.write_verdict(name, FAILURE if failures else VERIFIED_PREFIX, {**found, "compared": compared}, failures, at)
+    fields = {"how": how, "hash": verdict.hash, "compacted": verdict.compacted, "keys": verdict.keys}
+    archive.write_verdict(
+        name, FAILURE if failures else VERIFIED_PREFIX, {**fields, "compared": compared}, failures, at
+    )

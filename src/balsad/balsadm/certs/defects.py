@@ -34,21 +34,21 @@ def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> 
     about = str(file)
     if not file.certificates:
         return [Finding(id="cert-unreadable", severity="error", about=about, remedy="", facts={"reason": file.error})]
-    found = []
+    defects = []
     if label := _foreign_block(file):
-        found.append(Finding(id="ca-file-invalid", severity="error", about=about, remedy="", facts={"label": label}))
+        defects.append(Finding(id="ca-file-invalid", severity="error", about=about, remedy="", facts={"label": label}))
     if not file.key_path:
-        return [*found, *bundle_defects(about, file.certificates, now)]
-    found += leaf_defects(inventory, file, file.certificates, now)
-    found += bundle_defects(about, file.certificates[1:], now)
+        return [*defects, *bundle_defects(about, file.certificates, now)]
+    defects += leaf_defects(inventory, file, file.certificates, now)
+    defects += bundle_defects(about, file.certificates[1:], now)
     try:
         if not KeyFile(file.ssh, file.key_path).matches(file.certificates[0].public_key()):
-            found.append(
+            defects.append(
                 Finding(id="cert-key-mismatch", severity="error", about=about, remedy="", facts={"key": file.key_path})
             )
     except Problem as problem:
-        found.append(Finding(id=problem.id, about=about, remedy="", facts=problem.facts))
-    return found
+        defects.append(Finding(id=problem.id, about=about, remedy="", facts=problem.facts))
+    return defects
 
 
 def _foreign_block(file: CertificateFile) -> str:

@@ -135,17 +135,17 @@ class Inventory:
 def take_inventory(members: Sequence[InspectedMember], connection: Connection) -> Inventory:
     failures: dict[str, Problem] = {}
 
-    def files_of(member: InspectedMember) -> list[CertificateFile]:
+    def read_files(member: InspectedMember) -> list[CertificateFile]:
         try:
             return _member_files(member)
         except Problem as problem:
             failures[member.name] = problem
             return []
 
-    found = [file for files in on_all(members, files_of) for file in files]
-    found += _read_all(Machine("", "-"), list(_own_uses(connection)))
+    all_files = [file for files in on_all(members, read_files) for file in files]
+    all_files += _read_all(Machine("", "-"), list(_own_uses(connection)))
     merged: dict[tuple[str, str], CertificateFile] = {}
-    for file in found:
+    for file in all_files:
         first = merged.setdefault((file.ssh, file.path), file)
         first.uses = list(dict.fromkeys([*first.uses, *file.uses]))
     return Inventory(members, list(merged.values()), failures)

@@ -197,12 +197,12 @@ class Renewal(RollingRepair[RenewalPlan]):
 
     def _verify(self) -> None:
         self._await_members()
-        for failure in on_all(self.plan.targets, self._failure_of):
+        for failure in on_all(self.plan.targets, self._check_target):
             if failure is not None:
                 self.context.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
                 raise self.stop_roll(failure)
 
-    def _failure_of(self, target: Target) -> Problem | None:
+    def _check_target(self, target: Target) -> Problem | None:
         chain = self.plan.content(target)
         if self._current(target) != pem.encode(chain):
             return Problem("file-changed", host=target.machine.place, path=target.path)

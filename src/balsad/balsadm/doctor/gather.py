@@ -80,17 +80,17 @@ class Gatherer:
     def foreign_endpoints(self) -> None:
         """Find servers of other clusters at endpoints that no member advertises."""
         known = {address(url) for member in self.facts.members for url in member.client_urls}
-        found = {}
+        cluster_ids = {}
         for endpoint in self.facts.endpoints:
             if address(endpoint) not in known:
                 try:
                     status = call_endpoint(
                         self.client, endpoint, lambda single: single.maintenance.status(timeout=REQUEST_S)
                     )
-                    found[endpoint] = f"{self.loop.run(status).header.cluster_id:x}"
+                    cluster_ids[endpoint] = f"{self.loop.run(status).header.cluster_id:x}"
                 except RequestError:
                     continue  # an unused address is harmless
-        self.facts = replace(self.facts, foreign_endpoints=found)
+        self.facts = replace(self.facts, foreign_endpoints=cluster_ids)
 
     def users(self) -> None:
         """Detect whether authentication is enabled: it rejects an anonymous read."""
@@ -114,21 +114,21 @@ class Gatherer:
             self.unread("hashes", self.facts.title, if_large, is_fault=False)
             return
         revision = min(member.revision for member in voters)
-        found = []
+        hashes = []
         for member in voters:
             try:
                 call = call_endpoint(
                     self.client, member.endpoint, lambda single: single.maintenance.hash_kv(revision, timeout=HASH_S)
                 )
                 response = self.loop.run(call)
-                found.append(
+                hashes.append(
                     KeyHash(
                         member=member.name, revision=revision, hash=response.hash, compacted=response.compact_revision
                     )
                 )
             except RequestError as error:
                 self.unread("hashes", member.name, why_unreachable(error.__cause__ or error))
-        self.facts = replace(self.facts, hashes=tuple(found))
+        self.facts = replace(self.facts, hashes=tuple(hashes))
 
     # ---- pages, certificates, backups
 
@@ -178,22 +178,24 @@ class Gatherer:
             usual = [(about, url) for about, url in clients if url.endswith(_CLIENT_PORT)]
             peers = [(about, url.removesuffix(_CLIENT_PORT) + _PEER_PORT) for about, url in usual]
         silent = {member.name for member in members if not member.responds}
-        found, unread = [], {}
+        certificates, unread = [], {}
         for about, result in [
             *http_probes.presented_certificates(clients, tls),
             *http_probes.map_concurrently(files, http_probes.stored_certificate),
         ]:
             if isinstance(result, CertificateFacts):
-                found.append(result)
+                certificates.append(result)
             elif about not in silent:
                 unread[about] = result
         for about, result in http_probes.presented_certificates(peers, tls):
             if isinstance(result, CertificateFacts):
-                found.append(replace(result, is_for_host=True, is_peer=True))  # peers check names by their own rules
+                certificates.append(
+                    replace(result, is_for_host=True, is_peer=True)
+                )  # peers check names by their own rules
                 unread.pop(about, None)
         for about, reason in unread.items():
             self.unread("certificates", about, reason)
-        self.facts = replace(self.facts, certificates=tuple(found))
+        self.facts = replace(self.facts, certificates=tuple(certificates))
 
     def ca_file(self, path: str) -> None:
         """Read the CAs of a file. Of a bundle, only those that have issued a certificate in use are of interest."""
@@ -210,7 +212,7 @@ class Gatherer:
         self.facts = replace(self.facts, ca_file=(path, pem.encode(used or cas)))
 
     def backups(self, listed: Sequence[Backup], target: str) -> None:
-        found = [
+        backups = [
             BackupFacts(
                 taken=backup.manifest.taken.timestamp(),
                 state=backup.state,
@@ -220,4 +222,4 @@ class Gatherer:
             )
             for backup in listed
         ]
-        self.facts = replace(self.facts, backups=tuple(found), backup_target=target)
+        self.facts = replace(self.facts, backups=tuple(backups), backup_target=target)

@@ -87,8 +87,8 @@ def presented_certificates(
     """For each (name, URL) with TLS, the name and its certificate or the reason for the failure."""
     secure = [(about, url) for about, url in places if url.startswith("https://")]
     return [
-        (about, found)
-        for (about, _), found in map_concurrently(secure, lambda place: _presented_certificate(*place, tls))
+        (about, result)
+        for (about, _), result in map_concurrently(secure, lambda place: _presented_certificate(*place, tls))
     ]
 
 
@@ -116,20 +116,20 @@ def _read(about: str, data: bytes, host: str = "") -> CertificateFacts:
     from balsad.balsadm.certs import pem
 
     is_pem = b"-----BEGIN" in data
-    found = x509.load_pem_x509_certificate(data) if is_pem else x509.load_der_x509_certificate(data)
+    certificate = x509.load_pem_x509_certificate(data) if is_pem else x509.load_der_x509_certificate(data)
     names: list[tuple[str, str]] = []
     try:
-        for name in found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value:
+        for name in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value:
             if isinstance(name, x509.DNSName | x509.IPAddress):
                 names.append(("DNS" if isinstance(name, x509.DNSName) else "IP Address", str(name.value)))
     except x509.ExtensionNotFound:
         pass
     return CertificateFacts(
         about=about,
-        expires_at=found.not_valid_after_utc.timestamp(),
+        expires_at=certificate.not_valid_after_utc.timestamp(),
         names=tuple(name for _, name in names),
         host=host,
-        issuer=found.issuer.rfc4514_string(),
-        usages=tuple(pem.usages(found)),
+        issuer=certificate.issuer.rfc4514_string(),
+        usages=tuple(pem.usages(certificate)),
         is_for_host=not host or is_for_host({"subjectAltName": names}, host),
     )

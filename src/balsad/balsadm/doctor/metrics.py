@@ -19,18 +19,18 @@ class Metrics:
     def __init__(self, text: str) -> None:
         self._values: dict[str, list[tuple[dict[str, str], float]]] = {}
         for line in text.splitlines():
-            found = _LINE.match(line)
-            if found:
+            match = _LINE.match(line)
+            if match:
                 try:
-                    value = float(found[3])
+                    value = float(match[3])
                 except ValueError:
                     continue
-                self._values.setdefault(found[1], []).append((dict(_LABEL.findall(found[2] or "")), value))
+                self._values.setdefault(match[1], []).append((dict(_LABEL.findall(match[2] or "")), value))
 
     def value(self, name: str) -> float | None:
         """The value of a metric without labels."""
-        found = self._values.get(name)
-        return found[0][1] if found else None
+        samples = self._values.get(name)
+        return samples[0][1] if samples else None
 
     def by_label(self, name: str, label: str) -> dict[str, float]:
         """The values of a metric, by one of its labels."""

@@ -230,7 +230,7 @@ class Actions:
     def _obstacle_alert(self, decision: Decision, reason: str) -> Alert:
         texts = self._context.text
         text = texts("finding.guard-obstacle", action=action_text(texts, decision), reason=reason)
-        remedy = command_line("balsadm", *(word for word in _command_of(decision) if word != "--yes"))
+        remedy = command_line("balsadm", *(word for word in _command_args(decision) if word != "--yes"))
         return Alert(id="guard-obstacle", about=decision.key, text=text, remedy=remedy)
 
     def _announce_result(self, action: ActionRecord, outcome: Outcome) -> None:
@@ -286,7 +286,7 @@ class Actions:
             if due.action == COMPACTION:
                 outcome = self._compact(due.revision)
             else:
-                outcome = self._run_command(_command_of(due), lock)
+                outcome = self._run_command(_command_args(due), lock)
             self._finish(log, action, self._verify(due.about, before, outcome))
 
     def _resume(self, action: ActionRecord) -> None:
@@ -356,7 +356,7 @@ class Actions:
                 return  # the next start closes the entry
 
 
-def _command_of(decision: Decision) -> list[str]:
+def _command_args(decision: Decision) -> list[str]:
     return [*RULES[decision.action].command, *filter(None, [decision.about])]
 
 

@@ -129,9 +129,9 @@ class AlertTracker:
     def look(self, result: CheckResult, *, is_second: bool = False) -> list[Notification]:
         """Record a check and return the notifications that are due. `is_second`: raise no warnings, only errors."""
         self._checked_at = result.now
-        found = {alert.key: alert for alert in result.found}
+        current = {alert.key: alert for alert in result.found}
         due = []
-        for key, alert in found.items():
+        for key, alert in current.items():
             before = self._alerts.get(key)
             if before is None:
                 self._alerts[key] = replace(alert, since=result.now, seen=result.now, owner=self._owner)
@@ -143,7 +143,7 @@ class AlertTracker:
                 due += [Notification(alert, name) for name in self._channels if name not in alert.sent_as_error]
             elif not is_second:
                 due += [Notification(alert, name) for name in self._channels if name not in alert.told]
-        for alert in [alert for key, alert in self._alerts.items() if key not in found]:
+        for alert in [alert for key, alert in self._alerts.items() if key not in current]:
             due += self._resolve(alert, result)
         return due
 

@@ -121,8 +121,8 @@ def _call_webhook(channel: Channel, message: Message) -> None:
     url = formats.signed_url(channel.form, channel.webhook, key=channel.key, now=now)
     response = _request("guard-webhook", url, _encode(body), channel.key)
     if error := formats.error_in_response(channel.form, response, url):
-        detail = _redact(error, [*_secrets_of(url), channel.key])
-        raise DeliveryError("guard-webhook", is_rejected=True, host=_host_of(url), reason=detail)
+        detail = _redact(error, [*_url_secrets(url), channel.key])
+        raise DeliveryError("guard-webhook", is_rejected=True, host=_url_host(url), reason=detail)
 
 
 class _NoRedirect(urllib.request.HTTPRedirectHandler):
@@ -134,7 +134,7 @@ class _NoRedirect(urllib.request.HTTPRedirectHandler):
 
 def _request(problem: str, url: str, body: bytes | None, key: str = "") -> bytes:
     """POST the body, or GET without one, and return the response. Raises DeliveryError with the ID `problem`."""
-    parts, host, secrets = urlsplit(url), _host_of(url), [*_secrets_of(url), key]
+    parts, host, secrets = urlsplit(url), _url_host(url), [*_url_secrets(url), key]
     headers = {"User-Agent": "balsadm"}
     if body is not None:
         headers["Content-Type"] = "application/json; charset=utf-8"
@@ -177,12 +177,12 @@ def _encode(value: Any) -> bytes:
     return json.dumps(value, ensure_ascii=False).encode(errors="replace")
 
 
-def _host_of(url: str) -> str:
+def _url_host(url: str) -> str:
     """The only part of a webhook's URL that is not secret."""
     return urlsplit(url).netloc.rpartition("@")[2]
 
 
-def _secrets_of(url: str) -> list[str]:
+def _url_secrets(url: str) -> list[str]:
     """The parts of a URL that may be secret, as written and decoded. A token may be anywhere in the path."""
     parts = urlsplit(url)
     *directories, last = parts.path.split("/")
@@ -195,7 +195,7 @@ def _secrets_of(url: str) -> list[str]:
 def _secrets_of_argument(argument: str) -> list[str]:
     """Any argument may be a secret, or contain one: `--token=X`, `Authorization: Bearer X`, or a script with a URL."""
     urls = filter(is_http_url, _URL.findall(argument))
-    return [argument, *_VALUE.findall(argument), *(secret for url in urls for secret in _secrets_of(url))]
+    return [argument, *_VALUE.findall(argument), *(secret for url in urls for secret in _url_secrets(url))]
 
 
 def _redact(text: str, secrets: list[str]) -> str:

@@ -31,7 +31,7 @@ def run_check(context: Context) -> CheckResult:
         failure = Alert(id="guard-look", text=problem_text(context.text, problem), remedy="balsadm doctor")
         return CheckResult(now=now, found=for_cluster(context, [failure]), is_blind=True)
     findings = [finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in _NEWS]
-    causes = [_alert_of(context, finding) for finding in findings if "cause" not in finding]
+    causes = [_to_alert(context, finding) for finding in findings if "cause" not in finding]
     unread = {source["source"] for source in report["result"].get("unread", ())}
     return CheckResult(
         now=now,
@@ -48,7 +48,7 @@ def finding_keys(result: CheckResult) -> frozenset[Key]:
     return result.symptoms | {alert.key for alert in result.found}
 
 
-def _alert_of(context: Context, finding: Mapping[str, Any]) -> Alert:
+def _to_alert(context: Context, finding: Mapping[str, Any]) -> Alert:
     id, about = alert_key(finding["id"], finding["about"])
     return Alert(
         id=id,
@@ -74,20 +74,20 @@ def as_one_outage(result: CheckResult, known: Iterable[Alert]) -> CheckResult:
 
 def without_replacement_steps(result: CheckResult) -> CheckResult:
     """A member that is being replaced is unnamed and unstarted for a while. No alert may advise removing it."""
-    found = [
+    alerts = [
         alert
         for alert in result.found
         if alert.id not in ("name-mismatch", "learner-stuck", "repair-runs", "member-zombie")
         and "unstarted" not in (alert.facts.get("reason"), alert.facts.get("state"))
     ]
-    return replace(result, found=found, unchecked=result.unchecked | {"name-mismatch", "member-down"})
+    return replace(result, found=alerts, unchecked=result.unchecked | {"name-mismatch", "member-down"})
 
 
 def without_missing_backup(result: CheckResult) -> CheckResult:
     """The backup that is running will fix these. If it fails, that is reported instead."""
     pending = {"no-backup", "backup-old", "backup-unproven"}
-    found = [alert for alert in result.found if alert.id not in pending]
-    return replace(result, found=found, unchecked=result.unchecked | pending)
+    alerts = [alert for alert in result.found if alert.id not in pending]
+    return replace(result, found=alerts, unchecked=result.unchecked | pending)
 
 
 def for_cluster(context: Context, alerts: Iterable[Alert]) -> list[Alert]:

@@ -145,8 +145,8 @@ class Guard:
         symptoms = {alert.key for alert in own if causes.intersection(_EXPLAINED_BY.get(alert.id, ()))}
         # A failed attempt is repeated much later. It must not become an alert when its cause ends.
         self._backups.forget_failures(id for id, _ in symptoms - {alert.key for alert in known if alert.told})
-        found = checks.for_cluster(self._context, (alert for alert in own if alert.key not in symptoms))
-        return replace(result, found=[*result.found, *found], symptoms=result.symptoms | symptoms)
+        own_alerts = checks.for_cluster(self._context, (alert for alert in own if alert.key not in symptoms))
+        return replace(result, found=[*result.found, *own_alerts], symptoms=result.symptoms | symptoms)
 
     def _save(self, now: float) -> None:
         try:

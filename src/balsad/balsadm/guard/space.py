@@ -20,12 +20,12 @@ _BUDGET_S: Final = 20.0
 def with_prefixes(context: Context, result: CheckResult, known: Iterable[Alert]) -> CheckResult:
     """Measuring reads every key, so it happens once per alert, in the check that confirms it."""
     previous = {alert.key: alert for alert in known}
-    found = []
+    alerts = []
     for alert in result.found:
         if alert.id in _SPACE_ALERTS and alert.key in previous:
             alert = replace(alert, details=previous[alert.key].details or [_measure(context)])
-        found.append(alert)
-    return replace(result, found=found)
+        alerts.append(alert)
+    return replace(result, found=alerts)
 
 
 def _measure(context: Context) -> str:

@@ -49,28 +49,28 @@ class Container:
 
 def containers_in(output: str) -> list[Container]:
     """The containers in what `DESCRIBE` printed, without those that another program manages."""
-    found, runtime = [], ""
+    containers, runtime = [], ""
     for line in filter(None, output.splitlines()):
         if line in RUNTIMES:
             runtime = line
             continue
-        one = json.loads(line)
-        labels, user = one["labels"] or {}, one["user"]
+        fields = json.loads(line)
+        labels, user = fields["labels"] or {}, fields["user"]
         if any(name.startswith(_MANAGED) for name in labels):
             continue
-        environ = {"ETCD_DATA_DIR": _BITNAMI} if "/bitnami/" in one["path"] else {}
+        environ = {"ETCD_DATA_DIR": _BITNAMI} if "/bitnami/" in fields["path"] else {}
         container = Container(
             runtime=runtime,
-            id=one["id"],
-            name=one["name"].lstrip("/"),
-            command=(one["path"], *(one["args"] or ())),
-            environ=environ | dict(text.split("=", 1) for text in one["env"] if "=" in text),
-            folder=one["folder"] or "/",
+            id=fields["id"],
+            name=fields["name"].lstrip("/"),
+            command=(fields["path"], *(fields["args"] or ())),
+            environ=environ | dict(text.split("=", 1) for text in fields["env"] if "=" in text),
+            folder=fields["folder"] or "/",
             user=(user if ":" in user else f"{user}:0") if user.replace(":", "").isdecimal() else "",
-            mounts={mount["Destination"].rstrip("/"): mount["Source"] for mount in one["mounts"] or ()},
+            mounts={mount["Destination"].rstrip("/"): mount["Source"] for mount in fields["mounts"] or ()},
             unit=labels.get("PODMAN_SYSTEMD_UNIT", ""),
-            is_temporary=one["is_temporary"],
-            is_stopped=one["status"] == "exited" and one["code"] in (0, 143),  # 143: ended by SIGTERM
+            is_temporary=fields["is_temporary"],
+            is_stopped=fields["status"] == "exited" and fields["code"] in (0, 143),  # 143: ended by SIGTERM
         )
-        found.append(container)
-    return found
+        containers.append(container)
+    return containers

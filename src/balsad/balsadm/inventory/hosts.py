@@ -160,59 +160,59 @@ def start_of(
 def find_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> MemberHost:
     """A member's host with all that a repair needs, found by inspecting the host. Raises Problem."""
     host = noted_host(name, peer_urls, settings)
-    found = _find(host)
+    server = _find(host)
     if not host.data_dir and "ssh" not in settings:
-        _refuse_other_local_etcd(host, found, settings.get("endpoints", "").split(","))
+        _refuse_other_local_etcd(host, server, settings.get("endpoints", "").split(","))
     if not host.data_dir:
-        host = _with_data(host, found or EtcdServer(name=name, endpoints=(), data_dir=DEFAULT_DIR, source="-"))
+        host = _with_data(host, server or EtcdServer(name=name, endpoints=(), data_dir=DEFAULT_DIR, source="-"))
     if not (host.stop and host.start):
-        host = _with_service(host, found, is_named="service" in settings)
-    return replace(_with_rest(host, found), is_certain=True)
+        host = _with_service(host, server, is_named="service" in settings)
+    return replace(_with_detected_settings(host, server), is_certain=True)
 
 
-def _refuse_other_local_etcd(host: MemberHost, found: EtcdServer | None, endpoints: Sequence[str]) -> None:
-    """Raises Problem if only a loopback peer URL, which every default etcd has, suggests that `found` is the member.
+def _refuse_other_local_etcd(host: MemberHost, server: EtcdServer | None, endpoints: Sequence[str]) -> None:
+    """Raises Problem if only a loopback peer URL, which every default etcd has, suggests that `server` is the member.
 
     The endpoints may be a tunnel or a forwarded port, and this machine may have an etcd of its own.
     """
     if host.ssh or not host.peer_urls or not _is_loopback(_hostname(host.peer_urls[0])):
         return
-    if found is not None:
-        has_name = host.name == found.name.replace("%H", socket.gethostname())
-        has_own_port = found.peer_urls and urlsplit(host.peer_urls[0]).port != _DEFAULT_PEER_PORT
+    if server is not None:
+        has_name = host.name == server.name.replace("%H", socket.gethostname())
+        has_own_port = server.peer_urls and urlsplit(host.peer_urls[0]).port != _DEFAULT_PEER_PORT
         ports = {urlsplit(url if "//" in url else f"//{url}").port for url in endpoints if url}
-        has_port = not ports or any(urlsplit(url).port in ports for url in found.endpoints)
-        if has_own_port or (has_name and (has_port or found.container)):
+        has_port = not ports or any(urlsplit(url).port in ports for url in server.endpoints)
+        if has_own_port or (has_name and (has_port or server.container)):
             return
     raise Problem("loopback-host", code=REFUSED, member=host.name, url=host.peer_urls[0])
 
 
-def _with_rest(host: MemberHost, found: EtcdServer | None) -> MemberHost:
+def _with_detected_settings(host: MemberHost, server: EtcdServer | None) -> MemberHost:
     """Add what the cluster file does not say: it may name the data dir alone, though the log is elsewhere."""
-    if found is None:
+    if server is None:
         return host
-    wal_dir = host.wal_dir or found.wal_dir.rstrip("/")
-    quota = found.flags.get("quota-backend-bytes", "")
+    wal_dir = host.wal_dir or server.wal_dir.rstrip("/")
+    quota = server.flags.get("quota-backend-bytes", "")
     quota_bytes = int(quota) if quota.isdecimal() else 0
-    if found.pid and quota in ("", "0"):  # only a running process shows all of its settings
+    if server.pid and quota in ("", "0"):  # only a running process shows all of its settings
         quota_bytes = _DEFAULT_QUOTA_BYTES
-    return replace(host, wal_dir=wal_dir, user=found.user, client_urls=found.endpoints, quota_bytes=quota_bytes)
+    return replace(host, wal_dir=wal_dir, user=server.user, client_urls=server.endpoints, quota_bytes=quota_bytes)
 
 
 def _find(host: MemberHost) -> EtcdServer | None:
     """Detect the member's etcd on its host; None if the host has none. Raises Problem."""
-    servers = host.machine.servers(host.service, lambda found: _is_known(found, host))
-    return _at_data_dir(servers, host) if host.data_dir else _of_member(servers, host)
+    servers = host.machine.servers(host.service, lambda detected: _is_known(detected, host))
+    return _at_data_dir(servers, host) if host.data_dir else _select_server(servers, host)
 
 
 def find_any_data(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> list[MemberHost]:
     """Every place on a member's host where an etcd has its data, to read it. Raises Problem."""
     host = noted_host(name, peer_urls, settings)
     if host.data_dir:
-        return [_with_rest(host, _find(host))]
-    servers = host.machine.servers(host.service, lambda found: _is_known(found, host))
-    found = {one.data_dir: one for one in all_of_member(servers, name, peer_urls) or servers}
-    return [replace(host, data_dir=path, wal_dir=one.wal_dir) for path, one in found.items()]
+        return [_with_detected_settings(host, _find(host))]
+    servers = host.machine.servers(host.service, lambda detected: _is_known(detected, host))
+    by_data_dir = {server.data_dir: server for server in all_of_member(servers, name, peer_urls) or servers}
+    return [replace(host, data_dir=path, wal_dir=server.wal_dir) for path, server in by_data_dir.items()]
 
 
 def _is_known(servers: Sequence[EtcdServer], host: MemberHost) -> bool:
@@ -222,72 +222,79 @@ def _is_known(servers: Sequence[EtcdServer], host: MemberHost) -> bool:
     """
     if host.stop and host.start:
         return True
-    fitting = all_of_member(servers, host.name, host.peer_urls)
-    return any((one.pid or one.peer_urls) and (one.manifest or not one.container_id) for one in fitting)
+    matches = all_of_member(servers, host.name, host.peer_urls)
+    return any((server.pid or server.peer_urls) and (server.manifest or not server.container_id) for server in matches)
 
 
-def _of_member(servers: Sequence[EtcdServer], host: MemberHost) -> EtcdServer | None:
+def _select_server(servers: Sequence[EtcdServer], host: MemberHost) -> EtcdServer | None:
     """The member's etcd; None on a host without any. Raises Problem where others are there, or two fit."""
-    fitting = all_of_member(servers, host.name, host.peer_urls)
-    fitting = [one for one in fitting if one.pid] or fitting
-    if servers and not fitting:
-        raise Problem("data-of-others", code=REFUSED, member=host.name, host=host.place, others=_listed(servers))
-    if len({one.data_dir for one in fitting}) > 1:
-        raise Problem("two-etcds", code=REFUSED, member=host.name, host=host.place, found=_listed(fitting))
-    return next(iter(fitting), None)
+    matches = all_of_member(servers, host.name, host.peer_urls)
+    matches = [server for server in matches if server.pid] or matches
+    if servers and not matches:
+        raise Problem(
+            "data-of-others", code=REFUSED, member=host.name, host=host.place, others=_format_servers(servers)
+        )
+    if len({server.data_dir for server in matches}) > 1:
+        raise Problem("two-etcds", code=REFUSED, member=host.name, host=host.place, found=_format_servers(matches))
+    return next(iter(matches), None)
 
 
-def _listed(servers: Sequence[EtcdServer]) -> str:
-    return ", ".join(f"{one.name} ({one.source}, {one.data_dir})" for one in servers)
+def _format_servers(servers: Sequence[EtcdServer]) -> str:
+    return ", ".join(f"{server.name} ({server.source}, {server.data_dir})" for server in servers)
 
 
 def _at_data_dir(servers: Sequence[EtcdServer], host: MemberHost) -> EtcdServer | None:
     """The etcd with the data dir that the cluster file names; one that does not say where its data is may be it."""
-    fitting = [one for one in servers if one.data_dir.rstrip("/") == host.data_dir]
+    matches = [server for server in servers if server.data_dir.rstrip("/") == host.data_dir]
     return next(
-        iter(fitting or [one for one in servers if one.unit == host.service and "data-dir" not in one.flags]), None
+        iter(
+            matches or [server for server in servers if server.unit == host.service and "data-dir" not in server.flags]
+        ),
+        None,
     )
 
 
-def _with_data(host: MemberHost, found: EtcdServer) -> MemberHost:
+def _with_data(host: MemberHost, server: EtcdServer) -> MemberHost:
     """Raises Problem if the data dir does not exist and was not one before either."""
-    here, inside = shlex.quote(found.data_dir), shlex.quote(f"/proc/{found.pid}/root{found.data_dir}")
+    here, inside = shlex.quote(server.data_dir), shlex.quote(f"/proc/{server.pid}/root{server.data_dir}")
     is_lost = f"! test -e {here}"
-    if found.pid and not found.manifest and not found.container:
+    if server.pid and not server.manifest and not server.container:
         # A container's data dir may be another directory on the host.
         is_there, is_lost = f"test {inside} -ef {here}", f"{is_lost} && ! test -e {inside}"
     else:
         is_there = f"test -d {here}"
     # It was guessed, or has a variable or one of systemd's specifiers in it.
-    if "data-dir" not in found.flags or re.search("[$%]", found.data_dir):
+    if "data-dir" not in server.flags or re.search("[$%]", server.data_dir):
         is_lost = "false"
     output = host.machine.run(f"if {is_there}; then echo there; elif {is_lost}; then echo lost; fi")
     if not output:
-        raise Problem("no-data-dir", code=REFUSED, member=host.name, host=host.place, path=found.data_dir)
+        raise Problem("no-data-dir", code=REFUSED, member=host.name, host=host.place, path=server.data_dir)
     return replace(
         host,
-        data_dir=found.data_dir.rstrip("/"),
-        source=found.source,
+        data_dir=server.data_dir.rstrip("/"),
+        source=server.source,
         is_lost=output == "lost",
     )
 
 
-def _with_service(host: MemberHost, found: EtcdServer | None, *, is_named: bool) -> MemberHost:
+def _with_service(host: MemberHost, server: EtcdServer | None, *, is_named: bool) -> MemberHost:
     """Add the unit or manifest that starts this etcd. Raises Problem without one: a repair would end half-way."""
     facts = {"member": host.name, "host": host.place}
-    if found is not None and found.manifest:
-        return replace(host, manifest=found.manifest, has_openrc=bool(host.machine.run(_MANAGER)))
-    if found is not None and found.stop and not is_named:
-        return replace(host, service=found.container, stop=found.stop, start=found.start, is_stopped=found.is_stopped)
-    service = host.service if is_named or found is None else found.unit
+    if server is not None and server.manifest:
+        return replace(host, manifest=server.manifest, has_openrc=bool(host.machine.run(_MANAGER)))
+    if server is not None and server.stop and not is_named:
+        return replace(
+            host, service=server.container, stop=server.stop, start=server.start, is_stopped=server.is_stopped
+        )
+    service = host.service if is_named or server is None else server.unit
     if not service:
-        raise Problem("no-service", code=REFUSED, service=found.source if found else "-", **facts)
+        raise Problem("no-service", code=REFUSED, service=server.source if server else "-", **facts)
     script, output = shlex.quote(service.removesuffix(".service")), ""
     with ignored("host-failed"):
         output = host.machine.run(_STATE.format(service=shlex.quote(service), script=script))
     manager, _, state = output.partition(" ")
     # A service that is not active does not run the process that was found.
-    is_idle = found is not None and bool(found.pid) and state in ("inactive", "failed")
+    is_idle = server is not None and bool(server.pid) and state in ("inactive", "failed")
     if not manager or state == "unknown" or is_idle:
         raise Problem("no-service", code=REFUSED, service=service, **facts)
     host = replace(host, service=service, is_stopped=state == "inactive")

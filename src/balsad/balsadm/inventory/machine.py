@@ -111,10 +111,10 @@ class Machine:
         self, command: str, source: IO[bytes] | int, out: IO[bytes] | int
     ) -> Iterator[subprocess.Popen[bytes]]:
         """A command of the shell, which has ended when the block has. Raises Problem if it fails."""
-        words = [*_SSH, *_shared(self.ssh), "--", self.ssh, command] if self.ssh else ["sh", "-c", command]
+        argv = [*_SSH, *_shared(self.ssh), "--", self.ssh, command] if self.ssh else ["sh", "-c", command]
         with tempfile.TemporaryFile() as errors:
             try:
-                process = subprocess.Popen(words, stdin=source, stdout=out, stderr=errors)
+                process = subprocess.Popen(argv, stdin=source, stdout=out, stderr=errors)
             except OSError as error:
                 raise Problem("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
             with process:

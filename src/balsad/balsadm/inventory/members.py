@@ -58,13 +58,13 @@ class Membership:
 
     @property
     def names(self) -> list[str]:
-        return [one.name for one in self.members]
+        return [member.name for member in self.members]
 
 
 def membership_of(seen: Sequence[MemberStatus], source: str) -> Membership:
     """The members of a running cluster, after probing all of them."""
     cluster_id, index = (seen[0].cluster_id, seen[0].listed_at) if seen else (0, 0)
-    return _membership([one.member for one in seen], cluster_id, index, 0, source)
+    return _membership([status.member for status in seen], cluster_id, index, 0, source)
 
 
 def listed_members(listed: MemberListResponse, index: int, source: str) -> Membership:
@@ -75,18 +75,18 @@ def listed_members(listed: MemberListResponse, index: int, source: str) -> Membe
 def _membership(members: Iterable[Member], cluster_id: int, index: int, reporter_id: int, source: str) -> Membership:
     known = (
         KnownMember(
-            name=one.name,
-            id=f"{one.ID:x}",
-            peer_urls=tuple(one.peerURLs),
-            client_urls=tuple(one.clientURLs),
-            is_learner=one.isLearner,
+            name=member.name,
+            id=f"{member.ID:x}",
+            peer_urls=tuple(member.peerURLs),
+            client_urls=tuple(member.clientURLs),
+            is_learner=member.isLearner,
         )
-        for one in sorted(members, key=lambda one: (one.name, one.ID))
+        for member in sorted(members, key=lambda member: (member.name, member.ID))
     )
     at = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-    told_by = f"{reporter_id:x}" if reporter_id else ""
+    reporter = f"{reporter_id:x}" if reporter_id else ""
     return Membership(
-        cluster_id=f"{cluster_id:x}", index=index, members=tuple(known), source=source, at=at, told_by=told_by
+        cluster_id=f"{cluster_id:x}", index=index, members=tuple(known), source=source, at=at, told_by=reporter
     )
 
 
@@ -102,11 +102,13 @@ def member_of_json(stored: Mapping[str, Any]) -> KnownMember:
 
 
 def newest(found: Iterable[Membership], cluster_id: str = "") -> Membership | None:
-    """The members that count: of the cluster with this id, else of the one that most name; then the highest index."""
-    reported = [one for one in found if one.members]
-    counts = Counter(one.cluster_id for one in reported)
+    """The membership with the highest index: of the cluster with this ID, else of the most often reported one."""
+    reported = [membership for membership in found if membership.members]
+    counts = Counter(membership.cluster_id for membership in reported)
     return max(
-        reported, key=lambda one: (one.cluster_id == cluster_id, counts[one.cluster_id], one.index), default=None
+        reported,
+        key=lambda membership: (membership.cluster_id == cluster_id, counts[membership.cluster_id], membership.index),
+        default=None,
     )
 
 
@@ -122,7 +124,7 @@ def read_notes(path: str, cluster: str) -> tuple[Membership, ...]:
     """All that was recorded of a cluster, the oldest first; nothing where the file is missing or of another format."""
     recorded = (_read(path) or {}).get(cluster)
     with suppress(ValueError, TypeError):
-        return tuple(of_plain(Membership, one) for one in recorded or ())
+        return tuple(of_plain(Membership, entry) for entry in recorded or ())
     return ()
 
 
@@ -133,7 +135,7 @@ def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) ->
     so its id is another one.
     """
     recorded = read_notes(path, cluster)
-    if not found.members or not all(one.name for one in found.members):
+    if not found.members or not all(member.name for member in found.members):
         return False  # one that was just added has no name yet
     last = recorded[-1] if recorded else None
     if last is not None:
@@ -143,7 +145,7 @@ def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) ->
     whole = _read(path)
     if whole is None:
         return False
-    whole[cluster] = [asdict(one) for one in (*recorded, found)][-_KEPT:]
+    whole[cluster] = [asdict(membership) for membership in (*recorded, found)][-_KEPT:]
     temporary = f"{path}.{os.getpid()}"
     try:
         with open(temporary, "w") as file:
@@ -161,7 +163,11 @@ def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) ->
 def former_addresses(recorded: Sequence[Membership], member: KnownMember) -> tuple[str, ...]:
     """Peer URLs at which a member of this name was before."""
     urls = (
-        url for one in reversed(recorded) for old in one.members if old.name == member.name for url in old.peer_urls
+        url
+        for membership in reversed(recorded)
+        for old in membership.members
+        if old.name == member.name
+        for url in old.peer_urls
     )
     return tuple(dict.fromkeys(url for url in urls if url not in member.peer_urls))
 

@@ -74,18 +74,18 @@ class EtcdServer:
 
 def find_local(root: str = "/") -> list[EtcdServer]:
     """All servers that run, else what kubeadm would run; `root` is where the file system begins."""
-    return _running(root) or list(_of_manifests(root))
+    return _running(root) or list(_from_manifests(root))
 
 
 def find_all(root: str = "/", service: str = DEFAULT_SERVICE, containers: Sequence[Container] = ()) -> list[EtcdServer]:
     """All that run, and those that would once they are started; `service` is a unit that may not name etcd."""
-    pods = list(_of_manifests(root))
+    pods = list(_from_manifests(root))
     names = dict.fromkeys((service, *_units_that_start(root, _RUNS_ETCD)))
-    units = [found for name in names if (found := _of_unit(root, name)) is not None]
-    if not units and (found := _of_environment_files(root)) is not None:
-        units = [found]
-    stopped = [found for one in containers if (found := _of_container(root, one)) is not None]
-    running = [_with_container(root, _with_pod(one, pods), containers) for one in _running(root)]
+    units = [server for name in names if (server := _from_unit(root, name)) is not None]
+    if not units and (server := _from_environment_files(root)) is not None:
+        units = [server]
+    stopped = [server for container in containers if (server := _from_container(root, container)) is not None]
+    running = [_with_container(root, _with_pod(server, pods), containers) for server in _running(root)]
     return [*running, *pods, *stopped, *units]
 
 
@@ -106,22 +106,22 @@ def of_member(found: Sequence[EtcdServer], name: str, urls: Sequence[str]) -> Et
 def all_of_member(found: Sequence[EtcdServer], name: str, urls: Sequence[str]) -> list[EtcdServer]:
     """The settings that match a member equally well: by address, else by name, else those without a name."""
 
-    def addresses(one: Sequence[str]) -> set[str]:
-        return {urlsplit(url).netloc for url in one}
+    def addresses(url_list: Sequence[str]) -> set[str]:
+        return {urlsplit(url).netloc for url in url_list}
 
-    def is_by_name(one: EtcdServer) -> bool:
+    def is_by_name(server: EtcdServer) -> bool:
         # A process with that name and another address is another cluster's; a unit may await its new address.
-        return one.name == name and not (one.pid and one.peer_urls)
+        return server.name == name and not (server.pid and server.peer_urls)
 
-    def is_bare(one: EtcdServer) -> bool:
-        return not one.pid and not one.peer_urls
+    def is_bare(server: EtcdServer) -> bool:
+        return not server.pid and not server.peer_urls
 
-    by_address = [one for one in found if addresses(urls) & addresses((*one.peer_urls, *one.endpoints))]
+    by_address = [server for server in found if addresses(urls) & addresses((*server.peer_urls, *server.endpoints))]
     return by_address or [*filter(is_by_name, found)] or [*filter(is_bare, found)]
 
 
 def _running(root: str) -> list[EtcdServer]:
-    return [server for pid in _processes(root) if (server := _of_process(root, pid)) is not None]
+    return [server for pid in _processes(root) if (server := _from_process(root, pid)) is not None]
 
 
 def _processes(root: str) -> list[str]:
@@ -131,14 +131,14 @@ def _processes(root: str) -> list[str]:
         return []
 
 
-def _of_process(root: str, pid: str) -> EtcdServer | None:
+def _from_process(root: str, pid: str) -> EtcdServer | None:
     directory = Path(root, "proc", pid)
     try:
         # balsad shows etcd's command line in place of its own, which was longer.
-        words = (directory / "cmdline").read_bytes().rstrip(b"\0").decode(errors="surrogateescape").split("\0")
+        argv = (directory / "cmdline").read_bytes().rstrip(b"\0").decode(errors="surrogateescape").split("\0")
     except OSError:
         return None
-    args = _server_args(words)
+    args = _server_args(argv)
     if args is None:
         return None
     try:
@@ -147,9 +147,9 @@ def _of_process(root: str, pid: str) -> EtcdServer | None:
     except OSError:
         environ = {}
     settings, unit = _settings(root, args, environ, _working_directory(directory)), _unit(root, directory)
-    found = _describe(root, settings, _working_directory(directory), unit, f"pid {pid}", pid)
+    server = _describe(root, settings, _working_directory(directory), unit, f"pid {pid}", pid)
     container_id = "".join(_CONTAINER_ID.findall(_read(directory / "cgroup"))[-1:])
-    return replace(found, user=_user(_unit_text(root, unit)) if unit else "", container_id=container_id)
+    return replace(server, user=_user(_unit_text(root, unit)) if unit else "", container_id=container_id)
 
 
 def _server_args(args: list[str]) -> list[str] | None:
@@ -180,10 +180,10 @@ def _unit(root: str, process: Path) -> str:
     """The systemd unit that runs a process, from its control group; empty if that unit is no etcd's."""
     group = _read(process / "cgroup").strip().splitlines()[-1:]
     # The systemd of a user or of a container has units, too, which the machine's does not know.
-    found = _OWN_UNIT.search(group[0]) if group else None
-    if found is None:
+    match = _OWN_UNIT.search(group[0]) if group else None
+    if match is None:
         return ""
-    last = found[1]
+    last = match[1]
     return last if re.search("etcd|balsad", last) or _RUNS_ETCD.search(_starts(_unit_text(root, last))) else ""
 
 
@@ -223,11 +223,11 @@ def _from_config_file(path: str) -> dict[str, str]:
         return {}
     if not isinstance(data, dict):
         return {}
-    found = {name: str(value) for name, value in data.items() if isinstance(value, str | int)}
+    settings = {name: str(value) for name, value in data.items() if isinstance(value, str | int)}
     security = data.get("client-transport-security")
     if isinstance(security, dict):
-        found |= {name: str(value) for name, value in security.items()}
-    return found
+        settings |= {name: str(value) for name, value in security.items()}
+    return settings
 
 
 def _describe(
@@ -280,7 +280,7 @@ def _manifests(root: str) -> Iterator[tuple[Path, str]]:
         yield path, f"/{MANIFESTS}/{path.name.removesuffix('.stopped')}"
 
 
-def _of_manifests(root: str) -> Iterator[EtcdServer]:
+def _from_manifests(root: str) -> Iterator[EtcdServer]:
     import yaml
 
     for path, manifest in _manifests(root):
@@ -297,24 +297,26 @@ def _of_manifests(root: str) -> Iterator[EtcdServer]:
         args = _server_args(command)
         if args is None:  # an API server, which names etcd in its flags
             continue
-        found = _describe(root, _settings(root, args, {}, "/"), "/", "", f"/{path.relative_to(root)}")
+        server = _describe(root, _settings(root, args, {}, "/"), "/", "", f"/{path.relative_to(root)}")
         yield replace(
-            found,
+            server,
             manifest=manifest,
-            data_dir=_on_host(found.data_dir, mounts),
-            wal_dir=_on_host(found.wal_dir, mounts),
-            audit_log=_on_host(found.audit_log, mounts),
+            data_dir=_on_host(server.data_dir, mounts),
+            wal_dir=_on_host(server.wal_dir, mounts),
+            audit_log=_on_host(server.audit_log, mounts),
         )
 
 
 def _mounts(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
     """The directories of a pod's container, mapped to those on its host."""
-    volumes = {one["name"]: one["hostPath"]["path"] for one in pod.get("volumes") or () if "hostPath" in one}
+    volumes = {
+        volume["name"]: volume["hostPath"]["path"] for volume in pod.get("volumes") or () if "hostPath" in volume
+    }
     mounts = container.get("volumeMounts") or ()
     return {
-        str(one["mountPath"]).rstrip("/"): os.path.join(str(volumes[one["name"]]), str(one.get("subPath", "")))
-        for one in mounts
-        if one["name"] in volumes
+        str(mount["mountPath"]).rstrip("/"): os.path.join(str(volumes[mount["name"]]), str(mount.get("subPath", "")))
+        for mount in mounts
+        if mount["name"] in volumes
     }
 
 
@@ -330,51 +332,54 @@ def _is_below(path: str, directory: str) -> bool:
     return path == directory or path.startswith(directory + "/")
 
 
-def _of_container(root: str, one: Container) -> EtcdServer | None:
+def _from_container(root: str, container: Container) -> EtcdServer | None:
     """The server that a container runs, or would; None for any other program."""
-    args = _server_args(list(one.command))
-    if args is None and not one.environ.keys() & _SERVER_ENVIRONMENT:
+    args = _server_args(list(container.command))
+    if args is None and not container.environ.keys() & _SERVER_ENVIRONMENT:
         return None
-    settings = _settings(root, args or [], one.environ, one.folder)
-    found = _describe(root, settings, one.folder, "", f"container {one.name}")
-    placed = _on_its_host(root, found, one)
+    settings = _settings(root, args or [], container.environ, container.folder)
+    server = _describe(root, settings, container.folder, "", f"container {container.name}")
+    placed = _on_its_host(root, server, container)
     return placed if placed.container else None
 
 
 def _with_container(root: str, running: EtcdServer, containers: Sequence[Container]) -> EtcdServer:
     """Add the container of a process."""
-    return next((_on_its_host(root, running, one) for one in containers if one.id == running.container_id), running)
+    return next(
+        (_on_its_host(root, running, container) for container in containers if container.id == running.container_id),
+        running,
+    )
 
 
-def _on_its_host(root: str, found: EtcdServer, one: Container) -> EtcdServer:
+def _on_its_host(root: str, server: EtcdServer, container: Container) -> EtcdServer:
     """Add the commands that stop and start its container, unless its data is not in a host directory."""
-    directories = [path for path in (found.data_dir, found.wal_dir) if path]
-    if not all(any(_is_below(path, mount) for mount in one.mounts) for path in directories):
-        return found
-    unit = _unit_around(root, one)
-    command = "" if unit or one.is_temporary else f"{one.runtime} {{}} {one.name}"
+    directories = [path for path in (server.data_dir, server.wal_dir) if path]
+    if not all(any(_is_below(path, mount) for mount in container.mounts) for path in directories):
+        return server
+    unit = _unit_around(root, container)
+    command = "" if unit or container.is_temporary else f"{container.runtime} {{}} {container.name}"
     return replace(
-        found,
-        container=one.name,
+        server,
+        container=container.name,
         unit=unit,
-        user=one.user,
-        is_stopped=one.is_stopped,
-        data_dir=_on_host(found.data_dir, one.mounts),
-        wal_dir=_on_host(found.wal_dir, one.mounts),
-        audit_log=_on_host(found.audit_log, one.mounts),
+        user=container.user,
+        is_stopped=container.is_stopped,
+        data_dir=_on_host(server.data_dir, container.mounts),
+        wal_dir=_on_host(server.wal_dir, container.mounts),
+        audit_log=_on_host(server.audit_log, container.mounts),
         stop=command.format("stop"),
         start=command.format("start"),
     )
 
 
-def _unit_around(root: str, one: Container) -> str:
+def _unit_around(root: str, container: Container) -> str:
     """The unit that runs a container, and may start it again; empty without one."""
-    name = rf"""["']?{re.escape(one.name)}(?:["'\s]|$)"""
+    name = rf"""["']?{re.escape(container.name)}(?:["'\s]|$)"""
     runs_it = re.compile(rf"/(?:{'|'.join(RUNTIMES)})\s.*(?:--name[\s=]|\bstart (?:-\S+ )*){name}")
     # podman-compose sets the label on every container, although the unit rarely exists; if it does, it
     # runs the whole project and does not restart a single container.
-    is_compose = one.unit.startswith("podman-compose@")
-    return next(_units_that_start(root, runs_it), "" if is_compose else one.unit)
+    is_compose = container.unit.startswith("podman-compose@")
+    return next(_units_that_start(root, runs_it), "" if is_compose else container.unit)
 
 
 _ASSIGNED: Final = re.compile(r"^\s*(?:export\s+)?(\w+)=(.*)$", re.MULTILINE)
@@ -402,7 +407,7 @@ def _unit_text(root: str, service: str) -> str:
     return text.replace("%i", instance).replace("%I", instance) if at else text
 
 
-def _of_unit(root: str, service: str) -> EtcdServer | None:
+def _from_unit(root: str, service: str) -> EtcdServer | None:
     """A unit's settings. Its command line overrides its environment files, which override its own variables."""
     text = _unit_text(root, service)
     lines = [line.strip().partition("=")[::2] for line in text.splitlines()]
@@ -412,17 +417,17 @@ def _of_unit(root: str, service: str) -> EtcdServer | None:
     environ: dict[str, str] = {}
     for name, value in lines:
         if name == "Environment":
-            environ |= dict(one.split("=", 1) for one in _words(value) if "=" in one)
+            environ |= dict(assignment.split("=", 1) for assignment in _words(value) if "=" in assignment)
     for name, value in lines:
         if name == "EnvironmentFile" and value:
             environ |= _assigned(Path(_below(root, value.lstrip("-"))))
     args = _server_args(_words(Template(starts[-1].lstrip("@-:+!")).safe_substitute(environ))) or []
     directory = next((value for name, value in reversed(lines) if name == "WorkingDirectory" and value), "/")
-    found = _describe(root, _settings(root, args, environ, directory), directory, service, service)
-    return replace(found, user=_user(text))
+    server = _describe(root, _settings(root, args, environ, directory), directory, service, service)
+    return replace(server, user=_user(text))
 
 
-def _of_environment_files(root: str) -> EtcdServer | None:
+def _from_environment_files(root: str) -> EtcdServer | None:
     """The server of an environment file, where another program than systemd starts it."""
     for name in ENVIRONMENTS:
         environ = _assigned(Path(root, name))

@@ -19,12 +19,16 @@ def find_zombies(statuses: Sequence[MemberStatus], recorded: Sequence[Membership
     etcd never gives two members one peer URL and never reuses an ID. So a member that does not respond under its own
     ID is a zombie if a responding member has its peer URL, or if it is listed again after it had left.
     """
-    responding = [one for one in statuses if one.status is not None and one.status.header.member_id == one.member.ID]
-    used_urls = {url for one in responding for url in one.member.peerURLs}
+    responding = [
+        member
+        for member in statuses
+        if member.status is not None and member.status.header.member_id == member.member.ID
+    ]
+    used_urls = {url for member in responding for url in member.member.peerURLs}
     return [
-        one
-        for one in statuses
-        if one not in responding and (used_urls.intersection(one.member.peerURLs) or _has_left(one, recorded))
+        member
+        for member in statuses
+        if member not in responding and (used_urls.intersection(member.member.peerURLs) or _has_left(member, recorded))
     ]
 
 

@@ -158,8 +158,8 @@ def _resolve(machine: Machine, host: str) -> list[str]:
     """The IP addresses of a name as the machine sees them. Debian maps a host's own name to a loopback address."""
     if _parse_ip(host) is not None:
         return [host]
-    found = dict.fromkeys(machine.run(_RESOLVE.format(name=shlex.quote(host))).split())
-    return [ip for ip in found if is_host_specific(format_url("http", ip, None))]
+    resolved = dict.fromkeys(machine.run(_RESOLVE.format(name=shlex.quote(host))).split())
+    return [ip for ip in resolved if is_host_specific(format_url("http", ip, None))]
 
 
 def source_addresses(machine: Machine, peer_urls: Iterable[str]) -> list[str]:

@@ -23,13 +23,13 @@ P = TypeVar("P")
 
 def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
     """The member with this name or hexadecimal ID."""
-    found = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
-    if not found:
+    matches = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
+    if not matches:
         raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(member.name for member in members))
-    if len(found) > 1:
-        ids = ", ".join(f"{member.member.ID:x}" for member in found)
+    if len(matches) > 1:
+        ids = ", ".join(f"{member.member.ID:x}" for member in matches)
         raise Problem("member-ambiguous", code=USAGE, name=name, ids=ids)
-    return found[0]
+    return matches[0]
 
 
 def require_healthy(members: Sequence[MemberStatus]) -> None:

@@ -153,10 +153,10 @@ def check_files(host: MemberHost, root: str = "") -> list[str]:
     """
     machine, unit_path = host.machine, f"{root}{installation.UNIT_DIRECTORY}/{host.service}"
     pki = [f"{root}{_HOST_PKI}/{name}.pem" for name in ("ca", "member", "member-key")]
-    if found := installation.existing_files(machine, pki):
-        raise Problem("host-has-certificates", code=REFUSED, host=host.place, paths=", ".join(found))
-    if found := machine.run(_OVERRIDING_DROP_INS.format(unit=shlex.quote(unit_path))).splitlines():
-        raise Problem("host-has-drop-ins", code=REFUSED, host=host.place, paths=", ".join(found))
+    if certificates := installation.existing_files(machine, pki):
+        raise Problem("host-has-certificates", code=REFUSED, host=host.place, paths=", ".join(certificates))
+    if drop_ins := machine.run(_OVERRIDING_DROP_INS.format(unit=shlex.quote(unit_path))).splitlines():
+        raise Problem("host-has-drop-ins", code=REFUSED, host=host.place, paths=", ".join(drop_ins))
     return installation.existing_files(machine, [f"{root}{_ENVIRONMENT_FILE}", unit_path])
 
 

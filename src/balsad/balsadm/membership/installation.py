@@ -155,8 +155,10 @@ class _Names:
     def path(self, path: str) -> str:
         """Only the last part changes, as in kubespray's `member-HOST.pem`."""
         directory, base = os.path.split(path)
-        words = "|".join(map(re.escape, sorted(self._new, key=len, reverse=True)))
-        return os.path.join(directory, re.sub(rf"(?<![^\W_])({words})(?![^\W_])", lambda m: self._new[m[1]], base))
+        alternatives = "|".join(map(re.escape, sorted(self._new, key=len, reverse=True)))
+        return os.path.join(
+            directory, re.sub(rf"(?<![^\W_])({alternatives})(?![^\W_])", lambda m: self._new[m[1]], base)
+        )
 
 
 def require_vacant(host: MemberHost) -> None:
@@ -173,8 +175,8 @@ def require_vacant(host: MemberHost) -> None:
             raise Problem("host-has-server", code=REFUSED, host=host.place, name=server.name, source=server.source)
         if is_replaced:
             paths.append(f"{server.data_dir}/member")
-    if found := machine.run(_HAS_DATA.format(paths=shlex.join(paths))):
-        raise Problem("host-has-data", code=REFUSED, host=host.place, path=found.splitlines()[0])
+    if output := machine.run(_HAS_DATA.format(paths=shlex.join(paths))):
+        raise Problem("host-has-data", code=REFUSED, host=host.place, path=output.splitlines()[0])
 
 
 def require_separate(hosts: Sequence[MemberHost]) -> None:

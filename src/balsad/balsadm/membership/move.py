@@ -261,7 +261,10 @@ class MoveMember(MembershipChange[MovePlan]):
 
         def has_new_urls() -> bool | None:
             wanted = (plan.member_id, set(plan.peer_urls), set(plan.client_urls))
-            return any((one.ID, set(one.peerURLs), set(one.clientURLs)) == wanted for one in self.listed()) or None
+            return (
+                any((member.ID, set(member.peerURLs), set(member.clientURLs)) == wanted for member in self.listed())
+                or None
+            )
 
         try:
             await_healthy(self.cluster, plan.change)

@@ -103,7 +103,7 @@ def _check_running(host: MemberHost, hosts: Sequence[MemberHost]) -> Finding | N
     url = host.peer_urls[0]
     finding = Finding(id="address-not-applied", severity="error", about=host.name, remedy="", facts={"url": url})
     try:
-        running = [server for server in host.machine.servers(host.service, lambda found: False) if server.pid]
+        running = [server for server in host.machine.servers(host.service, lambda servers: False) if server.pid]
         own = [server for server in running if server.data_dir.rstrip("/") == host.data_dir and server.peer_urls]
         if own and set(own[0].peer_urls) != set(host.peer_urls):
             return finding

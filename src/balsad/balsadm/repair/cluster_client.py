@@ -77,9 +77,9 @@ class ClusterClient:
 
         async def members_at(endpoint: str) -> Membership | None:
             try:
-                async with single_endpoint(self.client, endpoint) as one:
-                    status = await one.maintenance.status(timeout=_RESPONSE_S)
-                    listed = await one.cluster.members(linearizable=False, timeout=_RESPONSE_S)
+                async with single_endpoint(self.client, endpoint) as client:
+                    status = await client.maintenance.status(timeout=_RESPONSE_S)
+                    listed = await client.cluster.members(linearizable=False, timeout=_RESPONSE_S)
             except RequestError as error:
                 self._errors[endpoint] = problem_of_call(error, [endpoint], "")
                 return None
@@ -122,9 +122,9 @@ class ClusterClient:
         last = ""
         while True:
             try:
-                found = check()
-                if found is not None:
-                    return found
+                result = check()
+                if result is not None:
+                    return result
             except RequestError as error:
                 last = error.text
             if self._loop.time() > until:
@@ -135,7 +135,7 @@ class ClusterClient:
 
     def leader(self) -> MemberStatus:
         """The member that leads, as soon as one does."""
-        return self.until("leader", lambda: next((one for one in self.look() if one.role == "leader"), None))
+        return self.until("leader", lambda: next((member for member in self.look() if member.role == "leader"), None))
 
     def caught_up(self, member_id: int) -> MemberStatus:
         """A member, once it has applied what the leader had when it was asked."""
@@ -144,9 +144,9 @@ class ClusterClient:
         index = goal.status.raftAppliedIndex
 
         def check() -> MemberStatus | None:
-            for one in self.look():
-                if member_id == one.member.ID and one.status is not None and one.status.leader:
-                    return one if one.status.raftAppliedIndex >= index else None
+            for member in self.look():
+                if member_id == member.member.ID and member.status is not None and member.status.leader:
+                    return member if member.status.raftAppliedIndex >= index else None
             return None
 
         return self.until("catch-up", check)
@@ -162,13 +162,15 @@ class ClusterClient:
 
 def refuse_silent(seen: list[MemberStatus]) -> None:
     """Raises Problem if a voter does not respond: no other one may be kept busy then."""
-    for one in seen:
-        if one.status is not None and not one.is_alive:
-            raise foreign_member_error(one)
-        if one.is_hidden:
-            raise Problem("member-hidden", code=REFUSED, name=one.name, endpoint=one.endpoint or "-", reason=one.error)
-        if one.status is None and not one.member.isLearner:
-            raise not_healthy(one)
+    for member in seen:
+        if member.status is not None and not member.is_alive:
+            raise foreign_member_error(member)
+        if member.is_hidden:
+            raise Problem(
+                "member-hidden", code=REFUSED, name=member.name, endpoint=member.endpoint or "-", reason=member.error
+            )
+        if member.status is None and not member.member.isLearner:
+            raise not_healthy(member)
 
 
 def not_healthy(member: MemberStatus) -> Problem:

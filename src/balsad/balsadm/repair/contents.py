@@ -32,26 +32,26 @@ class Share:
 
 def shares(path: str) -> list[Share]:
     """The prefixes of a db file, the largest first. Raises OpsError."""
-    found: dict[bytes, Share] = {}
+    by_prefix: dict[bytes, Share] = {}
     with open_buckets(path) as buckets:
         start = b""
         while page := buckets.scan(schema.KEY, start, None, _PAGE):
             for revision, value in page:
-                _count(found, value, is_tombstone=len(revision) > _PLAIN_BYTES)
+                _count(by_prefix, value, is_tombstone=len(revision) > _PLAIN_BYTES)
             start = page[-1][0] + b"\0"
-    return sorted(found.values(), key=lambda share: -share.size)
+    return sorted(by_prefix.values(), key=lambda share: -share.size)
 
 
-def _count(found: dict[bytes, Share], value: bytes, *, is_tombstone: bool) -> None:
+def _count(by_prefix: dict[bytes, Share], value: bytes, *, is_tombstone: bool) -> None:
     if not value:  # the mark that a restore with raised revisions leaves
         return
     # Field 1 of a KeyValue is its key, and always comes first.
     length, at = read_uvarint(value, 1)
     key = bytes(value[at : at + length])
     prefix = parent_prefix(key)
-    share = found.get(prefix)
+    share = by_prefix.get(prefix)
     if share is None:
-        share = found[prefix] = Share(prefix)
+        share = by_prefix[prefix] = Share(prefix)
     share.size += len(value)
     share.revisions += 1
     if is_tombstone:

@@ -51,15 +51,15 @@ class SpacePlan:
 
 def plan_space(cluster: ClusterClient, journal: Journal, *, is_full: bool, keeps_all: bool = False) -> SpacePlan:
     """Inspect the cluster, and back up the history unless it is retained. Changes nothing. Raises Problem."""
-    seen = cluster.look()
-    silent = tuple(one.name for one in seen if not is_in_quorum(one) and not one.member.isLearner)
+    members = cluster.look()
+    silent = tuple(member.name for member in members if not is_in_quorum(member) and not member.member.isLearner)
     if not is_full or not cluster.has_quorum():
-        refuse_silent(seen)
-        for one in seen:
-            if one.name in silent:  # it responds, but is cut off or far behind
-                raise not_healthy(one)
-    voters = (one for one in seen if one.name not in silent and not one.member.isLearner)
-    source = min(voters, key=lambda one: one.role == "leader")
+        refuse_silent(members)
+        for member in members:
+            if member.name in silent:  # it responds, but is cut off or far behind
+                raise not_healthy(member)
+    voters = (member for member in members if member.name not in silent and not member.member.isLearner)
+    source = min(voters, key=lambda member: member.role == "leader")
     if keeps_all:
         return SpacePlan(source=source.name, backup="", revision=0, left_out=silent)
     backup = journal.path(BACKUP)
@@ -113,7 +113,7 @@ class FreeSpace(Repair[SpacePlan]):
         last: list[int] = []
         since = time.monotonic()
         while time.monotonic() - since < _STILL_S:
-            used = [one.status.dbSizeInUse for one in self._voters() if one.status is not None]
+            used = [voter.status.dbSizeInUse for voter in self._voters() if voter.status is not None]
             if max(used) <= 1.25 * min(used) + _UNEVEN_BYTES:
                 return
             if used != last:
@@ -122,23 +122,26 @@ class FreeSpace(Repair[SpacePlan]):
 
     def _voters(self) -> list[MemberStatus]:
         """The members to defragment: learners refuse the call. Raises Problem for one that no longer responds."""
-        seen = [one for one in self.cluster.look() if one.name not in self.plan.left_out]
-        refuse_silent(seen)
-        return [one for one in seen if one.role != "learner"]
+        members = [member for member in self.cluster.look() if member.name not in self.plan.left_out]
+        refuse_silent(members)
+        return [member for member in members if member.role != "learner"]
 
     def _defragment(self) -> SpacePlan:
         """One member at a time; the next only once the last one has caught up."""
         voters = self._voters()
-        for one in sorted(voters, key=lambda one: one.role == "leader"):
-            if one.role == "leader" and len(voters) > 1:
-                self._transfer_leadership(one, voters)
-            self.cluster.at(one.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
-            self.cluster.caught_up(one.member.ID)
-        sizes = [max(one.status.dbSize for one in seen if one.status is not None) for seen in (voters, self._voters())]
+        for voter in sorted(voters, key=lambda voter: voter.role == "leader"):
+            if voter.role == "leader" and len(voters) > 1:
+                self._transfer_leadership(voter, voters)
+            self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
+            self.cluster.caught_up(voter.member.ID)
+        sizes = [
+            max(voter.status.dbSize for voter in statuses if voter.status is not None)
+            for statuses in (voters, self._voters())
+        ]
         return replace(self.plan, size_before=sizes[0], size_after=sizes[1])
 
     def _transfer_leadership(self, leader: MemberStatus, voters: Sequence[MemberStatus]) -> None:
-        successor = next(one for one in voters if one is not leader)
+        successor = next(voter for voter in voters if voter is not leader)
         try:
             self.cluster.at(
                 leader.endpoint, lambda client: client.maintenance.move_leader(successor.member.ID, timeout=10)

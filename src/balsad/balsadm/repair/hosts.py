@@ -72,9 +72,9 @@ class HostWork:
     def serves_at(self) -> tuple[str, ...]:
         """The client URLs of its etcd, by the process that runs; empty until it does."""
         host = self.host
-        servers = [one for one in host.machine.servers(host.service) if one.pid]
-        own = [one for one in servers if one.data_dir.rstrip("/") == host.data_dir]
-        return next((one.endpoints for one in own or all_of_member(servers, host.name, host.peer_urls)), ())
+        servers = [server for server in host.machine.servers(host.service) if server.pid]
+        own = [server for server in servers if server.data_dir.rstrip("/") == host.data_dir]
+        return next((server.endpoints for server in own or all_of_member(servers, host.name, host.peer_urls)), ())
 
     def write_files(self, archive: str, directory: str) -> None:
         """Write them to a local directory, for the operator to copy to the host."""

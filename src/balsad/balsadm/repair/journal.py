@@ -172,13 +172,13 @@ def _parse_line(line: bytes) -> dict[str, Any] | None:
 
 def unfinished(repairs: str, cluster: str = "") -> list[Journal]:
     """Repairs, of one cluster or all, that were begun and did not end, the oldest first."""
-    found = []
+    journals = []
     for name in sorted(os.listdir(repairs)):
         journal = Journal(os.path.join(repairs, name))
         if os.path.exists(journal.path(FILE)) and PLAN in journal.read().done and END not in journal.done:
             if cluster in ("", journal.cluster):
-                found.append(journal)
-    return found
+                journals.append(journal)
+    return journals
 
 
 def refuse_second(repairs: str, cluster: str, cluster_id: str = "") -> None:

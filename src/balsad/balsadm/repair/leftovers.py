@@ -58,26 +58,26 @@ def on_host(host: MemberHost) -> list[Leftover]:
     """Raises Problem."""
     starts = [f"{host.data_dir}/member.", f"{host.data_dir}/repair.", *([f"{host.wal_dir}."] if host.wal_dir else [])]
     output = host.machine.run(_LIST.format(patterns=" ".join(f"{shlex.quote(start)}*" for start in starts)))
-    found = []
+    leftovers = []
     for line in output.splitlines():
         size, _, path = line.partition("\t")
         if stamp := _OF_REPAIR.search(path):
             with suppress(ValueError):  # no time of a repair
-                found.append(Leftover(host=host, path=path, size=1024 * int(size), at=time_of(stamp[1])))
-    return found
+                leftovers.append(Leftover(host=host, path=path, size=1024 * int(size), at=time_of(stamp[1])))
+    return leftovers
 
 
 def of_journals(repairs: str, cluster: str) -> list[Leftover]:
     """Files of the cluster's repairs that are finished, on this machine."""
-    found = []
+    leftovers = []
     for name in sorted(os.listdir(repairs)):
         journal = Journal(os.path.join(repairs, name))
         with suppress(OSError, ValueError, KeyError):
             is_over = END in journal.read().done and journal.cluster == cluster
             size = sum(_size(os.path.join(journal.folder, file)) for file in _files(journal.folder))
             if is_over and size:
-                found.append(Leftover(path=journal.folder, size=size, at=time_of(journal.stamp)))
-    return found
+                leftovers.append(Leftover(path=journal.folder, size=size, at=time_of(journal.stamp)))
+    return leftovers
 
 
 def _files(directory: str) -> list[str]:

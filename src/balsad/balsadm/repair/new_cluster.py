@@ -80,8 +80,8 @@ def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str) -> Cl
     # A survivor's data was within reach of the quota before; a full cluster is better than none.
     with prepared_source(snapshot, name, 0 if plan.source else quota_bytes) as source:
         on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
-        made = write_archives(source, hosts, directory, plan.token)
-    return replace(plan, revision=made.revision, made_id=f"{made.cluster_id:x}")
+        restored = write_archives(source, hosts, directory, plan.token)
+    return replace(plan, revision=restored.revision, made_id=f"{restored.cluster_id:x}")
 
 
 class NewCluster(Repair[ClusterPlan]):
@@ -151,11 +151,13 @@ class NewCluster(Repair[ClusterPlan]):
         """The whole data dir of the best survivor. A log may have grown until its member stopped."""
         plan, source = self.plan, self.plan.source
         if not plan.is_fixed:
-            found = survey(self._all, self.journal.folder)
+            survivors = survey(self._all, self.journal.folder)
             # The best log that was known must still be readable: another one may lack what was acknowledged.
-            choose(found, source)
-            found.sort(key=lambda one: one.name != plan.source)  # of equal logs, keep the one that was verified
-            source = choose(found, "", plan.cluster_id).name
+            choose(survivors, source)
+            survivors.sort(
+                key=lambda survivor: survivor.name != plan.source
+            )  # of equal logs, keep the one that was verified
+            source = choose(survivors, "", plan.cluster_id).name
         next(host for host in self._all if host.name == source).fetch_data_dir(self.journal.path("copy"))
         return replace(plan, source=source)
 
@@ -201,27 +203,27 @@ class NewCluster(Repair[ClusterPlan]):
                 # A cluster with users accepts no request without a token, and could not issue one until now.
                 cluster.run(cluster.client.connect())
             responses = cluster.memberships(cluster.client.endpoints)
-            if own := [one.source for one in responses if made_id in ("", one.cluster_id)]:
+            if own := [membership.source for membership in responses if made_id in ("", membership.cluster_id)]:
                 cluster.follow(own)
                 return True
             if (problem := cluster.credentials_problem()) is not None:
                 raise Problem("restored-unverified", reason=problem.facts["reason"]) from problem
-            found = on_all(self._hosts, lambda host: host.serves_at())
-            cluster.follow([*(url for urls in found for url in urls), *old_endpoints])
+            client_urls = on_all(self._hosts, lambda host: host.serves_at())
+            cluster.follow([*(url for urls in client_urls for url in urls), *old_endpoints])
             return None
 
         def all_serve() -> list[MemberStatus] | None:
-            seen = cluster.look()
-            ready = {one.name for one in seen if one.status is not None and one.status.leader}
-            return seen if names <= ready and made_id in ("", f"{seen[0].cluster_id:x}") else None
+            members = cluster.look()
+            ready = {member.name for member in members if member.status is not None and member.status.leader}
+            return members if names <= ready and made_id in ("", f"{members[0].cluster_id:x}") else None
 
         cluster.until("clients", reach)
-        seen = cluster.until("members", all_serve)
-        for one in seen:
-            if one.role != "leader":
-                check_same_keys(cluster, cluster.caught_up(one.member.ID))
+        members = cluster.until("members", all_serve)
+        for member in members:
+            if member.role != "leader":
+                check_same_keys(cluster, cluster.caught_up(member.member.ID))
         # The source brought its alarms along. All have the same keys, so this one would only refuse every write.
         was_corrupt = "CORRUPT" in cluster.alarms().values()
         cluster.clear_alarm("CORRUPT")
         self.journal.discard(SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))
-        return replace(self.plan, new_cluster_id=f"{seen[0].cluster_id:x}", was_corrupt=was_corrupt)
+        return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}", was_corrupt=was_corrupt)

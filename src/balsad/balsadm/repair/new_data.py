@@ -48,11 +48,11 @@ def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
             state = ConfState() if stored is None else schema.decode_conf_state(stored)
     except (OpsError, ValueError, KeyError, TypeError) as error:
         raise Problem("does-not-restore", code=REFUSED, member=path, reason=str(error)) from error
-    named = sorted((one for one in listed if one.name and one.peer_urls), key=lambda one: one.name)
+    named = sorted((member for member in listed if member.name and member.peer_urls), key=lambda member: member.name)
     in_raft = {f"{member_id:x}" for member_id in (*state.voters, *state.learners)}
-    is_comparable = any(one.id in in_raft for one in named)
-    zombies = [one for one in named if one.id in removed or (is_comparable and one.id not in in_raft)]
-    members = tuple(one for one in named if one not in zombies)
+    is_comparable = any(member.id in in_raft for member in named)
+    zombies = [member for member in named if member.id in removed or (is_comparable and member.id not in in_raft)]
+    members = tuple(member for member in named if member not in zombies)
     return Membership(index=index, members=members, source=path), zombies
 
 
@@ -62,7 +62,7 @@ def restore_options(snapshot: str, name: str, members: Mapping[str, Sequence[str
         snapshot_path=snapshot,
         name=name,
         data_dir=data_dir,
-        initial_cluster=",".join(f"{one}={url}" for one, urls in members.items() for url in urls),
+        initial_cluster=",".join(f"{member}={url}" for member, urls in members.items() for url in urls),
         initial_advertise_peer_urls=",".join(members[name]),
         # A snapshot ends with a hash. The db file of a data dir does not: all its pages are checked instead.
         skip_hash_check=os.path.getsize(snapshot) % 512 != 32,

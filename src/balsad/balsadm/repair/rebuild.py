@@ -76,7 +76,7 @@ def _from_survivor(
     _refuse_if_repair_is_wrong(context, cluster, known)
     hosts, members = _hosts(context, journal, known)
     try:
-        chosen, found = newest_log(
+        chosen, survivors = newest_log(
             search, hosts, wanted=context.flags.text("from"), cluster_id=context.session.noted_id
         )
     except Problem as problem:
@@ -92,11 +92,11 @@ def _from_survivor(
             _refuse_if_repair_is_wrong(context, cluster, reported)
             hosts, members = _hosts(context, journal, reported)
             known = reported
-            chosen, found = newest_log(
+            chosen, survivors = newest_log(
                 search, hosts, wanted=context.flags.text("from"), cluster_id=context.session.noted_id
             )
-    chosen, found = _verified(context, cluster, search, known, hosts, chosen, found)
-    whole = _show_logs(context, found, chosen)
+    chosen, survivors = _verified(context, cluster, search, known, hosts, chosen, survivors)
+    whole = _show_logs(context, survivors, chosen)
     if not context.flags.text("from") and not context.flags.texts("members"):
         search.refuse_newer_elsewhere(chosen, hosts, [*context.session.noted, known])
     is_startable = len(whole) > len(known.members) // 2 and not members.relocation.changes
@@ -118,31 +118,31 @@ def _verified(
     known: Membership,
     hosts: Sequence[MemberHost],
     best: Survivor,
-    found: Sequence[Survivor],
+    survivors: Sequence[Survivor],
 ) -> tuple[Survivor, list[Survivor]]:
     """The first member with the best log whose data is complete, and all logs with the damage that was found.
 
     Raises Problem if there is none: a shorter log may lack acknowledged writes, so the user must name it.
     """
     equals = [
-        one
-        for one in found
-        if (one.cluster_id, one.term, one.index) == (best.cluster_id, best.term, best.index)
-        and context.flags.text("from") in ("", one.name)
+        survivor
+        for survivor in survivors
+        if (survivor.cluster_id, survivor.term, survivor.index) == (best.cluster_id, best.term, best.index)
+        and context.flags.text("from") in ("", survivor.name)
     ]
     damage: dict[str, str] = {}
-    for one in equals:
-        work = next(HostWork(host, search.stamp) for host in hosts if host.name == one.name)
+    for survivor in equals:
+        work = next(HostWork(host, search.stamp) for host in hosts if host.name == survivor.name)
         reason = search.damage_of(work)
-        if not reason or _has_intact_snapshot(cluster, one, known, search.folder):
-            return one, [replace(log, reason=damage.get(log.name, log.reason)) for log in found]
-        damage[one.name] = reason
+        if not reason or _has_intact_snapshot(cluster, survivor, known, search.folder):
+            return survivor, [replace(log, reason=damage.get(log.name, log.reason)) for log in survivors]
+        damage[survivor.name] = reason
     raise Problem("newest-data-damaged", code=REFUSED, member=best.name, reason=damage[best.name])
 
 
 def _has_intact_snapshot(cluster: ClusterClient, log: Survivor, known: Membership, directory: str) -> bool:
     """Whether a member runs and sends a valid snapshot. A copy of its files is inconsistent while it writes."""
-    urls = [url for one in known.members if one.name == log.name for url in one.client_urls]
+    urls = [url for member in known.members if member.name == log.name for url in member.client_urls]
     for url in urls:
         with tempfile.TemporaryDirectory(dir=directory) as scratch, suppress(RequestError), ignored("does-not-restore"):
             status = cluster.at(url, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
@@ -183,18 +183,18 @@ def _from_damaged(
 
 
 def _places(known: Membership) -> set[tuple[str, tuple[str, ...]]]:
-    return {(one.name, one.peer_urls) for one in known.members}
+    return {(member.name, member.peer_urls) for member in known.members}
 
 
 def _refuse_if_repair_is_wrong(context: Context, cluster: ClusterClient, known: Membership) -> None:
     """Members that were not among the endpoints may serve, or have certificates that ended. Raises Problem."""
     asked = cluster.client.endpoints
-    urls = [url for one in known.members for url in one.client_urls if url not in asked]
+    urls = [url for member in known.members for url in member.client_urls if url not in asked]
     if urls and context.name != "recover reset":
         cluster.follow([*asked, *urls])
         refuse_serving(context, cluster)
-    seen = [MemberStatus(Member(name=one.name, peerURLs=list(one.peer_urls))) for one in known.members]
-    refuse_expired_certificates(context, cluster.client, seen)
+    statuses = [MemberStatus(Member(name=member.name, peerURLs=list(member.peer_urls))) for member in known.members]
+    refuse_expired_certificates(context, cluster.client, statuses)
 
 
 def rebuild(context: Context, source: str, when: str = "") -> None:
@@ -249,7 +249,7 @@ def _is_empty_successor(context: Context, known: Membership) -> bool:
         ).count
     except Problem:
         return False
-    return keys == 0 and {(one.name, tuple(one.peerURLs)) for one in listed} == _places(known)
+    return keys == 0 and {(member.name, tuple(member.peerURLs)) for member in listed} == _places(known)
 
 
 def _plan(
@@ -278,29 +278,42 @@ def _carry_out(context: Context, cluster: ClusterClient, journal: Journal, plan:
     runner.carry_out(context, cluster, journal, NewCluster, plan)
 
 
-def _show_logs(context: Context, found: Sequence[Survivor], chosen: Survivor) -> list[str]:
+def _show_logs(context: Context, survivors: Sequence[Survivor], chosen: Survivor) -> list[str]:
     """Print the end of each survivor's log; returns the names of all that are of the chosen cluster. Raises Problem."""
     config, recorded = context.session.connection.cluster, context.session.noted_id
     context.output.table(
-        ("member", "cluster", "log", "written", "state"), [_row(context, one, chosen) for one in found], header=True
+        ("member", "cluster", "log", "written", "state"),
+        [_row(context, survivor, chosen) for survivor in survivors],
+        header=True,
     )
     context.output.result["survivors"] = [
-        {"name": one.name, "cluster_id": f"{one.cluster_id:x}", "term": one.term, "index": one.index}
-        for one in found
-        if not one.reason
+        {
+            "name": survivor.name,
+            "cluster_id": f"{survivor.cluster_id:x}",
+            "term": survivor.term,
+            "index": survivor.index,
+        }
+        for survivor in survivors
+        if not survivor.reason
     ]
     if config is not None and recorded and not context.flags.text("from") and f"{chosen.cluster_id:x}" != recorded:
         facts = {"name": config.name, "noted": recorded, "found": f"{chosen.cluster_id:x}"}
         raise Problem("other-cluster", code=REFUSED, path=config.path, **facts)
     context.output.say("rebuild.kept", member=chosen.name)
-    return [one.name for one in found if not one.reason and one.cluster_id == chosen.cluster_id]
+    return [survivor.name for survivor in survivors if not survivor.reason and survivor.cluster_id == chosen.cluster_id]
 
 
-def _row(context: Context, one: Survivor, chosen: Survivor) -> tuple[str, ...]:
-    if one.reason:
-        return one.name, "-", "-", "-", context.text("rebuild.unreadable", reason=one.reason)
-    state = context.text("rebuild.taken") if one is chosen else ""
-    return one.name, f"{one.cluster_id:x}", f"{one.term}:{one.index}", format_local_time(one.written), state
+def _row(context: Context, survivor: Survivor, chosen: Survivor) -> tuple[str, ...]:
+    if survivor.reason:
+        return survivor.name, "-", "-", "-", context.text("rebuild.unreadable", reason=survivor.reason)
+    state = context.text("rebuild.taken") if survivor is chosen else ""
+    return (
+        survivor.name,
+        f"{survivor.cluster_id:x}",
+        f"{survivor.term}:{survivor.index}",
+        format_local_time(survivor.written),
+        state,
+    )
 
 
 # ---- members of the new cluster
@@ -309,10 +322,10 @@ def _row(context: Context, one: Survivor, chosen: Survivor) -> tuple[str, ...]:
 def members_flag(context: Context) -> Membership:
     """--members NAME=URL,..., several URLs of one under its name again; no members if not given. Raises Problem."""
     members: dict[str, list[str]] = {}
-    for one in context.flags.texts("members"):
-        name, equals, url = one.partition("=")
+    for entry in context.flags.texts("members"):
+        name, equals, url = entry.partition("=")
         if not name or not equals or not is_peer_url(url):
-            raise Problem("members-flag", code=USAGE, text=one)
+            raise Problem("members-flag", code=USAGE, text=entry)
         members.setdefault(name, []).append(url)
     known = (KnownMember(name=name, peer_urls=tuple(urls)) for name, urls in members.items())
     return Membership(members=tuple(known), source="--members")
@@ -326,54 +339,58 @@ def _wanted_members(context: Context, known: Membership) -> list[str]:
     wanted = [name for name in names if name not in gone and (not only or name in only)]
     if not wanted:
         raise Problem("no-members", code=USAGE)
-    chosen = [one for one in known.members if one.name in wanted]
-    urls = [url for one in chosen for url in one.peer_urls]
+    chosen = [member for member in known.members if member.name in wanted]
+    urls = [url for member in chosen for url in member.peer_urls]
     if len(set(wanted)) < len(wanted) or len(set(urls)) < len(urls):
-        listed = ",".join(f"{one.name}={url}" for one in chosen for url in one.peer_urls)
+        listed = ",".join(f"{member.name}={url}" for member in chosen for url in member.peer_urls)
         raise Problem("duplicate-members", code=REFUSED, members=listed)
-    for one in chosen:
-        if one.is_learner:
-            context.output.find("learner-becomes-voter", about=one.name)
+    for member in chosen:
+        if member.is_learner:
+            context.output.find("learner-becomes-voter", about=member.name)
     return wanted
 
 
 def _known_members(context: Context, cluster: ClusterClient, elsewhere: HostSearch | Membership) -> Membership:
-    """--members, else the newest of what running members say and what was recorded; else what is found elsewhere."""
+    """--members, else the newest reported or recorded membership, else the one from `elsewhere`."""
     if (named := members_flag(context)).members:
         return named
-    recorded = [one for one in context.session.noted if context.session.noted_id in ("", one.cluster_id)][-1:]
+    recorded = [
+        membership for membership in context.session.noted if context.session.noted_id in ("", membership.cluster_id)
+    ][-1:]
     responses = cluster.memberships([*context.session.connection.endpoints, *context.session.other_urls])
-    found = newest([*responses, *recorded], context.session.noted_id)
-    if found is not None:
-        _refuse_gone_that_responds(context, found, responses)
-        found = with_strays(found, responses)
+    result = newest([*responses, *recorded], context.session.noted_id)
+    if result is not None:
+        _refuse_gone_that_responds(context, result, responses)
+        result = with_strays(result, responses)
     elif isinstance(elsewhere, Membership):
-        found = elsewhere
+        result = elsewhere
     else:
         config = context.session.connection.cluster
         places = [(name, "") for name in ({} if config is None else config.settings.get("hosts", {}))]
-        places += [(one, f"//{one.rpartition('://')[2]}") for one in context.session.connection.endpoints]
-        found = elsewhere.members_on(places)
-    if found is None or not found.members:
+        places += [
+            (endpoint, f"//{endpoint.rpartition('://')[2]}") for endpoint in context.session.connection.endpoints
+        ]
+        result = elsewhere.members_on(places)
+    if result is None or not result.members:
         raise Problem("no-members-known", code=USAGE, name=context.session.connection.title)
-    return found
+    return result
 
 
 def _refuse_gone_that_responds(context: Context, known: Membership, responses: Sequence[Membership]) -> None:
     """Its log may be the newest, and it would keep serving beside the new cluster. Raises Problem."""
-    places = {one.told_by: one.source for one in responses if one.cluster_id == known.cluster_id}
-    for one in known.members:
-        if one.name in context.flags.texts("gone") and one.id in places:
-            raise Problem("gone-answers", code=REFUSED, name=one.name, endpoint=places[one.id])
+    places = {response.told_by: response.source for response in responses if response.cluster_id == known.cluster_id}
+    for member in known.members:
+        if member.name in context.flags.texts("gone") and member.id in places:
+            raise Problem("gone-answers", code=REFUSED, name=member.name, endpoint=places[member.id])
 
 
 def _hosts(context: Context, journal: Journal, known: Membership) -> tuple[list[MemberHost], _NewMembers]:
     """The hosts to stop, and the members of the new cluster. Raises Problem."""
     wanted, gone = _wanted_members(context, known), context.flags.texts("gone")
 
-    def find(one: KnownMember) -> MemberHost:
+    def find(member: KnownMember) -> MemberHost:
         try:
-            host = find_host(one.name, one.peer_urls, context.session.connection.host_settings(one.name))
+            host = find_host(member.name, member.peer_urls, context.session.connection.host_settings(member.name))
             host.machine.run("true")
             return host
         except Problem as problem:
@@ -382,7 +399,7 @@ def _hosts(context: Context, journal: Journal, known: Membership) -> tuple[list[
             # It may run anyway, and serve old data beside the new cluster.
             raise Problem("host-silent", code=REFUSED, **problem.facts) from problem
 
-    present = [one for one in known.members if one.name not in gone]
+    present = [member for member in known.members if member.name not in gone]
     if context.flags.texts("members"):
         hosts, relocation = plan_relocation(context, journal, present, wanted, find)
     else:
@@ -400,20 +417,25 @@ def print_hosts(context: Context, path: str) -> None:
     named = members_flag(context)
     known = named if named.members else _members_of_source(context, path)
     wanted = _wanted_members(context, known)
-    members = [one for one in known.members if one.name in wanted]
+    members = [member for member in known.members if member.name in wanted]
     if os.path.exists(directory) and os.listdir(directory):
         raise Problem("folder-not-empty", code=USAGE, path=directory)
     if context.flags.on("dry-run"):  # a new directory needs no confirmation
-        context.confirm([context.text("step.print-data", member=one.name, path=directory) for one in members])
-    hosts = [noted_host(one.name, one.peer_urls, context.session.connection.host_settings(one.name)) for one in members]
+        context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
+    hosts = [
+        noted_host(member.name, member.peer_urls, context.session.connection.host_settings(member.name))
+        for member in members
+    ]
     stamp = new_stamp()
     with prepared_source(path, str(context.output.result.get("backup", path))) as source:
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        made = write_archives(source, hosts, directory, f"restored-{stamp}")
+        restored = write_archives(source, hosts, directory, f"restored-{stamp}")
     for host in hosts:
         write_script(host, directory, stamp)
-    context.output.result.update(path=directory, revision=made.revision, members=[one.name for one in members])
-    context.output.say("restore.printed", count=len(hosts), path=directory, revision=made.revision)
+    context.output.result.update(
+        path=directory, revision=restored.revision, members=[member.name for member in members]
+    )
+    context.output.say("restore.printed", count=len(hosts), path=directory, revision=restored.revision)
     unknown_dir = context.text("restore.data-there")
     files = [
         (host.name, ", ".join(host.peer_urls), host.data_dir or unknown_dir)
@@ -424,4 +446,4 @@ def print_hosts(context: Context, path: str) -> None:
     context.output.say("restore.printed-next")
     config = context.session.connection.cluster
     if config is not None and config.text("id"):
-        context.output.say("restore.printed-id", path=config.path, id=f"{made.cluster_id:x}")
+        context.output.say("restore.printed-id", path=config.path, id=f"{restored.cluster_id:x}")

@@ -43,23 +43,23 @@ _SEED: Final = "seed.db"
 
 
 def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> tuple[MemberStatus, list[MemberStatus]]:
-    """The member that is selected, and all others. Raises Problem where it cannot be replaced safely."""
-    found = [one for one in seen if name in (one.member.name, f"{one.member.ID:x}")]
-    if not found and peer_url:
-        found = [MemberStatus(Member(name=name), error="-")]
-    if not found:
-        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(one.name for one in seen))
-    member = found[0]
-    others = [one for one in seen if one is not member]
+    """The selected member and all others. Raises Problem where it cannot be replaced safely."""
+    matches = [other for other in seen if name in (other.member.name, f"{other.member.ID:x}")]
+    if not matches and peer_url:
+        matches = [MemberStatus(Member(name=name), error="-")]
+    if not matches:
+        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(other.name for other in seen))
+    member = matches[0]
+    others = [other for other in seen if other is not member]
     # One that was added at this address and never started is taken for the member.
-    rest = [one for one in others if one.member.name or peer_url not in one.member.peerURLs]
-    for one in rest:
-        # The repair would stop the etcd of that one, and take it for the member that it adds.
-        if peer_url.partition("://")[2] in (url.partition("://")[2] for url in one.member.peerURLs):
-            raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=one.name)
+    rest = [other for other in others if other.member.name or peer_url not in other.member.peerURLs]
+    for other in rest:
+        # The repair would stop that member's etcd and mistake it for the new member.
+        if peer_url.partition("://")[2] in (url.partition("://")[2] for url in other.member.peerURLs):
+            raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=other.name)
     _remaining_voters(seen, member.member.ID, member.name)
-    silent = [one for one in rest if not is_in_quorum(one) and not one.member.isLearner]
-    if silent and (old := next((one for one in others if _adds_only_if_all_respond(one)), None)):
+    silent = [other for other in rest if not is_in_quorum(other) and not other.member.isLearner]
+    if silent and (old := next((other for other in others if _adds_only_if_all_respond(other)), None)):
         facts = {"version": _version(old), "other": silent[0].name, "other_id": f"{silent[0].member.ID:x}"}
         facts["command"] = command_line(
             "balsadm", "recover", "member", silent[0].name, "--peer-url", silent[0].member.peerURLs[0]
@@ -70,23 +70,23 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
 
 def _remaining_voters(seen: Sequence[MemberStatus], id: int, name: str) -> list[MemberStatus]:
     """The other voters that take part in the quorum. Raises Problem unless they are a majority."""
-    voters = [one for one in seen if not one.member.isLearner]
-    others = [one for one in voters if id != one.member.ID]
-    alive = [one for one in others if is_in_quorum(one)]
+    voters = [member for member in seen if not member.member.isLearner]
+    others = [member for member in voters if id != member.member.ID]
+    alive = [member for member in others if is_in_quorum(member)]
     if not others:
         raise Problem("only-member", code=REFUSED, name=name)
     if len(alive) <= len(voters) // 2:
-        silent = ", ".join(one.name for one in others if not is_in_quorum(one)) or "-"
+        silent = ", ".join(member.name for member in others if not is_in_quorum(member)) or "-"
         raise Problem("quorum-would-be-lost", code=REFUSED, name=name, silent=silent)
     return alive
 
 
 def refuse_host_of_another(host: MemberHost, member: MemberStatus, others: Sequence[MemberStatus]) -> None:
     """Raises Problem if the etcd that was found is another member: a line of the cluster file may be a copy."""
-    found = set(host.client_urls) - set(member.member.clientURLs)
-    for one in others:
-        if found.intersection(one.member.clientURLs):
-            facts = {"member": member.name, "host": host.place, "path": host.data_dir, "other": one.name}
+    foreign_urls = set(host.client_urls) - set(member.member.clientURLs)
+    for other in others:
+        if foreign_urls.intersection(other.member.clientURLs):
+            facts = {"member": member.name, "host": host.place, "path": host.data_dir, "other": other.name}
             raise Problem("host-of-another", code=REFUSED, **facts)
 
 
@@ -144,7 +144,7 @@ class ReplaceMember(Repair[MemberPlan]):
     def refuse_outdated(self) -> None:
         self._others()
         plan, members = self.plan, self._members()
-        is_there = any(plan.old_id == one.ID if plan.old_id else one.name == plan.member for one in members)
+        is_there = any(plan.old_id == member.ID if plan.old_id else member.name == plan.member for member in members)
         if is_there != bool(plan.old_id):
             raise Problem("member-replaced", code=REFUSED, name=plan.member)
 
@@ -186,7 +186,7 @@ class ReplaceMember(Repair[MemberPlan]):
         return _remaining_voters(self.cluster.look(), self.plan.old_id, self.plan.member)
 
     def _back_up(self) -> None:
-        source = min(self._others(), key=lambda one: (not one.is_healthy, one.role == "leader"))
+        source = min(self._others(), key=lambda member: (not member.is_healthy, member.role == "leader"))
         self.cluster.save(source, self.journal.path(BACKUP))
 
     def _stop(self) -> None:
@@ -200,7 +200,9 @@ class ReplaceMember(Repair[MemberPlan]):
     def _new(self) -> Member | None:
         """The member that replaces it."""
         own = set(self.plan.peer_urls)
-        return next((one for one in self._members() if self.plan.old_id != one.ID and own & set(one.peerURLs)), None)
+        return next(
+            (member for member in self._members() if self.plan.old_id != member.ID and own & set(member.peerURLs)), None
+        )
 
     def _exchange(self) -> MemberPlan:
         """Remove the old member and add the new one.
@@ -210,18 +212,18 @@ class ReplaceMember(Repair[MemberPlan]):
         cluster, api = self.cluster, self.cluster.client.cluster
 
         def remove() -> bool | None:
-            if any(self.plan.old_id == one.ID for one in self._members()):
+            if any(self.plan.old_id == member.ID for member in self._members()):
                 with suppress(MemberNotFoundError):
                     cluster.run(api.remove(self.plan.old_id, timeout=cluster.timeout_s))
             return True
 
         def add() -> int | None:
             # Refused until the others have been connected for five seconds.
-            if (found := self._new()) is None:
+            if (added := self._new()) is None:
                 plan = self.plan
                 cluster.run(api.add(plan.peer_urls, is_learner=plan.is_learner, timeout=cluster.timeout_s))
-                found = self._new()
-            return found.ID if found else None
+                added = self._new()
+            return added.ID if added else None
 
         cluster.until("member remove", remove)
         return replace(self.plan, new_id=cluster.until("member add", add))
@@ -235,7 +237,7 @@ class ReplaceMember(Repair[MemberPlan]):
             self.cluster.save(leader, snapshot)
             try:
                 with packed(self._archive) as data_dir:
-                    term_of = partial(self._term_of, leader.name)
+                    term_of = partial(self._read_term, leader.name)
                     return seed_member(snapshot, data_dir, self.plan.new_id, leader.cluster_id, term_of=term_of)
             except NotYetMemberError:
                 return None
@@ -245,14 +247,14 @@ class ReplaceMember(Repair[MemberPlan]):
         self.cluster.until("snapshot", make)
         self.journal.discard(_SEED)
 
-    def _term_of(self, leader: str, index: int) -> int:
+    def _read_term(self, leader: str, index: int) -> int:
         """The term of an entry, from the log on the leader's host; 0 where that host is not known."""
-        found = [one for one in self.plan.old_hosts if one.name == leader]
-        if not found:
+        leader_hosts = [host for host in self.plan.old_hosts if host.name == leader]
+        if not leader_hosts:
             return 0
         directory = self.journal.path("leader.wal")
         try:
-            HostWork(found[0], self.plan.stamp).fetch("wal", directory)
+            HostWork(leader_hosts[0], self.plan.stamp).fetch("wal", directory)
             return term_at(real_env().disk, directory, index)
         except StorageError as error:
             raise OpsError(str(error)) from error

@@ -158,16 +158,16 @@ def _end(context: Context, outcome: Outcome, cluster: ClusterClient) -> None:
 
 def _note_members(context: Context, cluster: ClusterClient, outcome: Outcome) -> None:
     """Record the members, and update the cluster file's endpoints where members have moved."""
-    config, recorded, seen = context.session.connection.cluster, context.session.noted[-1:], cluster.look()
-    context.session.note_members(seen, is_new=bool(outcome.cluster_id))
+    config, recorded, statuses = context.session.connection.cluster, context.session.noted[-1:], cluster.look()
+    context.session.note_members(statuses, is_new=bool(outcome.cluster_id))
     if config is None:
         return
-    before = [*outcome.known, *(member for one in recorded for member in one.members)]
+    before = [*outcome.known, *(member for membership in recorded for member in membership.members)]
     moved = {
-        url: one.member.clientURLs[0]
-        for one in seen
-        for url in (url for member in before if member.name == one.member.name for url in member.client_urls)
-        if url in config.endpoints and one.member.clientURLs and url not in one.member.clientURLs
+        url: status.member.clientURLs[0]
+        for status in statuses
+        for url in (url for member in before if member.name == status.member.name for url in member.client_urls)
+        if url in config.endpoints and status.member.clientURLs and url not in status.member.clientURLs
     }
     if moved:
         replace_values(config.path, moved, config.name)

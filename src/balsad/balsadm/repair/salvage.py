@@ -95,11 +95,11 @@ def salvage(data_dir: str, scratch: str, path: str) -> Salvaged:
     place = DataDir(data_dir)
     try:
         with os_errors_as("system", path=scratch), scan_log(place.wal) as log, open_damaged(place.db) as db:
-            log_bytes = sum(one.end - one.start for one in log.positions.values())
+            log_bytes = sum(position.end - position.start for position in log.positions.values())
             require_space(scratch, 2 * (os.path.getsize(place.db) if db else 0) + 3 * log_bytes)
             db_problem = _db_problem(db)
             damage = [f"{place.db}: {db_problem}"] if db_problem else []
-            damage += [f"{one.path} at offset {one.offset}: {one.reason}" for one in log.damage]
+            damage += [f"{defect.path} at offset {defect.offset}: {defect.reason}" for defect in log.damage]
             for base in _bases(place, db, log, is_db_intact=not db_problem):
                 try:
                     result = _build(base, log, db, scratch, path)
@@ -132,19 +132,23 @@ def _bases(place: DataDir, db: DamagedDb | None, log: ScannedLog, *, is_db_intac
     """The possible bases, the best first."""
     bases = []
     if db is not None and is_db_intact:
-        bases.append(_Base(BaseKind.DB, _index_of(db.newest_view()), partial(_copy, place.db)))
+        bases.append(_Base(BaseKind.DB, _read_consistent_index(db.newest_view()), partial(_copy, place.db)))
     for path in glob.glob(os.path.join(glob.escape(place.snap), "*.snap.db")):
         with open_damaged(path) as received:
             if received is not None and not _db_problem(received):
-                bases.append(_Base(BaseKind.RECEIVED, _index_of(received.newest_view()), partial(_copy, path)))
+                bases.append(
+                    _Base(BaseKind.RECEIVED, _read_consistent_index(received.newest_view()), partial(_copy, path))
+                )
     if 1 in log.positions and not log.may_be_restored:
         bases.append(_Base(BaseKind.EMPTY, 0, partial(_write_empty, log)))
     if db is not None and not is_db_intact and len(db.metas) > 1 and not db.problem(db.metas[1]):
         meta = db.metas[1]
-        bases.append(_Base(BaseKind.PREVIOUS, _index_of(db.view(meta)), partial(_copy_state, place.db, meta)))
+        bases.append(
+            _Base(BaseKind.PREVIOUS, _read_consistent_index(db.view(meta)), partial(_copy_state, place.db, meta))
+        )
     if db is not None:
         view = db.newest_view()
-        bases.append(_Base(BaseKind.PARTIAL, _index_of(view), partial(db.copy_readable, view)))
+        bases.append(_Base(BaseKind.PARTIAL, _read_consistent_index(view), partial(db.copy_readable, view)))
 
     def reach(base: _Base) -> int:
         # The partial db is incomplete, so its entries are no reason to prefer it to an intact base.
@@ -153,7 +157,7 @@ def _bases(place: DataDir, db: DamagedDb | None, log: ScannedLog, *, is_db_intac
     return sorted(bases, key=lambda base: -reach(base))
 
 
-def _index_of(view: View | None) -> int:
+def _read_consistent_index(view: View | None) -> int:
     """The consistent index; 0 if it is unreadable."""
     rows = {} if view is None else dict(readable_rows(view, schema.META, []))
     return int.from_bytes(rows.get(schema.CONSISTENT_INDEX, b""), "big")
@@ -207,7 +211,7 @@ def _build(base: _Base, log: ScannedLog, db: DamagedDb | None, scratch: str, pat
         uncommitted=max(0, end - log.commit),
         stray_rows=copied.stray_rows,
         damage=(),
-        loss=_loss(log, end, _index_of(newest), copied.holes),
+        loss=_loss(log, end, _read_consistent_index(newest), copied.holes),
     )
 
 
@@ -248,15 +252,15 @@ def _compare_rows(damaged: View, rebuilt: View) -> None:
     last = last_revision(rebuilt)
     for key, value in readable_rows(damaged, schema.KEY, []):
         revision = schema.decode_revision(key)[0]
-        found = rebuilt.get(schema.KEY, key)
-        if revision > last or (found is not None and len(found) != len(value)):
+        rebuilt_value = rebuilt.get(schema.KEY, key)
+        if revision > last or (rebuilt_value is not None and len(rebuilt_value) != len(value)):
             raise ValueError(f"the log does not reproduce revision {revision} of the db")
 
 
 def _loss(log: ScannedLog, end: int, db_index: int, holes: list[Hole]) -> Loss:
     """What a result that ends with entry `end` lacks."""
     last = max(log.last_index, db_index)
-    only_torn = bool(log.damage) and all(one.is_torn for one in log.damage)
+    only_torn = bool(log.damage) and all(defect.is_torn for defect in log.damage)
     if only_torn and max(log.commit, db_index) <= end:
         last = end  # the remains of one interrupted write, which was never acknowledged
     later = [index for index in log.positions if end < index <= last]
@@ -265,7 +269,7 @@ def _loss(log: ScannedLog, end: int, db_index: int, holes: list[Hole]) -> Loss:
     return Loss(
         entries=tuple(_gaps(end, later, last)),
         unapplied=tuple(entry.index for entry in log.entries(later) if store_request(entry) is not None),
-        is_end_unknown=is_cut_short or any(not one.is_torn for one in log.damage_at_end),
+        is_end_unknown=is_cut_short or any(not defect.is_torn for defect in log.damage_at_end),
         revisions=tuple(_revisions(hole) for hole in holes if hole.bucket == schema.KEY),
         buckets=tuple(sorted({hole.bucket.decode(errors="replace") for hole in holes if hole.bucket != schema.KEY})),
     )

@@ -30,10 +30,10 @@ def check_same_keys(cluster: ClusterClient, one: MemberStatus) -> None:
         leader = cluster.leader()
         revision = min(leader.revision, one.revision)
         try:
-            own, other = (_hash(cluster, seen, revision) for seen in (one, leader))
+            own, other = (_hash(cluster, member, revision) for member in (one, leader))
         except CompactedError:
             # Nothing was written since the history was dropped: compare what there is now.
-            own, other = (_hash(cluster, seen, 0) for seen in (one, leader))
+            own, other = (_hash(cluster, member, 0) for member in (one, leader))
             if own.header.revision != other.header.revision:
                 return None
             revision = own.header.revision
@@ -44,15 +44,17 @@ def check_same_keys(cluster: ClusterClient, one: MemberStatus) -> None:
     def by_reading() -> _Compared:
         leader = cluster.leader()
         revision = min(leader.revision, one.revision)
-        own, other = (cluster.at(seen.endpoint, lambda client: _read_all(client, revision)) for seen in (one, leader))
+        own, other = (
+            cluster.at(member.endpoint, lambda client: _read_all(client, revision)) for member in (one, leader)
+        )
         return _Compared(own == other, leader.name, revision)
 
     try:
-        found = cluster.until("hash", by_hash, _QUIET_S)
+        comparison = cluster.until("hash", by_hash, _QUIET_S)
     except Problem:
-        found = cluster.until("keys", by_reading)
-    if not found.is_same:
-        raise Problem("other-keys", member=one.name, leader=found.leader, revision=found.revision)
+        comparison = cluster.until("keys", by_reading)
+    if not comparison.is_same:
+        raise Problem("other-keys", member=one.name, leader=comparison.leader, revision=comparison.revision)
 
 
 class _Compared(NamedTuple):

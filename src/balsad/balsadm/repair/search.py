@@ -27,15 +27,15 @@ HostSettings = Callable[[str], Mapping[str, str]]
 
 def with_strays(chosen: Membership, responses: Iterable[Membership]) -> Membership:
     """Add servers of other clusters that respond at this cluster's endpoints, but not their peers."""
-    names = {one.name for one in chosen.members}
+    names = {member.name for member in chosen.members}
     strays = {
-        one.name: one
+        member.name: member
         for response in responses
-        for one in response.members
-        if response.cluster_id != chosen.cluster_id and one.id == response.told_by and one.name not in names
+        for member in response.members
+        if response.cluster_id != chosen.cluster_id and member.id == response.told_by and member.name not in names
     }
-    members = sorted((*chosen.members, *strays.values()), key=lambda one: one.name)
-    return replace(chosen, members=tuple(one for one in members if one.name))
+    members = sorted((*chosen.members, *strays.values()), key=lambda member: member.name)
+    return replace(chosen, members=tuple(member for member in members if member.name))
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,9 +54,9 @@ class HostSearch:
         works = [HostWork(host, self.stamp) for hosts in data for host in hosts]
         logs = zip(survey(works, self.folder), works, strict=True)
         # The next one may know, where a db file cannot be read.
-        for log, work in sorted(logs, key=lambda one: (one[0].term, one[0].index), reverse=True):
-            if not log.reason and (found := self.members_of(work, f"{log.cluster_id:x}")) is not None:
-                return found
+        for log, work in sorted(logs, key=lambda pair: (pair[0].term, pair[0].index), reverse=True):
+            if not log.reason and (membership := self.members_of(work, f"{log.cluster_id:x}")) is not None:
+                return membership
         return next(filter(None, map(self._members_by_salvage, works)), None)
 
     def _members_by_salvage(self, work: HostWork) -> Membership | None:
@@ -66,10 +66,10 @@ class HostSearch:
             try:
                 work.fetch_data_dir(copy)
                 salvage(copy, scratch, path)
-                found = membership_in(path)
+                membership = membership_in(path)
             except Problem:
                 return None
-        return replace(found, source=work.name) if found.members else None
+        return replace(membership, source=work.name) if membership.members else None
 
     def damage_of(self, work: HostWork) -> str:
         """Why a member's data cannot be the source of a cluster; empty if it can. Raises Problem."""
@@ -89,10 +89,10 @@ class HostSearch:
         with tempfile.TemporaryDirectory(dir=self.folder) as directory:
             try:
                 work.fetch("snap", directory)
-                found = membership_in(os.path.join(directory, "db"))
+                membership = membership_in(os.path.join(directory, "db"))
             except Problem:
                 return None
-        return replace(found, cluster_id=cluster_id, source=work.name) if found.members else None
+        return replace(membership, cluster_id=cluster_id, source=work.name) if membership.members else None
 
     def refuse_newer_elsewhere(
         self, chosen: Survivor, hosts: Sequence[MemberHost], known: Sequence[Membership]
@@ -101,10 +101,15 @@ class HostSearch:
         taken = {(host.ssh, host.data_dir) for host in hosts}
         current = newest(known, f"{chosen.cluster_id:x}")
         members = () if current is None else current.members
-        places = [(one.name, url) for one in members for url in former_addresses(known, one)]
+        places = [(member.name, url) for member in members for url in former_addresses(known, member)]
         # The cluster file describes the member's current host.
-        found = on_all(places, lambda place: _data_at(*place, {}))
-        works = [HostWork(one, self.stamp) for each in found for one in each if (one.ssh, one.data_dir) not in taken]
+        hosts_by_place = on_all(places, lambda place: _data_at(*place, {}))
+        works = [
+            HostWork(former, self.stamp)
+            for former_hosts in hosts_by_place
+            for former in former_hosts
+            if (former.ssh, former.data_dir) not in taken
+        ]
         for log, work in zip(survey(works, self.folder), works, strict=True):
             if log.reason or log.cluster_id != chosen.cluster_id:
                 continue
@@ -127,8 +132,8 @@ def newest_log(
     search: HostSearch, hosts: Sequence[MemberHost], *, wanted: str = "", cluster_id: str = ""
 ) -> tuple[Survivor, list[Survivor]]:
     """The log that is taken, and those of all members. Raises Problem."""
-    found = survey([HostWork(host, search.stamp) for host in hosts], search.folder)
-    return choose(found, wanted, cluster_id), found
+    survivors = survey([HostWork(host, search.stamp) for host in hosts], search.folder)
+    return choose(survivors, wanted, cluster_id), survivors
 
 
 def is_outdated(known: Membership, log: Survivor) -> bool:

@@ -80,14 +80,14 @@ def read_survivor(disk: Disk, name: str, wal_dir: str) -> Survivor:
         index=last.index,
         begins=start.index,
         commit=replay.hard_state.commit,
-        terms=_terms([(start.index, start.term), *((one.index, one.term) for one in replay.entries)]),
-        changed=max((one.index for one in replay.entries if one.type != EntryType.NORMAL), default=0),
+        terms=_terms([(start.index, start.term), *((entry.index, entry.term) for entry in replay.entries)]),
+        changed=max((entry.index for entry in replay.entries if entry.type != EntryType.NORMAL), default=0),
     )
 
 
 def _terms(entries: Sequence[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
     before = (None, *(term for _, term in entries))
-    return tuple(one for one, last in zip(entries, before, strict=False) if one[1] != last)
+    return tuple(entry for entry, last in zip(entries, before, strict=False) if entry[1] != last)
 
 
 def has_same_history(newest: Survivor, other: Survivor) -> bool:
@@ -100,13 +100,15 @@ def has_same_history(newest: Survivor, other: Survivor) -> bool:
     at = min(newest.commit, other.commit)
     if at <= max(newest.begins, other.begins):
         return True  # no log has an entry that the other one has, too
-    one, two = (max(begin for begin in each.terms if begin[0] <= at)[1] for each in (newest, other))
-    return one == two
+    newest_term, other_term = (max(begin for begin in log.terms if begin[0] <= at)[1] for log in (newest, other))
+    return newest_term == other_term
 
 
 def term_at(disk: Disk, wal_dir: str, index: int) -> int:
     """The term of an entry; 0 if the log does not have it. Raises StorageError."""
-    starts = [one for one in valid_snapshot_entries(disk, wal_dir) if one.index <= index] or [WalSnapshot()]
+    starts = [snapshot for snapshot in valid_snapshot_entries(disk, wal_dir) if snapshot.index <= index] or [
+        WalSnapshot()
+    ]
     if starts[-1].index == index:
         return starts[-1].term
     return next((entry.term for entry in read_log(disk, wal_dir, starts[-1]).entries if entry.index == index), 0)
@@ -117,25 +119,31 @@ def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = ""
 
     Only logs of one cluster can be compared: of the one with this id, else of the one that most belong to.
     """
-    readable = [one for one in survivors if not one.reason]
+    readable = [survivor for survivor in survivors if not survivor.reason]
     if wanted:
-        named = [one for one in survivors if one.name == wanted]
+        named = [survivor for survivor in survivors if survivor.name == wanted]
         if not named:
-            known = ", ".join(one.name for one in survivors)
+            known = ", ".join(survivor.name for survivor in survivors)
             raise Problem("no-such-member", code=USAGE, name=wanted, known=known)
-        readable = [one for one in named if not one.reason]
+        readable = [survivor for survivor in named if not survivor.reason]
     if not readable:
-        reasons = "; ".join(f"{one.name}: {one.reason}" for one in survivors if one.reason)
+        reasons = "; ".join(f"{survivor.name}: {survivor.reason}" for survivor in survivors if survivor.reason)
         raise Problem("no-survivor", code=REFUSED, reason=reasons)
-    sizes = Counter(one.cluster_id for one in readable)
+    sizes = Counter(survivor.cluster_id for survivor in readable)
     # Raft's own rule: the last entry's term, then its index.
     newest = max(
-        readable, key=lambda one: (f"{one.cluster_id:x}" == cluster_id, sizes[one.cluster_id], one.term, one.index)
+        readable,
+        key=lambda survivor: (
+            f"{survivor.cluster_id:x}" == cluster_id,
+            sizes[survivor.cluster_id],
+            survivor.term,
+            survivor.index,
+        ),
     )
-    for one in readable:
-        if one.cluster_id == newest.cluster_id and not has_same_history(newest, one):
+    for survivor in readable:
+        if survivor.cluster_id == newest.cluster_id and not has_same_history(newest, survivor):
             facts = {"member": newest.name, "log": f"{newest.term}:{newest.index}"}
-            facts |= {"other": one.name, "other_log": f"{one.term}:{one.index}"}
+            facts |= {"other": survivor.name, "other_log": f"{survivor.term}:{survivor.index}"}
             raise Problem("two-histories", code=REFUSED, **facts)
     return newest
 

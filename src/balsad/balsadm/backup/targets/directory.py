@@ -70,7 +70,7 @@ class DirectoryTarget:
         return None
 
     def list(self, prefix: str = "") -> list[Item]:
-        found: list[Item] = []
+        items: list[Item] = []
         start = os.path.join(self.path, os.path.dirname(prefix))
         with self._problems():
             os.stat(self.path)
@@ -81,8 +81,8 @@ class DirectoryTarget:
                     relative = os.path.relpath(path, self.path)
                     if relative.startswith(prefix):
                         with contextlib.suppress(FileNotFoundError):
-                            found.append(Item(relative, os.stat(path).st_size))
-        return sorted(found, key=lambda item: item.name)
+                            items.append(Item(relative, os.stat(path).st_size))
+        return sorted(items, key=lambda item: item.name)
 
     def delete(self, names: Sequence[str]) -> None:
         with self._problems():

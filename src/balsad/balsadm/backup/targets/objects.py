@@ -346,11 +346,11 @@ _MESSAGE: Final = re.compile(r"""<Message>([^<\n]+)|"message": ?"([^"]+)""")
 def _summary(error: Exception) -> str:
     """An error of obstore as one line, without the XML and debug output."""
     text = str(error).split("\n\nDebug source")[0].strip()
-    asked, status, message = _ASKED.search(text), _STATUS.search(text), _MESSAGE.search(text)
-    if asked and status:
-        said = f"{status[1]}{status[2]}".strip()
+    request, status, message = _ASKED.search(text), _STATUS.search(text), _MESSAGE.search(text)
+    if request and status:
+        status_text = f"{status[1]}{status[2]}".strip()
         first = (message[1] or message[2]).partition(". ")[0].rstrip(".") if message else ""
-        return f"{asked[1]}: {said}" + (f", {first}" if first else "")
-    if asked:
-        return f"{asked[1]}: {' '.join(text[asked.end() :].split())}"[:300]
+        return f"{request[1]}: {status_text}" + (f", {first}" if first else "")
+    if request:
+        return f"{request[1]}: {' '.join(text[request.end() :].split())}"[:300]
     return " ".join(text.split()).rpartition(" error: ")[2].rstrip(".")[:300]

@@ -176,8 +176,8 @@ class SftpTarget:
 
     def list(self, prefix: str = "") -> Items:
         start = posixpath.dirname(prefix)
-        found = self._run(lambda client: self._walk(client, start))
-        return sorted((item for item in found if item.name.startswith(prefix)), key=lambda item: item.name)
+        items = self._run(lambda client: self._walk(client, start))
+        return sorted((item for item in items if item.name.startswith(prefix)), key=lambda item: item.name)
 
     async def _walk(self, client: Any, directory: str) -> Items:
         try:
@@ -186,16 +186,16 @@ class SftpTarget:
             if not directory:
                 raise
             return []
-        found: Items = []
+        items: Items = []
         for entry in entries:
             name = posixpath.join(directory, entry.filename)
             if not is_listed(entry.filename):
                 continue
             if entry.attrs.type == self._ssh.FILEXFER_TYPE_DIRECTORY:
-                found += await self._walk(client, name)
+                items += await self._walk(client, name)
             else:
-                found.append(Item(name, entry.attrs.size or 0))
-        return found
+                items.append(Item(name, entry.attrs.size or 0))
+        return items
 
     def delete(self, names: Sequence[str]) -> None:
         async def remove(client: Any) -> None:
@@ -209,14 +209,14 @@ class SftpTarget:
         self._run(remove)
 
     def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
-        async def look(client: Any) -> list[str] | None:
+        async def list_names(client: Any) -> list[str] | None:
             if is_new:
                 await client.makedirs(
                     self._directory, self._ssh.SFTPAttrs(permissions=PRIVATE_DIRECTORY), exist_ok=True
                 )
             return list(await client.listdir(self._directory)) if await client.isdir(self._directory) else None
 
-        names = self._run(look)
+        names = self._run(list_names)
         if names is None:
             raise Problem("no-folder", path=self.url)
         if was_used and not any(map(is_listed, names)):

@@ -96,9 +96,9 @@ STATUS_CHECKS: Final = (
 
 def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
     """The root causes that these checks (by default all) find, each with its symptoms; errors first."""
-    found = [finding for id, check in CHECKS.items() if not ids or id in ids for finding in check.run(facts)]
-    found = [recovery.beside_repair(facts, finding) for finding in found]
-    return sorted(group_by_cause(found), key=lambda finding: finding.severity != "error")
+    findings = [finding for id, check in CHECKS.items() if not ids or id in ids for finding in check.run(facts)]
+    findings = [recovery.beside_repair(facts, finding) for finding in findings]
+    return sorted(group_by_cause(findings), key=lambda finding: finding.severity != "error")
 
 
 def needs(ids: Sequence[str] = ()) -> frozenset[str]:

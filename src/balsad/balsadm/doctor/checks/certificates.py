@@ -26,7 +26,7 @@ def cert_usage(facts: Facts) -> Iterator[Finding]:
     from balsad.balsadm.certs.defects import usage_defects
     from balsad.balsadm.certs.inventory import Role
 
-    found: dict[str, Finding] = {}
+    findings: dict[str, Finding] = {}
     for certificate in incomplete:
         about, usages = certificate.about, certificate.usages
         role = Role.PEER if certificate.is_peer else Role.SERVER if certificate.host else Role.CLIENT
@@ -37,6 +37,6 @@ def cert_usage(facts: Facts) -> Iterator[Finding]:
                 replace(defect, severity="warning") for defect in usage_defects(about, usages, [Role.PEER_CLIENT])
             ]
         for defect in defects:
-            if defect.severity == "error" or about not in found:
-                found[about] = replace(defect, remedy="balsadm certs")
-    yield from found.values()
+            if defect.severity == "error" or about not in findings:
+                findings[about] = replace(defect, remedy="balsadm certs")
+    yield from findings.values()

@@ -36,18 +36,18 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
         if facts.recorded_id in ids
         else _most_common(member.cluster_id for member in facts.responding)
     )
-    found = []
+    mismatches = []
     for member in facts.responding:
         if member.cluster_id != common:
             remedy = f"balsadm recover member {quote(member.name)}" if facts.has_quorum else _without_quorum(facts)
-            found.append((member.name, member.cluster_id, remedy))
+            mismatches.append((member.name, member.cluster_id, remedy))
     foreign_endpoints = [(endpoint, id) for endpoint, id in facts.foreign_endpoints.items() if id != common]
     remedy = _without_quorum(facts)
     if facts.has_quorum and 2 * len(foreign_endpoints) < len(facts.endpoints):
         # No member has these addresses: the list of endpoints is wrong, not the cluster.
         remedy = f"endpoints = {json.dumps([url for member in facts.members for url in member.client_urls])}"
-    found += [(endpoint, id, remedy) for endpoint, id in foreign_endpoints]
-    for about, id, remedy in found:
+    mismatches += [(endpoint, id, remedy) for endpoint, id in foreign_endpoints]
+    for about, id, remedy in mismatches:
         fields = {"found": id, "wanted": common}
         yield Finding(id="cluster-mismatch", about=about, severity="error", remedy=remedy, facts=fields)
     if facts.recorded_id and common and facts.recorded_id != common:
@@ -233,5 +233,5 @@ def _initial_cluster(facts: Facts) -> str:
 
 
 def _most_common(values: Iterable[T]) -> T | None:
-    found = Counter(values).most_common(1)
-    return found[0][0] if found else None
+    ranked = Counter(values).most_common(1)
+    return ranked[0][0] if ranked else None

@@ -20,8 +20,8 @@ def no_backup(facts: Facts) -> Iterator[Finding]:
 
 
 def backup_old(facts: Facts) -> Iterator[Finding]:
-    proven = [backup.taken for backup in facts.backups or () if backup.state == "proven"]
-    hours = int((facts.now - max(proven)) // _HOUR_S) if proven else 0
+    verified_times = [backup.taken for backup in facts.backups or () if backup.state == "proven"]
+    hours = int((facts.now - max(verified_times)) // _HOUR_S) if verified_times else 0
     if hours >= _OLD_HOURS:
         yield Finding(id="backup-old", remedy="balsadm backup schedule --every 1h", facts={"age": f"{hours}h"})
 
