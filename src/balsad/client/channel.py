@@ -145,7 +145,7 @@ class Channel:
 
     def twin(self, loop: Loop) -> Channel:
         """A channel like this one, with its present token and limits, on another event loop."""
-        one = Channel(
+        channel = Channel(
             loop,
             self.endpoints,
             tls=self._tls,
@@ -157,10 +157,10 @@ class Channel:
             backoff_max_s=self._backoff_max_s,
             pings_idle=self._pings_idle,
         )
-        one.timeout_s, one.explains, one.token = self.timeout_s, self.explains, self.token
-        one.request_bytes_max, one.answer_bytes_max = self.request_bytes_max, self.answer_bytes_max
-        one.on_failure, one.namespace = self.on_failure, self.namespace
-        return one
+        channel.timeout_s, channel.explains, channel.token = self.timeout_s, self.explains, self.token
+        channel.request_bytes_max, channel.answer_bytes_max = self.request_bytes_max, self.answer_bytes_max
+        channel.on_failure, channel.namespace = self.on_failure, self.namespace
+        return channel
 
     @property
     def endpoints(self) -> list[str]:
@@ -409,14 +409,14 @@ class Channel:
 
     def _has_other(self, link: Link) -> bool:
         """Whether another endpoint is ready and responsive."""
-        others = [one.wire for one in self.links if one is not link and one.usable]
+        others = [other.wire for other in self.links if other is not link and other.usable]
         return any(wire is not None and not wire.is_doubtful for wire in others)
 
     def leave(self, stream: RpcStream) -> bool:
         """Send new calls elsewhere, because this stream's member is unresponsive. False if there is no other
         endpoint.
         """
-        link = next((one for one in self.links if one.wire is stream.wire), None)
+        link = next((candidate for candidate in self.links if candidate.wire is stream.wire), None)
         if link is None or not self._has_other(link):
             return False
         stream.wire.doubt()

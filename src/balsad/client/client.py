@@ -228,7 +228,7 @@ class Client:
 
     def only(self, endpoint: str, *more: str) -> Client:
         """A copy of this client for the given endpoint or endpoints. The caller must close it."""
-        one = Client(
+        client = Client(
             [endpoint, *more],
             user=self._user,
             password=self._password,
@@ -242,33 +242,33 @@ class Client:
             random=self._random,
         )
         # Without a token, some calls, such as Defragment, fail with an error that does not trigger a token refresh.
-        one.channel.token = self.channel.token
-        one.channel.lacks_token = self.channel.lacks_token
-        one.channel.request_bytes_max = self.channel.request_bytes_max
-        one.channel.answer_bytes_max = self.channel.answer_bytes_max
-        one.channel.on_failure = self.channel.on_failure
-        one.channel.timeout_s = self.channel.timeout_s
-        one.channel.explains = self.channel.explains
-        one.channel.namespace = self.channel.namespace
-        return one
+        client.channel.token = self.channel.token
+        client.channel.lacks_token = self.channel.lacks_token
+        client.channel.request_bytes_max = self.channel.request_bytes_max
+        client.channel.answer_bytes_max = self.channel.answer_bytes_max
+        client.channel.on_failure = self.channel.on_failure
+        client.channel.timeout_s = self.channel.timeout_s
+        client.channel.explains = self.channel.explains
+        client.channel.namespace = self.channel.namespace
+        return client
 
     # ---- convenience calls: plain values instead of messages
 
     async def get(self, key: Key, *, timeout: float | None = None) -> bytes | None:
         """The value of a key, or None if it does not exist."""
-        found = (await self.kv.get(key, timeout=timeout)).kvs
-        return found[0].value if found else None
+        kvs = (await self.kv.get(key, timeout=timeout)).kvs
+        return kvs[0].value if kvs else None
 
     async def get_prefix(self, prefix: Key, *, timeout: float | None = None) -> dict[bytes, bytes]:
         """All keys with this prefix and their values, read at one revision."""
-        found: dict[bytes, bytes] = {}
+        values: dict[bytes, bytes] = {}
         first = to_bytes(prefix)
         start, end, revision = first or b"\0", prefix_end(first), 0
         while True:
             page = await self.kv.get(start, end, limit=_PAGE, revision=revision, timeout=timeout)
-            found.update((one.key, one.value) for one in page.kvs)
+            values.update((stored.key, stored.value) for stored in page.kvs)
             if not page.more:
-                return found
+                return values
             # A header has the store's newest revision, not the one that was read.
             start, revision = page.kvs[-1].key + b"\0", revision or page.header.revision
 

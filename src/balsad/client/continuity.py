@@ -71,8 +71,8 @@ class Continuity:
     async def _verify_last_put(self, kv: KV, key: bytes, revision: int, value: bytes) -> None:
         """A restored cluster keeps its ID and may already have passed the old revision, with other writes."""
         try:
-            found = await kv.get(key, revision=revision, serializable=True, timeout=_READ_TIMEOUT_S)
+            response = await kv.get(key, revision=revision, serializable=True, timeout=_READ_TIMEOUT_S)
         except (CompactedError, FutureRevError):
             return  # The member that responded has nothing to compare.
-        if [(stored.mod_revision, stored.value) for stored in found.kvs] != [(revision, value)]:
+        if [(stored.mod_revision, stored.value) for stored in response.kvs] != [(revision, value)]:
             raise ClusterReplacedError(f"revision {revision} is no longer the write of {key!r} that the watch saw")

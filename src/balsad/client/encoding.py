@@ -103,8 +103,8 @@ def encode(message: Message) -> bytes:
                 return encode(message)
             continue
         if item.number < before:
-            # They were set in another order.
-            message.__dict__ = {one.name: values[one.name] for one in kind.FIELDS if one.name in values}
+            # The fields were not set in the order of their numbers.
+            message.__dict__ = {field.name: values[field.name] for field in kind.FIELDS if field.name in values}
             return encode(message)
         before = item.number
         if value:
@@ -121,11 +121,11 @@ def encode(message: Message) -> bytes:
 
 def _append_all(parts: list[bytes], item: Field, values: Sequence[Any]) -> None:
     if item.kind <= BOOL:
-        packed = b"".join([uvarint(int(one) & _MASK) for one in values])
+        packed = b"".join([uvarint(int(value) & _MASK) for value in values])
         parts += (uvarint(item.number << 3 | 2), uvarint(len(packed)), packed)
     else:
-        for one in values:
-            _append(parts, item, one)
+        for value in values:
+            _append(parts, item, value)
 
 
 def _append(parts: list[bytes], item: Field, value: object) -> None:

@@ -108,13 +108,13 @@ class ResponseBlocks:
             headers = Headers([(bytes(name), bytes(value)) for name, value in self._decoder.decode(block, raw=True)])
         except HPACKError as error:
             # Omit the bytes: hpack would print only their address.
-            words = str(error).partition("<memory")[0].rstrip(": ")
-            raise BlockError(f"a header block that cannot be decoded: {words}") from error
+            reason = str(error).partition("<memory")[0].rstrip(": ")
+            raise BlockError(f"a header block that cannot be decoded: {reason}") from error
         if min(block, default=0) > 0x80 and max(block) < 0xFF:
             # The block has only one-byte indexes.
             self.known[block] = headers
         else:
-            for known in [one for one in self.known if one not in _KEEP_TABLE]:
+            for known in [cached for cached in self.known if cached not in _KEEP_TABLE]:
                 del self.known[known]
         return headers
 

@@ -466,10 +466,10 @@ class ClientConnection(FastResponses):
                 for call in list(self._streams.values()):
                     self._pump(call)
             return
-        found = self._streams.get(stream_id)
-        if found is not None:
-            found.send_window += increment
-            self._pump(found)
+        stream = self._streams.get(stream_id)
+        if stream is not None:
+            stream.send_window += increment
+            self._pump(stream)
 
     def _on_reset(self, stream_id: int, payload: bytes) -> None:
         call = self._streams.pop(stream_id, None)

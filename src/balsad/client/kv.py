@@ -195,10 +195,9 @@ def results(response: TxnResponse, kind: type[Message] = Message) -> Sequence[Me
     `results(done, RangeResponse)` returns the responses of its reads.
     """
     responses = [
-        one.response_range or one.response_put or one.response_delete_range or one.response_txn
-        for one in response.responses
+        op.response_range or op.response_put or op.response_delete_range or op.response_txn for op in response.responses
     ]
-    return [one for one in responses if isinstance(one, kind)]
+    return [op for op in responses if isinstance(op, kind)]
 
 
 _RESULTS: Final = {"=": Compare.EQUAL, "!=": Compare.NOT_EQUAL, ">": Compare.GREATER, "<": Compare.LESS}
@@ -398,8 +397,8 @@ class KV:
         """
         request = TxnRequest(
             compare=list(compares),
-            success=[operation(one) for one in success],
-            failure=[operation(one) for one in failure],
+            success=[operation(op) for op in success],
+            failure=[operation(op) for op in failure],
         )
         return await self.do(request, timeout=timeout, retry=retry)
 
@@ -440,7 +439,7 @@ class KV:
                 "/etcdserverpb.KV/DeleteRange", request, DeleteRangeResponse, deadline=deadline, repeatable=retry
             )
         # A transaction that only reads may be repeated.
-        reads = all(one.request_range is not None for one in (*request.success, *request.failure))
+        reads = all(op.request_range is not None for op in (*request.success, *request.failure))
         return unary("/etcdserverpb.KV/Txn", request, TxnResponse, deadline=deadline, repeatable=retry or reads)
 
     async def compact(

@@ -267,7 +267,7 @@ class Leases:
         while True:
             await sleep(self._channel.loop, _TICK_S)
             now = self._channel.loop.time()
-            for kept in sorted(self._kept, key=lambda one: one.id):
+            for kept in sorted(self._kept, key=lambda lease: lease.id):
                 if kept.ends_at < now:
                     self._kept.discard(kept)
                     kept._end()
@@ -305,6 +305,6 @@ class Leases:
                 kept._renewed(response, now)
 
     def _on_lost(self, lease_id: int) -> None:
-        for kept in [one for one in self._kept if one.id == lease_id]:
+        for kept in [lease for lease in self._kept if lease.id == lease_id]:
             self._kept.discard(kept)
             kept._end()

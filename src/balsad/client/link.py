@@ -97,8 +97,8 @@ class Link:
             self._task.cancel()
             self._task = None
         wire, self.wire = self.wire, None
-        for one in [*self._draining, *([] if wire is None else [wire])]:
-            one.close()
+        for open_wire in [*self._draining, *([] if wire is None else [wire])]:
+            open_wire.close()
         self._draining.clear()
 
     def disown(self) -> None:
@@ -156,12 +156,14 @@ class Link:
         hosts = [host]
         if host and self.endpoint.port and ":" not in host and not host[-1].isdigit():
             look_up = partial(self._loop.getaddrinfo, host, self.endpoint.port, type=socket.SOCK_STREAM)
-            hosts = list(dict.fromkeys(str(one[4][0]) for one in await self._within(_CONNECT_TIMEOUT_S, look_up)))
+            hosts = list(
+                dict.fromkeys(str(address[4][0]) for address in await self._within(_CONNECT_TIMEOUT_S, look_up))
+            )
         error: Exception = OSError(f"no address for {host!r}")
-        for each in hosts:
+        for candidate in hosts:
             try:
                 limit_s = _CONNECT_TIMEOUT_S if len(hosts) == 1 else _ADDRESS_TIMEOUT_S
-                wire: Wire = await self._within(limit_s, partial(self._open_socket, each))
+                wire: Wire = await self._within(limit_s, partial(self._open_socket, candidate))
                 return wire
             except OSError as failed:
                 error = failed
@@ -237,7 +239,7 @@ class Link:
                 if connection.draining:
                     # Its calls end on it while the next connection serves new ones.
                     self.wire = None
-                    self._draining = [one for one in self._draining if not one.connection.closed] + [wire]
+                    self._draining = [other for other in self._draining if not other.connection.closed] + [wire]
                     return True
                 await self._changed
         finally:

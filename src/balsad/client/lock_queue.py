@@ -120,8 +120,8 @@ class QueueEntry:
             mine = (response.responses[0].response_range or RangeResponse()).kvs[0]
             self.revision, self.value = mine.create_revision, mine.value
             self._in_flight = max(0, self._in_flight - 1)
-        found = (response.responses[1].response_range or RangeResponse()).kvs
-        return found[0] if found else None
+        kvs = (response.responses[1].response_range or RangeResponse()).kvs
+        return kvs[0] if kvs else None
 
     async def wait(self) -> None:
         """Wait until this key is first in the queue. Raises LeaseExpiredError as soon as the key is deleted."""
@@ -142,10 +142,13 @@ class QueueEntry:
                 session.check()
                 return
             revision = self.header.revision
-            waits = [_until_gone(session.client, before, revision), _until_gone(session.client, self.key, revision)]
+            waits = [
+                _wait_for_deletion(session.client, before, revision),
+                _wait_for_deletion(session.client, self.key, revision),
+            ]
             if not session.is_borrowed:
                 waits.append(session.wait_expired())
-            await _first_of(loop, waits)
+            await _wait_for_first(loop, waits)
 
     async def is_waiting(self) -> bool:
         """Whether another key is before this one."""
@@ -162,15 +165,15 @@ class QueueEntry:
             sort_target=RangeRequest.CREATE,
             max_create_revision=self.revision - 1,
         )
-        done = await kv.txn([], [get_request(self.key, keys_only=True), before], timeout=left)
-        mine, found = ((one.response_range or RangeResponse()).kvs for one in done.responses)
-        self.header = done.header
+        response = await kv.txn([], [get_request(self.key, keys_only=True), before], timeout=left)
+        mine, older = ((op.response_range or RangeResponse()).kvs for op in response.responses)
+        self.header = response.header
         if not mine or mine[0].create_revision != self.revision:
             self.is_gone = True
             raise LeaseExpiredError
-        if found and not is_place(self._prefix, found[0]):
-            found = (await _skip_others(kv, before, left)).kvs
-        return found[0].key if found else b""
+        if older and not is_place(self._prefix, older[0]):
+            older = (await _skip_others(kv, before, left)).kvs
+        return older[0].key if older else b""
 
     # ---- first in the queue
 
@@ -184,7 +187,7 @@ class QueueEntry:
 
     def _watch(self) -> None:
         async def watch() -> None:
-            await _until_gone(self._session.client, self.key, self.header.revision)
+            await _wait_for_deletion(self._session.client, self.key, self.header.revision)
             self.is_gone = True
             self._wake_waiters()
 
@@ -207,7 +210,7 @@ class QueueEntry:
                 left_s = session.time_left(deadline) or 0.0
             if left_s != _FOREVER:
                 waits.append(sleep(loop, left_s))
-            await _first_of(loop, waits)
+            await _wait_for_first(loop, waits)
 
     async def _until_woken(self) -> None:
         if self.is_gone or self._has_left:
@@ -250,7 +253,7 @@ class QueueEntry:
             return not session.expired
         finally:
             if not is_left:
-                session.go_on(self._see_off())
+                session.go_on(self._retry_delete())
         return was_there and not self.is_gone
 
     async def leave_quietly(self) -> None:
@@ -261,27 +264,27 @@ class QueueEntry:
             pass
 
     async def _delete(self, timeout: float | None) -> bool:
-        found = await self._session.client.kv.delete(self.key, timeout=timeout)
-        self.header = found.header
-        if found.deleted and not self.revision:
+        response = await self._session.client.kv.delete(self.key, timeout=timeout)
+        self.header = response.header
+        if response.deleted and not self.revision:
             self._in_flight -= 1
-        return found.deleted > 0
+        return response.deleted > 0
 
-    async def _see_off(self) -> None:
+    async def _retry_delete(self) -> None:
         """Retry deleting the key until it is permanently gone or the session has ended."""
         client = self._session.client
         while True:
             try:
-                found = await client.kv.delete(self.key, timeout=_FOREVER, retry=True)
+                response = await client.kv.delete(self.key, timeout=_FOREVER, retry=True)
             except RequestError as error:
                 if not is_passing(error):
                     return
                 await sleep(client.loop, _PAUSE_S)
                 continue
-            self._in_flight -= found.deleted
+            self._in_flight -= response.deleted
             if self._in_flight <= 0:
                 return
-            await _until_there(client, self.key, found.header.revision)
+            await _wait_for_creation(client, self.key, response.header.revision)
 
 
 def is_place(prefix: bytes, kv: KeyValue) -> bool:
@@ -295,41 +298,41 @@ def is_place(prefix: bytes, kv: KeyValue) -> bool:
 async def oldest(client: Client, prefix: bytes, *, timeout: float | None = None) -> RangeResponse:
     """The first key in the queue, if any."""
     request = get_request(prefix, prefix=True, limit=1, sort_order=RangeRequest.ASCEND, sort_target=RangeRequest.CREATE)
-    found = await client.kv.do(request, timeout=timeout)
-    if found.kvs and not is_place(prefix, found.kvs[0]):
+    response = await client.kv.do(request, timeout=timeout)
+    if response.kvs and not is_place(prefix, response.kvs[0]):
         return await _skip_others(client.kv, request, timeout)
-    return found
+    return response
 
 
 async def _skip_others(kv: KV, request: RangeRequest, timeout: float | None) -> RangeResponse:
     """The response to a request for one key, skipping keys that are not queue entries."""
     request.limit, request.keys_only = 0, True
-    found = await kv.do(request, timeout=timeout)
+    response = await kv.do(request, timeout=timeout)
     # Since 3.7 etcd does not return the lease without the value. Few names look like queue entries.
-    names = [one.key for one in found.kvs if not one.key[len(request.key) :].strip(_PLACE_LETTERS)]
+    names = [candidate.key for candidate in response.kvs if not candidate.key[len(request.key) :].strip(_PLACE_LETTERS)]
     for name in names:
-        one = await kv.get(name, timeout=timeout)
-        if one.kvs and is_place(request.key, one.kvs[0]):
-            return one
-    found.kvs = []
-    return found
+        candidate = await kv.get(name, timeout=timeout)
+        if candidate.kvs and is_place(request.key, candidate.kvs[0]):
+            return candidate
+    response.kvs = []
+    return response
 
 
-async def _until_gone(client: Client, key: bytes, revision: int) -> None:
+async def _wait_for_deletion(client: Client, key: bytes, revision: int) -> None:
     """Wait until a key that existed at `revision` is deleted."""
     while not await _event(client, key, revision, WatchCreateRequest.NOPUT):
         try:
-            found = await client.kv.get(key, keys_only=True, timeout=_FOREVER)
+            response = await client.kv.get(key, keys_only=True, timeout=_FOREVER)
         except ClientClosedError:
             return
         except RequestError:
             continue
-        if not found.kvs or found.kvs[0].create_revision > revision:
+        if not response.kvs or response.kvs[0].create_revision > revision:
             return
-        revision = found.header.revision
+        revision = response.header.revision
 
 
-async def _until_there(client: Client, key: bytes, revision: int) -> None:
+async def _wait_for_creation(client: Client, key: bytes, revision: int) -> None:
     """Wait until a key that did not exist at `revision` is created, or may have been."""
     await _event(client, key, revision, WatchCreateRequest.NODELETE)
 
@@ -350,10 +353,10 @@ async def _event(client: Client, key: bytes, revision: int, unwanted: int) -> bo
         watcher.cancel()
 
 
-async def _first_of(loop: Loop, waits: list[Coroutine[Any, Any, None]]) -> None:
-    """Wait until one of them ends, and cancel the others."""
+async def _wait_for_first(loop: Loop, waits: list[Coroutine[Any, Any, None]]) -> None:
+    """Wait until one coroutine ends, and cancel the others."""
     ended = loop.create_future()
-    tasks = [loop.create_task(one) for one in waits]
+    tasks = [loop.create_task(coroutine) for coroutine in waits]
     for task in tasks:
         task.add_done_callback(lambda _: wake(ended))
     try:

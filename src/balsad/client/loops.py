@@ -282,9 +282,9 @@ class SmallLoop:
     def _collect(self, timeout_ms: float | None) -> None:
         # The order matters: a thread that adds a callback after `_ready` is checked sees that it must wake the loop.
         self._sleeps = True
-        found = self._poll.poll(0 if self._ready else timeout_ms)
+        ready_fds = self._poll.poll(0 if self._ready else timeout_ms)
         self._sleeps = False
-        for fd, events in found:
+        for fd, events in ready_fds:
             on_read, on_write = self._watched.get(fd, (None, None))
             if on_read is not None and events & ~POLLOUT:
                 on_read()
@@ -374,7 +374,7 @@ class SmallLoop:
                 raise OSError(code, f"connect: {errno.errorcode.get(code, code)}")
             is_green = type(sock).__module__ != "socket"  # patched by gevent or eventlet
             if ssl is not None and not is_green:
-                sock = await self._shake_hands(sock, ssl, server_hostname)
+                sock = await self._handshake(sock, ssl, server_hostname)
         except BaseException:
             self.watch(sock.fileno(), None)
             sock.close()
@@ -408,7 +408,7 @@ class SmallLoop:
         layer.attach(protocol)
         return transport, protocol
 
-    async def _shake_hands(self, sock: socket.socket, context: SSLContext, server_hostname: str | None) -> SSLSocket:
+    async def _handshake(self, sock: socket.socket, context: SSLContext, server_hostname: str | None) -> SSLSocket:
         from ssl import SSLWantReadError, SSLWantWriteError
 
         secure = context.wrap_socket(sock, server_hostname=server_hostname, do_handshake_on_connect=False)

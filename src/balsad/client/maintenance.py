@@ -76,8 +76,8 @@ class Maintenance:
             request = AlarmRequest(action=AlarmRequest.DEACTIVATE, memberID=member_id, alarm=alarm)
             return await self._alarm(request, timeout)
         disarmed: list[AlarmMember] = []
-        for one in (await self.alarms(timeout=timeout)).alarms:
-            disarmed += (await self.disarm(one.memberID, one.alarm, timeout=timeout)).alarms
+        for active in (await self.alarms(timeout=timeout)).alarms:
+            disarmed += (await self.disarm(active.memberID, active.alarm, timeout=timeout)).alarms
         return AlarmResponse(alarms=disarmed)
 
     async def _alarm(self, request: AlarmRequest, timeout: float | None) -> AlarmResponse:

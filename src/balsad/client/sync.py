@@ -415,9 +415,9 @@ class Client(Part[_client.Client]):
 
     def only(self, endpoint: str) -> Client:
         """A copy of this client for one endpoint. Close it before this client."""
-        one = Client.__new__(Client)
-        one._begin(self._runner, self._runner.call(self._inner.only, endpoint), shares=True)
-        return one
+        client = Client.__new__(Client)
+        client._begin(self._runner, self._runner.call(self._inner.only, endpoint), shares=True)
+        return client
 
     def close(self) -> None:
         """End watches and keep-alives and disconnect; calls of other threads raise ClientClosedError."""

@@ -53,18 +53,18 @@ class ThreadLoop(SmallLoop):
             return socket.getaddrinfo(host, port, type=type, flags=socket.AI_NUMERICHOST)
         except socket.gaierror:
             pass
-        found = self.create_future()
+        resolved = self.create_future()
 
         def look_up() -> None:
             try:
                 addresses = socket.getaddrinfo(host, port, type=type)
             except OSError as error:
-                self.call_from_outside(found.set_exception, error)
+                self.call_from_outside(resolved.set_exception, error)
             else:
-                self.call_from_outside(found.set_result, addresses)
+                self.call_from_outside(resolved.set_result, addresses)
 
         threading.Thread(target=look_up, name="balsad-client-names", daemon=True).start()
-        addresses: list[Any] = await found
+        addresses: list[Any] = await resolved
         return addresses
 
 

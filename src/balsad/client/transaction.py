@@ -47,8 +47,8 @@ class Keys:
             return self._written[name]
         if name not in self._read:
             raise _UnreadError(name)
-        found = self._read[name]
-        return None if found is None else found.value
+        stored = self._read[name]
+        return None if stored is None else stored.value
 
     def __getitem__(self, key: Key) -> bytes:
         value = self._value(key)
@@ -99,26 +99,30 @@ async def transact(kv: KV, function: Callable[[Keys], T], *, timeout: float | No
             result = function(keys)
         except _UnreadError as unread:
             try:
-                found = await kv.get(unread.key, revision=revision, timeout=timeout)
+                response = await kv.get(unread.key, revision=revision, timeout=timeout)
             except CompactedError:
                 # The revision was compacted meanwhile: start again.
                 read, revision = {}, 0
                 continue
-            revision = revision or found.header.revision
-            read[unread.key] = found.kvs[0] if found.kvs else None
+            revision = revision or response.header.revision
+            read[unread.key] = response.kvs[0] if response.kvs else None
             continue
         if not keys._written:
             return result
-        done = await _write(kv, keys, timeout)
-        if done.succeeded:
+        txn_response = await _write(kv, keys, timeout)
+        if txn_response.succeeded:
             return result
-        revision = done.header.revision
-        responses = [one.response_range for one in done.responses]
-        read = {key: one.kvs[0] if one and one.kvs else None for key, one in zip(read, responses, strict=True)}
+        revision = txn_response.header.revision
+        responses = [reread.response_range for reread in txn_response.responses]
+        read = {
+            key: reread.kvs[0] if reread and reread.kvs else None for key, reread in zip(read, responses, strict=True)
+        }
 
 
 async def _write(kv: KV, keys: Keys, timeout: float | None) -> TxnResponse:
     """Write unless a key that was read has changed; then read all of them again."""
-    unchanged = [compare(key, "mod_revision", "=", one.mod_revision if one else 0) for key, one in keys._read.items()]
+    unchanged = [
+        compare(key, "mod_revision", "=", stored.mod_revision if stored else 0) for key, stored in keys._read.items()
+    ]
     writes = [delete_request(key) if value is None else put_request(key, value) for key, value in keys._written.items()]
     return await kv.txn(unchanged, writes, [get_request(key) for key in keys._read], timeout=timeout)

@@ -398,14 +398,14 @@ class WatchStream:
             for watcher in list(self._watchers.values()):
                 self._deliver(watcher, WatchResponse(header=response.header), 0)
             return
-        found = self._watchers.get(response.watch_id)
+        recipient = self._watchers.get(response.watch_id)
         if response.canceled:
             self._canceling.discard(response.watch_id)
-            if found is not None:
+            if recipient is not None:
                 self._watchers.pop(response.watch_id, None)
-                self._on_canceled(found, response)
-        elif found is not None:
-            self._deliver(found, response, size)
+                self._on_canceled(recipient, response)
+        elif recipient is not None:
+            self._deliver(recipient, response, size)
         else:
             self._cancel_id(response.watch_id)
 
@@ -549,10 +549,10 @@ class Watches:
         while True:
             continuity = Continuity(revision - 1)
             if not revision:
-                found = await KV(self._channel).get(first, end, timeout=float("inf"))
-                continuity.record_range(found)
-                revision = found.header.revision + 1
-                yield found
+                snapshot = await KV(self._channel).get(first, end, timeout=float("inf"))
+                continuity.record_range(snapshot)
+                revision = snapshot.header.revision + 1
+                yield snapshot
             request = WatchCreateRequest(key=first, range_end=end, start_revision=revision)
             watcher = self._stream(require_leader=True).watch(request, continuity)
             try:

@@ -144,21 +144,21 @@ class Command:
 
     def find(self, args: list[str]) -> tuple[Command, list[str]]:
         """The command of `args`, and the remaining arguments. Raises UnknownCommandError."""
-        words = self._words(args)
-        if words:
-            below = self._below(words[0])
+        positionals = self._positional_args(args)
+        if positionals:
+            below = self._below(positionals[0])
             if below is not None:
                 rest = list(args)
-                rest.remove(words[0])
+                rest.remove(positionals[0])
                 return below.find(rest)
-        if self.commands and self.parent is None and words:
-            raise UnknownCommandError(self, words[0])
+        if self.commands and self.parent is None and positionals:
+            raise UnknownCommandError(self, positionals[0])
         return self, args
 
-    def _words(self, args: list[str]) -> list[str]:
+    def _positional_args(self, args: list[str]) -> list[str]:
         """The arguments without flags and their values, up to --."""
         flags = self.merged_flags
-        words: list[str] = []
+        positionals: list[str] = []
         rest = list(args)
         while rest:
             arg = rest.pop(0)
@@ -174,13 +174,13 @@ class Command:
                     continue
             else:
                 if arg:
-                    words.append(arg)
+                    positionals.append(arg)
                 continue
             if len(rest) <= 1:
-                # As cobra has it: a last argument after such a flag is its value.
+                # As in cobra, a last argument after such a flag is its value.
                 break
             rest.pop(0)
-        return words
+        return positionals
 
     def _below(self, word: str) -> Command | None:
         """The command of this name, or the only one whose name has this prefix."""

@@ -71,15 +71,17 @@ def follow(root: Command, words: list[str], last: str, known: Known = _known) ->
             return [], _NOTHING
     if flag is not None:
         values = known(command, flag.name)
-        return [(one, "") for one in values if one.startswith(last)], _FILES if flag.kind == STRING else _NOTHING
+        return [
+            (choice, "") for choice in values if choice.startswith(last)
+        ], _FILES if flag.kind == STRING else _NOTHING
     if last.startswith("-"):
         command.add_help_flag()
         return _flags(command.merged_flags, last), _NOTHING
     if command.commands:
-        return [(one.name, one.short) for one in _commands(command) if one.name.startswith(last)], _NOTHING
+        return [(choice.name, choice.short) for choice in _commands(command) if choice.name.startswith(last)], _NOTHING
     if values := known(command, ""):
         is_full = _has_argument(flags, given) and "..." not in command.use
-        return [] if is_full else [(one, "") for one in values if one.startswith(last)], _NOTHING
+        return [] if is_full else [(choice, "") for choice in values if choice.startswith(last)], _NOTHING
     return [], _FILES
 
 

@@ -52,7 +52,7 @@ class Flag:
     @property
     def default(self) -> str:
         """The default value, as Go prints it."""
-        return self._text_of(self._default)
+        return self._format_value(self._default)
 
     @property
     def takes_value(self) -> bool:
@@ -61,9 +61,9 @@ class Flag:
 
     def text(self) -> str:
         """The value as Go prints it."""
-        return self._text_of(self.value)
+        return self._format_value(self.value)
 
-    def _text_of(self, value: Value) -> str:
+    def _format_value(self, value: Value) -> str:
         if isinstance(value, bool):
             return "true" if value else "false"
         if isinstance(value, list):

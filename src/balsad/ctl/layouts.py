@@ -36,16 +36,16 @@ class Layout:
     @property
     def minor(self) -> int:
         if self._minor is None:
-            self._minor = _minor_of(self._ask() if self._ask is not None else "")
+            self._minor = _parse_minor(self._ask() if self._ask is not None else "")
         return self._minor
 
     def learn(self, versions: Iterable[str]) -> None:
         """Take the layout from servers' responses, unless it was chosen."""
         if self._minor is None:
-            self._minor = min(map(_minor_of, versions), default=None)
+            self._minor = min(map(_parse_minor, versions), default=None)
 
 
-def _minor_of(version: str) -> int:
+def _parse_minor(version: str) -> int:
     major, _, rest = version.partition(".")
     minor = rest.partition(".")[0]
     if not (major.isdigit() and minor.isdigit()):

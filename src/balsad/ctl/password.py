@@ -35,7 +35,7 @@ def _without_echo() -> Iterator[None]:
     quiet = list(before)
     quiet[_LOCAL_MODES] &= ~termios.ECHO
     numbers = (signal.SIGINT, signal.SIGTERM) if threading.current_thread() is threading.main_thread() else ()
-    fatal = [one for one in numbers if signal.getsignal(one) is signal.SIG_DFL]
+    fatal = [number for number in numbers if signal.getsignal(number) is signal.SIG_DFL]
 
     def restore() -> None:
         termios.tcsetattr(0, termios.TCSANOW, before)

@@ -246,9 +246,9 @@ class Etcd3Client:
         return self._delete(delete_request(prefix, prefix=True))
 
     def _ops_to_requests(self, ops: Sequence[Any] | None) -> list[m.RequestOp]:
-        return [operation(self._request_of(op)) for op in (() if ops is None else ops)]
+        return [operation(self._build_request(op)) for op in (() if ops is None else ops)]
 
-    def _request_of(self, op: Any) -> Operation:
+    def _build_request(self, op: Any) -> Operation:
         if isinstance(op, transactions.Put):
             return put_request(op.key, op.value, lease=lease_to_id(op.lease), prev_kv=bool(op.prev_kv))
         if isinstance(op, transactions.Get):
@@ -418,17 +418,17 @@ class Etcd3Client:
     def members(self) -> Iterator[Member]:
         with translating():
             # Like python-etcd3's request, this works without a quorum.
-            found = self._ready().cluster.members(linearizable=False).members
-        return (self._member(member) for member in found)
+            members = self._ready().cluster.members(linearizable=False).members
+        return (self._member(member) for member in members)
 
     # ---- maintenance
 
     def status(self) -> Status:
         """The state of the server."""
         with translating():
-            found = self._ready().maintenance.status()
-        leader = next((member for member in self.members if member.id == found.leader), None)
-        return Status(found.version, found.dbSize, leader, found.raftIndex, found.raftTerm)
+            response = self._ready().maintenance.status()
+        leader = next((member for member in self.members if member.id == response.leader), None)
+        return Status(response.version, response.dbSize, leader, response.raftIndex, response.raftTerm)
 
     def compact(self, revision: int, physical: bool = False) -> None:
         """Discard the history before `revision`."""

@@ -119,9 +119,9 @@ class Connection:
             self._break()
             return
         call.arrives_last = max(call.arrives_last, process.now + network.delay())
-        client.timeline.put(call.arrives_last, client.process, self._hear, (action,), None)
+        client.timeline.put(call.arrives_last, client.process, self._run_unless_over, (action,), None)
 
-    def _hear(self, action: Callable[[], None]) -> None:
+    def _run_unless_over(self, action: Callable[[], None]) -> None:
         if not self.is_over:
             action()
 

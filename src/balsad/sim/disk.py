@@ -101,7 +101,7 @@ class File:
             else:
                 whole, torn = [], survivors
                 chance = rnd.choice((0.2, 0.5, 0.9))
-            survivors = whole + [part for change in torn for part in _some_of(change, chance, rnd)]
+            survivors = whole + [part for change in torn for part in _sample_sectors(change, chance, rnd)]
         for change in survivors:
             self._settle(change)
         file = File()
@@ -117,7 +117,7 @@ def _patch(content: bytearray, offset: int, data: bytes) -> None:
     content[offset : offset + len(data)] = data
 
 
-def _some_of(change: tuple[int, int, bytes], chance: float, rnd: random.Random) -> list[tuple[int, int, bytes]]:
+def _sample_sectors(change: tuple[int, int, bytes], chance: float, rnd: random.Random) -> list[tuple[int, int, bytes]]:
     """Select each sector of a write with the given probability."""
     kind, offset, data = change
     if kind != WRITE:

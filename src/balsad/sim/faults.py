@@ -31,7 +31,7 @@ class Faults:
         self._kinds: dict[str, Callable[[], None]] = {
             "kill": lambda: self._crash(self._victim()),
             "power": lambda: self._crash(self._victim(), has_power=False),
-            "midst": self._midst,
+            "midst": self._cut_power_during_io,
             "stop": self._stop,
             "freeze": self._freeze,
             "slow disk": self._slow_disk,
@@ -40,7 +40,7 @@ class Faults:
             "short writes": self._short_writes,
             "drift": self._drift,
             "clients cut": self._clients_cut,
-            "bad net": self._bad_net,
+            "bad net": self._degrade_network,
         }
         if world.plan.members > 1 or world.plan.change_every_s:
             self._kinds |= {
@@ -51,12 +51,12 @@ class Faults:
                 "reject": self._reject,
                 "leader killed": lambda: self._crash(world.leader() or self._victim()),
                 "leader power": lambda: self._crash(world.leader() or self._victim(), has_power=False),
-                "all power": self._all_power,
+                "all power": self._cut_all_power,
                 "leader isolated": self._isolate_leader,
                 "leader paused": self._pause_leader,
                 "transfer": self._transfer,
-                "turmoil": self._turmoil,
-                "heirs": self._heirs,
+                "turmoil": self._disrupt_election,
+                "heirs": self._crash_new_leaders,
                 "voter": self._voter,
                 "figure 8": lambda: Figure8(world, rnd).begin(),
             }
@@ -98,11 +98,11 @@ class Faults:
             machine.power_cut()
         self._later(self._random.choice((0.0, 0.05, 0.5, 3.0)) + self._random.random() * 0.5, machine.start)
 
-    def _all_power(self) -> None:
+    def _cut_all_power(self) -> None:
         for machine in self._world.present():
             self._crash(machine, has_power=False)
 
-    def _turmoil(self) -> None:
+    def _disrupt_election(self) -> None:
         """Cut the leader's power, and restart others during the election."""
         leader = self._world.leader()
         if leader is None:
@@ -119,7 +119,7 @@ class Faults:
         for _ in range(self._random.randint(2, 12)):
             self._later(self._random.uniform(0.8, 3.5), blink)
 
-    def _heirs(self) -> None:
+    def _crash_new_leaders(self) -> None:
         """For a while, cut the power of each new leader soon after its election. Raft paper, figure 8."""
         world, rnd = self._world, self._random
         end = world.timeline.now + rnd.uniform(3.0, 12.0)
@@ -160,7 +160,7 @@ class Faults:
 
         self._poll(poll, end)
 
-    def _midst(self) -> None:
+    def _cut_power_during_io(self) -> None:
         """Cut the power between two operations of the disk."""
         self._victim().volume.cut_in = self._random.choice((1, 2, 3, 5, 8, 13, 30, 100))
 
@@ -278,10 +278,10 @@ class Faults:
 
     def _split(self) -> None:
         sides = {name: self._random.random() < 0.5 for name in self._names()}
-        for one, side in sides.items():
+        for source, side in sides.items():
             for other, other_side in sides.items():
                 if side != other_side:
-                    self._world.network.cut(one, other)
+                    self._world.network.cut(source, other)
         self._join_later()
 
     def _bridge(self) -> None:
@@ -298,7 +298,7 @@ class Faults:
         self._world.network.isolate(self._victim().name, clients)
         self._join_later()
 
-    def _bad_net(self) -> None:
+    def _degrade_network(self) -> None:
         network, rnd = self._world.network, self._random
         network.delay_s = rnd.choice((0.0005, 0.005, 0.05))
         network.loss = rnd.choice((0.0, 0.02, 0.2))

@@ -83,10 +83,10 @@ class Figure8:
         rival: list[Machine] = []
 
         def is_led() -> bool:
-            found = self._world.leader()
-            if found is not None:
-                rival.append(found)
-            return found is not None
+            new_leader = self._world.leader()
+            if new_leader is not None:
+                rival.append(new_leader)
+            return new_leader is not None
 
         self._when(is_led, lambda: self._silence(rival[-1], leader, friend))
 
@@ -112,11 +112,11 @@ class Figure8:
 
         def has_spread() -> bool:
             """Whether a quorum has the disputed entry, and it is of an old term."""
-            found = self._world.leader()
-            if found is None or found.member is None:
+            new_leader = self._world.leader()
+            if new_leader is None or new_leader.member is None:
                 return False
-            heir.append(found)
-            raft = found.member.driver.node.raft
+            heir.append(new_leader)
+            raft = new_leader.member.driver.node.raft
             matches = sorted(progress.match for progress in raft.tracker.progress.values())
             return matches[(len(matches) - 1) // 2] >= disputed and raft.log.term(disputed) < raft.term
 

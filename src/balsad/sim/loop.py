@@ -217,11 +217,11 @@ class Process(Loop):
         except Dead:
             pass
         except Exception as error:
-            self._complain(f"in {getattr(callback, '__qualname__', callback)}", error)
+            self._report_exception(f"in {getattr(callback, '__qualname__', callback)}", error)
         finally:
             events._set_running_loop(before)
 
-    def _complain(self, message: str, error: BaseException | None) -> None:
+    def _report_exception(self, message: str, error: BaseException | None) -> None:
         if not self.is_dead and self.on_exception is not None:
             self.on_exception(message, error)
 
@@ -241,7 +241,7 @@ class Process(Loop):
         return self.timeline.put(self.world_time(when), self, callback, args, context, when)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
-        self._complain(str(context.get("message", "")), context.get("exception"))
+        self._report_exception(str(context.get("message", "")), context.get("exception"))
 
     # Futures, tasks, threads.
 

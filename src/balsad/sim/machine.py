@@ -147,7 +147,7 @@ class Machine:
         self.is_off = False
         process = Process(self.world.timeline, f"{self.name}.{self.lives}")
         process.drift(self.clock_rate)
-        process.on_exception = self._complain
+        process.on_exception = self._report_exception
         self.process = process
         self.world.note("start", self.name, self.lives)
         process.call_soon(self._boot, process)
@@ -228,7 +228,7 @@ class Machine:
 
         return failed
 
-    def _complain(self, message: str, error: BaseException | None) -> None:
+    def _report_exception(self, message: str, error: BaseException | None) -> None:
         self.world.violation(f"{self.name}: an exception nobody caught {message}: {error!r}", error)
 
     def leave(self) -> None:

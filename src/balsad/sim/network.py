@@ -171,9 +171,9 @@ class SimLinks:
 
     def _find(self, member_id: int) -> Machine | None:
         """The machine that receives a member's messages: found by a known URL, or by a stream that it opened."""
-        found = self._find_by_url(member_id)
-        if found is not None:
-            return found
+        machine = self._find_by_url(member_id)
+        if machine is not None:
+            return machine
         peer = self._peers.peer_with(member_id)
         if peer is not None and peer.member is not None:
             links = peer.member.driver.links

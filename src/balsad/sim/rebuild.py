@@ -28,8 +28,13 @@ def rebuild(world: World, rnd: random.Random) -> None:
         machine.power_cut()
         machine.volume.heal()
         disks[machine.name] = SimDisk(machine.volume, process, rnd)
-    left = rnd.sample(machines, len(machines) // 2 + 1)
-    chosen = choose([read_survivor(disks[one.name], one.name, DataDir(one.config.data_dir).wal) for one in left])
+    survivors = rnd.sample(machines, len(machines) // 2 + 1)
+    chosen = choose(
+        [
+            read_survivor(disks[survivor.name], survivor.name, DataDir(survivor.config.data_dir).wal)
+            for survivor in survivors
+        ]
+    )
     for machine in machines:
         machine.is_removed = machine.name != chosen.name
         if not machine.is_removed:

@@ -139,8 +139,8 @@ class Watcher:
         message = rpc_pb2.WatchRequest(create_request=request).SerializeToString()
         connection = self.client.stream(machine, WATCH, message, stream)
         if not self.is_steady:
-            self.client.process.create_task(self._be_difficult(stream, connection))
-        patience = self.client.process.call_later(5.0, self._lose_patience, stream, connection)
+            self.client.process.create_task(self._misbehave(stream, connection))
+        patience = self.client.process.call_later(5.0, self._on_create_timeout, stream, connection)
         await stream.created
         patience.cancel()
         await stream.ended
@@ -153,11 +153,11 @@ class Watcher:
         serving = [machine for machine in self.world.present() if machine.is_serving]
         return self.random.choice(serving or self.world.present())
 
-    def _lose_patience(self, stream: _Stream, connection: Connection) -> None:
+    def _on_create_timeout(self, stream: _Stream, connection: Connection) -> None:
         connection.hang_up()
         stream._end("never created")
 
-    async def _be_difficult(self, stream: _Stream, connection: Connection) -> None:
+    async def _misbehave(self, stream: _Stream, connection: Connection) -> None:
         """Behave like a troublesome client: read slowly, request progress, disconnect."""
         while not stream.ended.done():
             await self.client.sleep(self.random.expovariate(1.0 / 3.0))

@@ -378,8 +378,8 @@ class World:
         member = machine.member
         if member is not None and member.service.is_learner:
             # It serves no other requests.
-            found = member.store.hash_by_revision(revision)
-            hash_, compact_revision = found.hash, found.compact_revision
+            local_hash = member.store.hash_by_revision(revision)
+            hash_, compact_revision = local_hash.hash, local_hash.compact_revision
             lease_ids = tuple(lease.id for lease in member.lessor.leases())
         else:
             hashed = rpc_pb2.HashKVResponse.FromString(

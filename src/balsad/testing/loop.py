@@ -104,7 +104,7 @@ class MemberLoop(asyncio.SelectorEventLoop):
                 connected.close()
             raise
         transport, protocol = await super().create_connection(protocol_factory, host, port, **options)
-        self._dialed = [(other, one) for other, one in self._dialed if not one.is_closing()]
+        self._dialed = [(peer_port, dialed) for peer_port, dialed in self._dialed if not dialed.is_closing()]
         self._dialed.append((to, transport))
         self._check(to)
         return transport, protocol

@@ -335,9 +335,9 @@ class Member:
         return self.call(lambda client: client.kv.put(key, value, timeout=CALL_S)).header.revision
 
     def get(self, key: Key) -> bytes | None:
-        """The value of a key, None without one."""
-        found = self.call(lambda client: client.kv.get(key, timeout=CALL_S)).kvs
-        return found[0].value if found else None
+        """The value of a key, or None if it does not exist."""
+        kvs = self.call(lambda client: client.kv.get(key, timeout=CALL_S)).kvs
+        return kvs[0].value if kvs else None
 
     def clear(self) -> None:
         """Delete all keys, so that the next test finds none."""

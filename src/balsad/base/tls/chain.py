@@ -64,12 +64,12 @@ def _parse(certificates: Iterable[bytes]) -> list[x509.Certificate]:
     parsed = []
     for certificate in certificates:
         try:
-            found = x509.load_der_x509_certificate(certificate)
+            candidate = x509.load_der_x509_certificate(certificate)
             # Parse the needed fields of a candidate now: one that cannot be parsed must not affect the others.
-            _ = found.extensions, found.subject, found.issuer, found.public_key()
+            _ = candidate.extensions, candidate.subject, candidate.issuer, candidate.public_key()
         except (ValueError, UnsupportedAlgorithm, x509.DuplicateExtension):
             continue
-        parsed.append(found)
+        parsed.append(candidate)
     return parsed
 
 

@@ -194,12 +194,12 @@ class TrustContext(ssl.SSLContext):
             if connection.refusal:
                 connection.context = self._with(shown[0], _REJECT)
             elif shown and self._verifier is not None and self._verifier.accepts(shown):
-                connection.context = self._trusting_of(shown[0])
+                connection.context = self._context_trusting(shown[0])
         except (DerError, IndexError, OSError):
             # OpenSSL will report the error, or accept it by its own rules. The name must have been compared anyway.
             connection.is_checked = not self._names_count
 
-    def _trusting_of(self, leaf: bytes) -> ssl.SSLContext:
+    def _context_trusting(self, leaf: bytes) -> ssl.SSLContext:
         """A context whose trust store holds the leaves that the verifier has accepted, and nothing else."""
         if self._trusting is None or len(self._trusted) >= _TRUSTED_MAX:
             self._trusting = self._plain()

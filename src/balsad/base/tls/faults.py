@@ -95,10 +95,10 @@ def load_repaired_cas(context: ssl.SSLContext, path: str, error: Exception) -> N
     data = clean(raw)
     pem_blocks = blocks(data)
     if not pem_blocks:
-        _fail(f"no certificate found in {path}{_what_else(raw)}", error, "NO_CERTIFICATE_OR_CRL_FOUND")
+        _fail(f"no certificate found in {path}{_describe_non_pem(raw)}", error, "NO_CERTIFICATE_OR_CRL_FOUND")
     for block in pem_blocks:
         if block.label not in _CERTIFICATES:
-            label = _name_of(block)
+            label = _describe_block(block)
             _fail(f"{path}, line {block.line}: {label} in a CA file: remove it", error)
         _check_body(path, block)
     try:
@@ -119,7 +119,7 @@ def blocks(data: bytes) -> list[Block]:
 def _check_certificates(path: str, key_path: str, data: bytes, raw: bytes) -> None:
     pem_blocks = blocks(data)
     if not pem_blocks:
-        _fail(f"tls: failed to find any PEM data in certificate input: {path}{_what_else(raw)}")
+        _fail(f"tls: failed to find any PEM data in certificate input: {path}{_describe_non_pem(raw)}")
     certificates = [block for block in pem_blocks if block.label in _CERTIFICATES]
     if not certificates and any(block.is_key for block in pem_blocks):
         _fail(
@@ -139,7 +139,7 @@ def _check_certificates(path: str, key_path: str, data: bytes, raw: bytes) -> No
 def _check_key(path: str, data: bytes, raw: bytes) -> None:
     pem_blocks = blocks(data)
     if not pem_blocks:
-        _fail(f"tls: failed to find any PEM data in key input: {path}{_what_else(raw)}")
+        _fail(f"tls: failed to find any PEM data in key input: {path}{_describe_non_pem(raw)}")
     keys = [block for block in pem_blocks if block.is_key]
     if not keys and any(block.label in _CERTIFICATES for block in pem_blocks):
         _fail(f"tls: found a certificate rather than a key in the PEM for the private key: {path}")
@@ -162,7 +162,7 @@ def _check_body(path: str, block: Block) -> None:
         _fail(f"{path}, line {block.line}: the certificate that begins there is damaged ({error})", error)
 
 
-def _name_of(block: Block) -> str:
+def _describe_block(block: Block) -> str:
     if block.is_key:
         return "a private key"
     if block.label in _REQUESTS:
@@ -170,7 +170,7 @@ def _name_of(block: Block) -> str:
     return f'a block "{block.label}"'
 
 
-def _what_else(data: bytes) -> str:
+def _describe_non_pem(data: bytes) -> str:
     """The probable content of a file without PEM blocks."""
     if not data.strip():
         return " is empty"

@@ -33,7 +33,7 @@ def health(context: Context, args: list[str]) -> None:
     for task in tasks:
         context.loop.run(task)
     context.printer.endpoint_health(healths)
-    if any(one.error for one in healths):
+    if any(result.error for result in healths):
         raise Failure(EXIT_ERROR, "unhealthy cluster")
 
 

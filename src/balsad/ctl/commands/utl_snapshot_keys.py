@@ -14,10 +14,10 @@ from balsad.ctl.go_text import bytes_of
 def get(context: Context, args: list[str]) -> None:
     expect(args, 2, "snapshot get requires two arguments: a file and a key")
     path, key = args
-    found = _range(context, path, bytes_of(key), b"", keys_only=False)
-    if not found:
+    kvs = _range(context, path, bytes_of(key), b"", keys_only=False)
+    if not kvs:
         raise Failure(EXIT_ERROR, f"{path} has no key {quote_go(key)}: `etcdutl snapshot ls {path}` lists the keys")
-    context.console.write(decode(KeyValue, found[0]).value)
+    context.console.write(decode(KeyValue, kvs[0]).value)
 
 
 def list_keys(context: Context, args: list[str]) -> None:

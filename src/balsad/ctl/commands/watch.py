@@ -40,13 +40,13 @@ def run(context: Context, args: list[str]) -> None:
         context.settle_layout()
         context.run(_interactive(context, client, key, range_end))
     try:
-        words, command = _split_command(sys.argv, args, key, range_end)
+        watch_args, command = _split_command(sys.argv, args, key, range_end)
     except FlagError as error:
         raise Failure(EXIT_BAD_ARGS, error) from error
     client = context.client()
     context.settle_layout()
     try:
-        watcher = _open(client, context.flags, words)
+        watcher = _open(client, context.flags, watch_args)
     except FlagError as error:
         raise Failure(EXIT_BAD_ARGS, error) from error
     context.run(_print(context, watcher, command))
@@ -64,34 +64,34 @@ def _split_command(
             raise FlagError(_CONFLICT)
         if not env_key and not raw:
             raise FlagError(_BAD_COUNT)
-        return _env_words(env_key, env_range_end) + args, []
+        return _env_args(env_key, env_range_end) + args, []
     command = raw[separator + 1 :]
     if not command:
         raise FlagError(_NO_COMMAND)
-    words = args[: len(args) - len(command)]
-    if env_key and words:
+    watch_args = args[: len(args) - len(command)]
+    if env_key and watch_args:
         raise FlagError(_CONFLICT)
-    return _env_words(env_key, env_range_end) + words, command
+    return _env_args(env_key, env_range_end) + watch_args, command
 
 
-def _env_words(env_key: str, env_range_end: str) -> list[str]:
+def _env_args(env_key: str, env_range_end: str) -> list[str]:
     """The arguments that the environment gives; it has no range end without a key."""
     return [word for word in (env_key, env_range_end) if word]
 
 
-def _open(client: Client, flags: FlagSet, words: list[str]) -> Watcher:
+def _open(client: Client, flags: FlagSet, args: list[str]) -> Watcher:
     """Start a watch. Raises FlagError."""
-    if not words or len(words) > 2:
-        # etcdctl watches the first of three alone.
+    if not args or len(args) > 2:
+        # Given three arguments, etcdctl watches only the first.
         raise FlagError(_BAD_COUNT)
     prefix = flags.on("prefix")
     range_end = b""
-    if len(words) == 2:
+    if len(args) == 2:
         if prefix:
             raise FlagError("`range_end` and `--prefix` are mutually exclusive")
-        range_end = bytes_of(words[1])
+        range_end = bytes_of(args[1])
     return client.watch.watch(
-        bytes_of(words[0]),
+        bytes_of(args[0]),
         range_end,
         prefix=prefix,
         revision=flags.number("rev"),
@@ -129,8 +129,8 @@ async def _run_for(context: Context, command: list[str], response: WatchResponse
     try:
         await run_process(context.loop, command, env)
     except ProcessError as error:
-        words = " ".join(quote_go(word) for word in command)
-        context.console.error(f"command [{words}] error ({error})")
+        quoted = " ".join(quote_go(word) for word in command)
+        context.console.error(f"command [{quoted}] error ({error})")
         raise Exit(EXIT_ERROR) from error
 
 
@@ -171,20 +171,20 @@ def _begin_watch(
         flags.parse(words)
         if env_key and flags.args and not command:
             raise FlagError(_CONFLICT)
-        what = _env_words(env_key, env_range_end) + flags.args
-        if not what:
+        watch_args = _env_args(env_key, env_range_end) + flags.args
+        if not watch_args:
             raise FlagError(_BAD_COUNT)
     except FlagError as error:
         raise Failure(EXIT_BAD_ARGS, error) from error
     try:
-        watcher = _open(client, flags, what)
+        watcher = _open(client, flags, watch_args)
     except FlagError as error:
         context.console.error(f"Invalid command {line} ({error})")
         return
-    context.loop.create_task(_print_or_leave(context, watcher, command))
+    context.loop.create_task(_print_or_exit(context, watcher, command))
 
 
-async def _print_or_leave(context: Context, watcher: Watcher, command: list[str]) -> None:
+async def _print_or_exit(context: Context, watcher: Watcher, command: list[str]) -> None:
     """Like `_print`, but a fatal error ends the command at once, even while another task is reading lines."""
     from balsad.ctl.console import leave
 

@@ -45,7 +45,7 @@ def status_rows(statuses: list[tuple[str, StatusResponse]], layout: Layout) -> R
     layout.learn(status.version for _, status in statuses)
     is_newer = layout.minor >= 6
     header = list(_status_cells("", StatusResponse(), is_newer=is_newer))
-    return header, [list(_status_cells(*one, is_newer=is_newer).values()) for one in statuses]
+    return header, [list(_status_cells(*entry, is_newer=is_newer).values()) for entry in statuses]
 
 
 def _status_cells(endpoint: str, status: StatusResponse, *, is_newer: bool) -> dict[str, str]:

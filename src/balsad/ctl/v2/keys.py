@@ -43,10 +43,10 @@ def read_response(response: HttpResponse) -> Response:
         parsed = json.loads(response.body.decode("utf-8", "surrogateescape"))
         if response.status in (200, 201):
             return Response(parsed["action"], parsed["node"], parsed.get("prevNode"), response.etcd_index)
-        code, words, index = parsed["errorCode"], parsed["message"], parsed["index"]
+        code, message, index = parsed["errorCode"], parsed["message"], parsed["index"]
     except (ValueError, KeyError, TypeError) as error:
         raise EndpointError(_INVALID) from error
-    raise EndpointError(f"{code}: {words} ({parsed.get('cause', '')}) [{index}]")
+    raise EndpointError(f"{code}: {message} ({parsed.get('cause', '')}) [{index}]")
 
 
 def _send_to(session: Session, endpoints: Endpoints, request: Request) -> Response:

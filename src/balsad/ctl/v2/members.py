@@ -24,9 +24,9 @@ class V2Member:
     client_urls: list[str]
 
 
-def _member(found: dict[str, Any]) -> V2Member:
+def _member(fields: dict[str, Any]) -> V2Member:
     return V2Member(
-        found.get("id", ""), found.get("name", ""), found.get("peerURLs") or [], found.get("clientURLs") or []
+        fields.get("id", ""), fields.get("name", ""), fields.get("peerURLs") or [], fields.get("clientURLs") or []
     )
 
 
@@ -39,17 +39,17 @@ def check_status(got: int, *wanted: int) -> None:
 def read_json(body: bytes) -> dict[str, Any]:
     """Parse a response's JSON. Raises EndpointError."""
     try:
-        found = json.loads(body)
+        parsed = json.loads(body)
     except ValueError as error:
         raise EndpointError("invalid character in the response, which is not JSON") from error
-    return found if isinstance(found, dict) else {}
+    return parsed if isinstance(parsed, dict) else {}
 
 
 def list_members(session: Session, endpoints: Endpoints, deadline: float | None = None) -> list[V2Member]:
     """Ask for the members. Raises V2ClientError."""
     response = session.ask(endpoints, Request(method="GET", path=_PREFIX), deadline)
     check_status(response.status, 200)
-    return [_member(found) for found in read_json(response.body).get("members") or ()]
+    return [_member(fields) for fields in read_json(response.body).get("members") or ()]
 
 
 def _urls_json(urls: list[str]) -> str:
@@ -95,10 +95,10 @@ def add(session: Session) -> None:
     request = Request(method="POST", path=_PREFIX, body=_urls_json([url]), content_type=JSON)
     response = session.ask(endpoints, request, deadline)
     check_status(response.status, 201, 409)
-    found = read_json(response.body)
+    fields = read_json(response.body)
     if response.status != 201:
-        raise EndpointError(found.get("message", ""))
-    new = _member(found)
+        raise EndpointError(fields.get("message", ""))
+    new = _member(fields)
     session.console.print(f"Added member named {name} with ID {new.member_id} to cluster")
     members = list_members(session, endpoints, deadline)
     cluster = [

@@ -115,12 +115,12 @@ def revoke(session: Session) -> None:
     _grant_or_revoke(session, "revoke")
 
 
-def _switch(session: Session, method: str, words: str) -> None:
+def _switch(session: Session, method: str, message: str) -> None:
     if session.args:
         session.give_up("No arguments accepted")
     endpoints = session.connect_for_auth()
     ask_auth(session, endpoints, method, "/enable", made=True)
-    session.console.print(words)
+    session.console.print(message)
 
 
 def enable_auth(session: Session) -> None:

@@ -20,7 +20,7 @@ GUEST_PREFIX: Final = "g"
 
 def check_permissions(history: History) -> list[str]:
     wrong: list[str] = []
-    spans = _sure(history)
+    spans = _certain_periods(history)
     for operation in history.operations:
         if not operation.client.startswith(GUEST_PREFIX):
             continue
@@ -33,7 +33,7 @@ def check_permissions(history: History) -> list[str]:
     return wrong
 
 
-def _sure(history: History) -> list[tuple[float, float, bool]]:
+def _certain_periods(history: History) -> list[tuple[float, float, bool]]:
     """The periods in which guests certainly did, or did not, have access."""
     spans: list[tuple[float, float, bool]] = []
     is_enabled = is_granted = False

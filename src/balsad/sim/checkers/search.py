@@ -92,11 +92,11 @@ def search(items: list[Item[O]], initial: S, step: Step[S, O], *, steps_max: int
                 if after == state and item.returned == NEVER:
                     # It has no effect here, and n such operations would give 2**n paths to the same state.
                     continue
-                found = place, used | 1 << at, after, item
+                successor = place, used | 1 << at, after, item
                 if place == len(ranked) or any(True for _ in step(after, ranked[place].operation, None)):
-                    yield found
+                    yield successor
                 else:
-                    later.append(found)
+                    later.append(successor)
         yield from later
 
     seen: set[tuple[int, int, S]] = {(0, 0, initial)}
@@ -108,13 +108,13 @@ def search(items: list[Item[O]], initial: S, step: Step[S, O], *, steps_max: int
     if not ranked and not wanted:
         return Verdict(True)
     while stack:
-        found = next(stack[-1], None)
-        if found is None:
+        successor = next(stack[-1], None)
+        if successor is None:
             stack.pop()
             if order:
                 order.pop()
             continue
-        place, used, state, item = found
+        place, used, state, item = successor
         key = (place, used, state)
         if key in seen:
             continue
