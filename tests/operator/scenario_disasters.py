@@ -38,7 +38,7 @@ _BALSADM = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
 def flags_of(cluster: str, host: SystemdHost, hosts: list[SystemdHost]) -> list[str]:
     port = PORTS[cluster]
     client, peer = f"http://{host.address}:{port}", f"http://{host.address}:{port + 1}"
-    initial = ",".join(f"{one.name}=http://{one.address}:{port + 1}" for one in hosts)
+    initial = ",".join(f"{member.name}=http://{member.address}:{port + 1}" for member in hosts)
     return [
         f"--name={host.name}",
         f"--data-dir={DATA[cluster]}",
@@ -163,7 +163,7 @@ def seen(host: SystemdHost, cluster: str) -> tuple[set[tuple[str, str]], dict[st
     """Everything on a host that is not the cluster's: processes, and files with size and time."""
     other = next(name for name in PORTS if name != cluster)
     own = (f"--data-dir={DATA[cluster]}", *(("xargs",) if cluster == "kube" else ()))
-    processes = {one for one in host.processes() if not any(word in one[1] for word in own)}
+    processes = {process for process in host.processes() if not any(word in process[1] for word in own)}
     files: dict[str, object] = {}
     for path, change in host.changes().items():
         if path.startswith(DATA[other] + "/"):
@@ -174,18 +174,18 @@ def seen(host: SystemdHost, cluster: str) -> tuple[set[tuple[str, str]], dict[st
 
 
 def main() -> int:
-    name, folder = sys.argv[1], Path(sys.argv[2])
-    other = next(one for one in PORTS if one != name)
+    name, directory = sys.argv[1], Path(sys.argv[2])
+    other = next(cluster for cluster in PORTS if cluster != name)
     config = "".join(
-        f"[clusters.{one}]\nendpoints = {json.dumps([f'http://10.0.0.3{at}:{port}' for at in (1, 2, 3)])}\n"
-        for one, port in PORTS.items()
+        f"[clusters.{cluster}]\nendpoints = {json.dumps([f'http://10.0.0.3{at}:{port}' for at in (1, 2, 3)])}\n"
+        for cluster, port in PORTS.items()
     )
-    (folder / "clusters.toml").write_text(config)
-    os.environ |= {"BALSAD_CONFIG": str(folder / "clusters.toml"), "BALSAD_STATE_DIR": str(folder / "state")}
+    (directory / "clusters.toml").write_text(config)
+    os.environ |= {"BALSAD_CONFIG": str(directory / "clusters.toml"), "BALSAD_STATE_DIR": str(directory / "state")}
     try:
-        with systemd_hosts(folder) as hosts:
+        with systemd_hosts(directory) as hosts:
             install(hosts)
-            named, beside = Cluster(name, hosts, folder), Cluster(other, hosts, folder)
+            named, beside = Cluster(name, hosts, directory), Cluster(other, hosts, directory)
             beside.put("kept/other")
             named.put("kept/0")
             for number, disaster in enumerate(DISASTERS, 1):
@@ -206,10 +206,10 @@ def main() -> int:
 
 
 def differences(before: list[tuple], after: list[tuple]) -> list[object]:
-    found: list[object] = []
+    changes: list[object] = []
     for (old, old_files), (new, new_files) in zip(before, after, strict=True):
-        found += [old ^ new, sorted(set(old_files.items()) ^ set(new_files.items()), key=str)]
-    return found
+        changes += [old ^ new, sorted(set(old_files.items()) ^ set(new_files.items()), key=str)]
+    return changes
 
 
 if __name__ == "__main__":

@@ -148,8 +148,8 @@ def removal_that_costs_the_quorum_is_refused(cluster: TlsCluster) -> None:
 
 
 def kubeadm_prints_join_steps(cluster: TlsCluster) -> None:
-    answer = cluster.balsadm("member", "add", "etcd04", "--host", cluster.hosts[0].address, "--yes", code=3)
-    assert "kubeadm join" in answer["result"]["plan"][-1]
+    output = cluster.balsadm("member", "add", "etcd04", "--host", cluster.hosts[0].address, "--yes", code=3)
+    assert "kubeadm join" in output["result"]["plan"][-1]
 
 
 def shrink_to_one(cluster: TlsCluster) -> None:
@@ -179,14 +179,14 @@ def move(cluster: TlsCluster, *, killed: bool = False) -> None:
     host.add_address(new)
     host.address = old
     with cluster.load(), cluster.changed_files() as changed:
-        answer = run(cluster, *command, killed=killed)
+        output = run(cluster, *command, killed=killed)
         host.address = new
     for other, paths in zip(cluster.hosts, changed, strict=True):
         if other is host:
             assert_only_address_changed(cluster, host, paths)
         else:
             assert not paths
-    assert "move-old-source" in finding_ids(answer)
+    assert "move-old-source" in finding_ids(output)
     host.drop_address(old)
     host.run("systemctl stop pod.scope" if cluster.layout == "kubeadm" else "systemctl restart --no-block etcd")
     cluster.wait_until_serving()
@@ -207,9 +207,9 @@ def move_to_blocked_address(cluster: TlsCluster) -> None:
     host.add_address(new)
     host.address = old
     host.run(f"iptables -A INPUT -d {new} -p tcp --dport 2380 -j REJECT")
-    answer = cluster.balsadm("member", "move", "etcd02", "--to", new, "--timeout=15s", "--yes", code=1)
-    assert "peer-url-unreachable" in finding_ids(answer)
-    assert "roll-undo-failed" not in finding_ids(answer)
+    output = cluster.balsadm("member", "move", "etcd02", "--to", new, "--timeout=15s", "--yes", code=1)
+    assert "peer-url-unreachable" in finding_ids(output)
+    assert "roll-undo-failed" not in finding_ids(output)
     assert members(cluster) == before
     host.run("iptables -F INPUT")
     host.drop_address(new)
@@ -225,8 +225,8 @@ def move_of_member_that_cannot_start(cluster: TlsCluster) -> None:
     has_moved = f"grep -qs {new} /etc/systemd/system/etcd.service.d/zz-*"
     host.write("/crash.sh", f"if {has_moved}; then sleep 2; systemctl kill -s KILL etcd; fi\n")
     host.write(drop_in, "[Unit]\nStartLimitIntervalSec=0\n[Service]\nExecStartPre=/usr/bin/systemd-run sh /crash.sh\n")
-    answer = cluster.balsadm("member", "move", "etcd02", "--to", new, "--timeout=20s", "--yes", code=1)
-    assert "peer-url-unreachable" in finding_ids(answer)
+    output = cluster.balsadm("member", "move", "etcd02", "--to", new, "--timeout=20s", "--yes", code=1)
+    assert "peer-url-unreachable" in finding_ids(output)
     cluster.wait_until_serving()
     assert members(cluster) == before
     host.run(f"rm {drop_in}; systemctl daemon-reload")

@@ -22,19 +22,19 @@ ODD_SECRET = "a/b+c $HOME %n \"d\" 'e' \\f `g` #h"
 
 def backups_in(host: SystemdHost, folder: str) -> list[dict[str, object]]:
     listed = host.run(f"{BALSADM} -w json backup list --target {shlex.quote(folder)}")
-    found: list[dict[str, object]] = json.loads(listed)["result"]["backups"]
-    return found
+    backups: list[dict[str, object]] = json.loads(listed)["result"]["backups"]
+    return backups
 
 
 def timer(host: SystemdHost) -> None:
     """The first backup is shown, the timer makes the next one, and `--remove` leaves nothing."""
     target = shlex.quote(ODD_FOLDER)
-    said = host.run(f"{BALSADM} backup schedule --every 1m --target {target}")
-    print(said, flush=True)
-    assert "  proven " in said
+    output = host.run(f"{BALSADM} backup schedule --every 1m --target {target}")
+    print(output, flush=True)
+    assert "  proven " in output
     first = len(backups_in(host, ODD_FOLDER))
     host.wait(f"test $(ls {target}/*/manifest.json | wc -l) -gt {first}")
-    assert {one["state"] for one in backups_in(host, ODD_FOLDER)} == {"proven"}
+    assert {backup["state"] for backup in backups_in(host, ODD_FOLDER)} == {"proven"}
     assert host.run("systemctl is-enabled balsad-backup-prod.timer") == "enabled\n"
 
     host.run(f"{BALSADM} backup schedule --remove")
@@ -43,9 +43,9 @@ def timer(host: SystemdHost) -> None:
 
 def failure(host: SystemdHost) -> None:
     """The operator reads the reason of the service, not that of systemd."""
-    said = host.run(f"! {BALSADM} backup schedule --target /etc/passwd/backups 2>&1")
-    print(said, flush=True)
-    assert "/etc/passwd/backups" in said.partition("its first backup failed: ")[2]
+    output = host.run(f"! {BALSADM} backup schedule --target /etc/passwd/backups 2>&1")
+    print(output, flush=True)
+    assert "/etc/passwd/backups" in output.partition("its first backup failed: ")[2]
 
     host.run(f"{BALSADM} backup schedule --remove")
     assert "balsad" not in host.run("systemctl list-units --all; find /etc/systemd/system")
@@ -77,9 +77,9 @@ def credentials(host: SystemdHost) -> None:
 
 def follower_that_fails(host: SystemdHost) -> None:
     """Without keys it would be started again every two seconds, and nobody would know."""
-    said = host.run(f"! {BALSADM} backup schedule --follow --target s3://backups/etcd 2>&1")
-    print(said, flush=True)
-    assert "AWS_ACCESS_KEY_ID" in said
+    output = host.run(f"! {BALSADM} backup schedule --follow --target s3://backups/etcd 2>&1")
+    print(output, flush=True)
+    assert "AWS_ACCESS_KEY_ID" in output
 
 
 def guard(host: SystemdHost) -> None:
@@ -88,13 +88,13 @@ def guard(host: SystemdHost) -> None:
 
 
 def main() -> None:
-    folder = Path(sys.argv[2])
+    directory = Path(sys.argv[2])
     command("mount", "-t", "tmpfs", "tmpfs", "/run")
     command("ip", "link", "set", "lo", "up")
     command("ip", "netns", "attach", "m1", "1")
     with Member() as etcd:
         etcd.put("/app/a", "1")
-        host = SystemdHost(folder, "m1", "127.0.0.1", ())
+        host = SystemdHost(directory, "m1", "127.0.0.1", ())
         try:
             host.run(f"{BALSADM} cluster add prod --endpoints {etcd.endpoint}")
             for trial in (timer, failure, credentials, guard, follower_that_fails):

@@ -62,7 +62,9 @@ def release(cluster: TlsCluster, series: str) -> str:
 def follower_hosts(cluster: TlsCluster) -> list[SystemdHost]:
     """In the order in which they are upgraded."""
     statuses = [cluster.request(lambda client: client.maintenance.status(timeout=30), [url]) for url in cluster.urls]
-    return [host for host, one in zip(cluster.hosts, statuses, strict=True) if one.leader != one.header.member_id]
+    return [
+        host for host, status in zip(cluster.hosts, statuses, strict=True) if status.leader != status.header.member_id
+    ]
 
 
 def reconfigure(cluster: TlsCluster, host: SystemdHost, flags: str = "", config: dict | None = None) -> None:
@@ -115,8 +117,8 @@ def round_trip(cluster: TlsCluster) -> None:
     ]
     moments = []
     with application(cluster):
-        for number, (words, servers, cluster_version) in enumerate(steps):
-            upgrade(cluster, *words)
+        for number, (args, servers, cluster_version) in enumerate(steps):
+            upgrade(cluster, *args)
             revision = assert_state(cluster, servers, cluster_version)
             if cluster_version == "3.7":
                 first, second, _ = configuration(cluster)
@@ -195,22 +197,24 @@ def check_findings(cluster: TlsCluster) -> None:
 
     pids = cluster.pids()
     with cluster.changed_files() as changed:
-        answer = cluster.balsadm("upgrade", "--check", "--to", "3.6.17", code=1)
+        output = cluster.balsadm("upgrade", "--check", "--to", "3.6.17", code=1)
         refusal = upgrade(cluster, "--to", release(cluster, "3.6"), code=3)
         skipping = cluster.balsadm("upgrade", "--check", "--to", "3.7.4", code=1)
     assert (changed, cluster.pids()) == ([set()] * 3, pids)
     errors = {("upgrade-zombie", "etcd03"), ("upgrade-feature-removed", "etcd01")}
     errors |= {("upgrade-v2-content", cluster.name(host)) for host in cluster.hosts}
-    assert findings(answer) == errors | {("upgrade-setting-deprecated", "etcd02")}
-    assert {one["facts"]["state"] for one in answer["findings"] if one["id"] == "upgrade-v2-content"} == {"wal"}
+    assert findings(output) == errors | {("upgrade-setting-deprecated", "etcd02")}
+    assert {finding["facts"]["state"] for finding in output["findings"] if finding["id"] == "upgrade-v2-content"} == {
+        "wal"
+    }
     assert findings(refusal) == errors | {("upgrade-blocked", "")}
     assert findings(skipping) == errors | {("upgrade-skips", ""), ("upgrade-setting-removed", "etcd02")}
 
 
 def check_remedies(cluster: TlsCluster) -> None:
     """After `check_findings`: the printed commands fix the findings."""
-    answer = cluster.balsadm("upgrade", "--check", "--to", "3.6.17", code=1)
-    for remedy in dict.fromkeys(one["remedy"] for one in answer["findings"] if one["remedy"]):
+    output = cluster.balsadm("upgrade", "--check", "--to", "3.6.17", code=1)
+    for remedy in dict.fromkeys(finding["remedy"] for finding in output["findings"] if finding["remedy"]):
         for command in remedy.split(" && "):
             cluster.balsadm(*command.split()[1:], "--yes")
     assert ids(cluster.balsadm("upgrade", "--check", "--to", "3.6.17")) == {"upgrade-setting-deprecated"}
@@ -297,9 +301,9 @@ def killed_and_resumed(cluster: TlsCluster) -> None:
 def killed_and_rolled_back(cluster: TlsCluster) -> None:
     before, command = configuration(cluster), ("upgrade", "--to", release(cluster, "3.6"))
 
-    def kill(step: int, *words: str) -> None:
+    def kill(step: int, *args: str) -> None:
         killer = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(step), "after"]
-        assert subprocess.run([*killer, *words, "--yes"]).returncode == -9
+        assert subprocess.run([*killer, *args, "--yes"]).returncode == -9
         cluster.wait_until_serving()
 
     with application(cluster):

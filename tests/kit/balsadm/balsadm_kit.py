@@ -54,14 +54,18 @@ def mismatches(value: Any, schema: dict[str, Any], place: str) -> list[str]:
     if not isinstance(value, KINDS[kind]) or (kind != "boolean" and isinstance(value, bool)):
         return [f"{place or 'all'}: {value!r} is no {kind}"]
     if kind == "array":
-        return [found for at, item in enumerate(value) for found in mismatches(item, schema["items"], f"{place}[{at}]")]
+        return [
+            violation
+            for at, item in enumerate(value)
+            for violation in mismatches(item, schema["items"], f"{place}[{at}]")
+        ]
     if kind != "object":
         return []
-    found = [f"{place}.{name} is missing" for name in schema.get("required", ()) if name not in value]
+    violations = [f"{place}.{name} is missing" for name in schema.get("required", ()) if name not in value]
     for name, item in value.items():
         below = schema.get("properties", {}).get(name) or schema.get("additionalProperties")
         if below is not None:
-            found += mismatches(item, below, f"{place}.{name}")
+            violations += mismatches(item, below, f"{place}.{name}")
         elif "properties" in schema:
-            found.append(f"{place}.{name} is in no schema")
-    return found
+            violations.append(f"{place}.{name} is in no schema")
+    return violations

@@ -86,9 +86,9 @@ class World:
             if round_ == 10:
                 self.resume()
             self.step()
-        lost = [one for one in self.servers if one.state != "well"]
+        lost = [server for server in self.servers if server.state != "well"]
         is_for_people = 2 * (len(self.servers) - len(lost)) <= len(self.servers)
-        is_for_people = is_for_people or [one.state for one in lost].count("corrupt") > 1
+        is_for_people = is_for_people or [server.state for server in lost].count("corrupt") > 1
         assert not lost or is_for_people, f"nobody mends {lost}"
         assert not self.is_full or lost, "nobody makes room"
 
@@ -100,7 +100,7 @@ class World:
                 guard.sleeps -= 1
             elif not guard.is_dead:
                 self.work(guard)
-        assert sum(one.act is not None for one in self.guards) <= 1, "two guards act"
+        assert sum(other.act is not None for other in self.guards) <= 1, "two guards act"
 
     # ---- what goes wrong
 
@@ -138,7 +138,7 @@ class World:
         """An operator acknowledges: an action is abandoned only if it is not running."""
         log = ActionLog(self.target, "c")
         open_act = log.read().open
-        runs = any(one.act == open_act for one in self.guards)
+        runs = any(guard.act == open_act for guard in self.guards)
         self.write(Entry(event=Event.RESUME, at=self.now, by="operator", act=None if runs else open_act))
 
     def write(self, entry: Entry) -> None:
@@ -148,22 +148,22 @@ class World:
     # ---- a guard
 
     def facts(self, guard: Guard) -> Facts | None:
-        alive = [one for one in self.servers if one.state != "dead"]
-        seen = [one for one in alive if guard.number not in one.cut_from]
+        alive = [server for server in self.servers if server.state != "dead"]
+        seen = [server for server in alive if guard.number not in server.cut_from]
         if not seen:
             return None
         members = [
             Member(
-                name=f"m{one.id}",
-                id=str(one.id),
-                responds=one in seen,
-                may_be_running=one in alive and len(seen) > (one in seen),
-                is_corrupt=one.state == "corrupt",
-                version="3.5.36" if one in seen else "",
+                name=f"m{server.id}",
+                id=str(server.id),
+                responds=server in seen,
+                may_be_running=server in alive and len(seen) > (server in seen),
+                is_corrupt=server.state == "corrupt",
+                version="3.5.36" if server in seen else "",
                 size=600 << 20,
-                in_use=(600 << 20) - one.free,
+                in_use=(600 << 20) - server.free,
             )
-            for one in self.servers
+            for server in self.servers
         ]
         if self.joining:
             members.append(Member(name="new", id="999", is_learner=True))
@@ -192,7 +192,9 @@ class World:
         except Problem:
             guard.chosen = None
             return
-        due = [one for one in decide(facts, guard.history, SETTINGS, guard.read, now, TIMINGS) if one.is_due]
+        due = [
+            decision for decision in decide(facts, guard.history, SETTINGS, guard.read, now, TIMINGS) if decision.is_due
+        ]
         guard.chosen = next(iter(due), None)
 
     def without_own(self, guard: Guard, log: ActionLog, journal: Journal, now: float) -> Journal:
@@ -204,14 +206,20 @@ class World:
         return log.append(journal, entry) or log.read()
 
     def begin(self, guard: Guard, log: ActionLog, facts: Facts, journal: Journal, now: float) -> None:
-        """What holds now, by the journal that was read a step ago."""
+        """Begin the chosen action if it is still due, using the journal that was read one step ago."""
         chosen, guard.chosen = guard.chosen, None
-        for one in decide(facts, guard.history, SETTINGS, journal, now, TIMINGS):
-            if chosen is not None and one.is_due and (one.action, one.about) == (chosen.action, chosen.about):
-                assert one.need is not None
-                act = ActionRecord(action=one.action, about=one.about, runner=guard.runner, at=now, why=one.need)
+        for decision in decide(facts, guard.history, SETTINGS, journal, now, TIMINGS):
+            if (
+                chosen is not None
+                and decision.is_due
+                and (decision.action, decision.about) == (chosen.action, chosen.about)
+            ):
+                assert decision.need is not None
+                act = ActionRecord(
+                    action=decision.action, about=decision.about, runner=guard.runner, at=now, why=decision.need
+                )
                 if log.append(journal, Entry(event=Event.BEGIN, at=now, by=guard.runner, act=act)) is not None:
-                    self.check_majority(one)
+                    self.check_majority(decision)
                     guard.act, guard.acts_since, guard.left = act, now, self.random.randint(1, 5)
                     results = (
                         (Result.DONE,)
@@ -222,13 +230,13 @@ class World:
                 return
 
     def check_majority(self, one: Decision) -> None:
-        """Without the member that is worked on there have to be enough; one that serves alone can only pause."""
-        well = [server for server in self.servers if server.state == "well"]
+        """Assert that a quorum remains without the member that the action takes down."""
+        healthy = [server for server in self.servers if server.state == "well"]
         if one.action == MEMBER:
-            left = len([server for server in well if f"m{server.id}" != one.about])
+            left = len([server for server in healthy if f"m{server.id}" != one.about])
             assert 2 * left > len(self.servers), f"{one} takes the majority"
-        elif one.action != "compaction" and len(well) < len(self.servers):
-            assert 2 * (len(well) - 1) > len(self.servers), f"{one} takes the majority"
+        elif one.action != "compaction" and len(healthy) < len(self.servers):
+            assert 2 * (len(healthy) - 1) > len(self.servers), f"{one} takes the majority"
         assert not self.joining, f"{one} while somebody changes members"
 
     def go_on(self, guard: Guard, now: float) -> None:
@@ -250,7 +258,7 @@ class World:
         self.acted.append(act.action)
         if act.action == MEMBER:
             self.ids += 1
-            self.servers = [Server(self.ids) if f"m{one.id}" == act.about else one for one in self.servers]
+            self.servers = [Server(self.ids) if f"m{server.id}" == act.about else server for server in self.servers]
         elif act.action != "compaction":
-            self.servers = [replace(one, free=0) for one in self.servers]
+            self.servers = [replace(server, free=0) for server in self.servers]
             self.is_full = self.is_full and act.action != "space"

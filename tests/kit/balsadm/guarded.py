@@ -98,9 +98,9 @@ class Guards:
         return entries
 
     def did(self) -> list[str]:
-        """What has ended, the oldest first: `member m2 done`."""
-        ended = [one for one in reversed(self.journal()) if one["event"] == "end"]
-        return [" ".join(filter(None, (one["action"], one["about"], one["result"]))) for one in ended]
+        """The finished actions, oldest first: `member m2 done`."""
+        ended = [entry for entry in reversed(self.journal()) if entry["event"] == "end"]
+        return [" ".join(filter(None, (entry["action"], entry["about"], entry["result"]))) for entry in ended]
 
     def wait(self, what: Callable[[], object], about: str) -> None:
         wait_until(

@@ -67,8 +67,8 @@ class Kubernetes:
 
     def get(self, *args: str) -> Any:
         """An object or a list of them; None where there is no such object."""
-        found = self.kubectl("get", *args, "-o", "json", "--ignore-not-found")
-        return json.loads(found) if found else None
+        output = self.kubectl("get", *args, "-o", "json", "--ignore-not-found")
+        return json.loads(output) if output else None
 
     def wait(self, *args: str, gone: bool = False) -> None:
         wait_until(
@@ -113,9 +113,9 @@ def running(folder: Path, etcd_url: str) -> Iterator[Kubernetes]:
             *("--authorization-mode=AlwaysAllow", "--disable-admission-plugins=ServiceAccount"),
             *("--endpoint-reconciler-type=none", f"--encryption-provider-config={folder}/encryption.yaml"),
         )
-        found = Kubernetes(folder, f"https://127.0.0.1:{port.number}")
+        kubernetes = Kubernetes(folder, f"https://127.0.0.1:{port.number}")
         wait_until(
-            lambda: found.kubectl("get", "--raw", "/readyz", check=False) == "ok",
+            lambda: kubernetes.kubectl("get", "--raw", "/readyz", check=False) == "ok",
             lambda: (folder / "api.log").read_text()[-3000:],
             timeout_s=START_S,
             interval_s=0.2,
@@ -123,6 +123,11 @@ def running(folder: Path, etcd_url: str) -> Iterator[Kubernetes]:
         )
         controllers = "--controllers=namespace-controller,garbage-collector-controller"
         serve(
-            "manager", manager, f"--kubeconfig={found.config}", "--secure-port=0", "--leader-elect=false", controllers
+            "manager",
+            manager,
+            f"--kubeconfig={kubernetes.config}",
+            "--secure-port=0",
+            "--leader-elect=false",
+            controllers,
         )
-        yield found
+        yield kubernetes

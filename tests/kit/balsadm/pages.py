@@ -46,8 +46,8 @@ class Pages:
         try:
             named = {name.replace("_", "-"): text for name, text in headers.items()}
             connection.request(method, path, body or None, named)
-            answer = connection.getresponse()
-            return Answer(answer.status, {k.lower(): v for k, v in answer.getheaders()}, answer.read().decode())
+            response = connection.getresponse()
+            return Answer(response.status, {k.lower(): v for k, v in response.getheaders()}, response.read().decode())
         finally:
             connection.close()
 
@@ -61,19 +61,19 @@ def balsadm_ui(folder: Path, *flags: str, listen: str = "127.0.0.1:0", language:
     """Run the UI on a free port until the block ends. Without `language` it follows the browser's."""
     places = {"BALSAD_CONFIG": str(folder / "clusters.toml"), "BALSAD_STATE_DIR": str(folder / "state")}
     environ = {name: text for name, text in os.environ.items() if not name.startswith("ETCDCTL_")} | places
-    spoken = ["--lang", language] if language else []
-    command = [sys.executable, "-c", START, *spoken, "ui", "--listen", listen, *flags]
+    language_flags = ["--lang", language] if language else []
+    command = [sys.executable, "-c", START, *language_flags, "ui", "--listen", listen, *flags]
     with subprocess.Popen(command, env=environ, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
-        said = ""
+        output = ""
         try:
-            while "Ctrl+C" not in said:
+            while "Ctrl+C" not in output:
                 line = process.stdout.readline()
-                assert line, f"it ended with {process.wait()}: {said}"
-                said += line
-            found = re.search(r"(https?://[^\s?]+/)(?:\?token=(\S+))?", said)
-            assert found, said
-            yield Pages(*found.groups())
+                assert line, f"it ended with {process.wait()}: {output}"
+                output += line
+            match = re.search(r"(https?://[^\s?]+/)(?:\?token=(\S+))?", output)
+            assert match, output
+            yield Pages(*match.groups())
         finally:
             process.send_signal(signal.SIGINT)
             assert process.wait(120) == 0

@@ -67,11 +67,13 @@ def issue(
     if is_ca is not None:
         builder = builder.add_extension(x509.BasicConstraints(ca=is_ca, path_length=path_length), critical=True)
     if usage:
-        builder = builder.add_extension(x509.KeyUsage(**{one: one in usage for one in _USAGES}), critical=True)
+        builder = builder.add_extension(x509.KeyUsage(**{flag: flag in usage for flag in _USAGES}), critical=True)
     if purposes:
         builder = builder.add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
     if names:
-        builder = builder.add_extension(x509.SubjectAlternativeName([_general(one) for one in names]), critical=False)
+        builder = builder.add_extension(
+            x509.SubjectAlternativeName([_general(alternative_name) for alternative_name in names]), critical=False
+        )
     for extension, is_critical in extensions:
         builder = builder.add_extension(extension, critical=is_critical)
     signer = by.key if by else key
@@ -100,9 +102,9 @@ class Kind:
         """Paths of the chain, its key and the trust file."""
         folder.mkdir(parents=True, exist_ok=True)
         parts = (
-            ("chain.pem", b"".join([one.pem for one in self.chain])),
+            ("chain.pem", b"".join([issued.pem for issued in self.chain])),
             ("key.pem", self.chain[0].key_pem),
-            ("trust.pem", b"".join([one.pem for one in self.trust])),
+            ("trust.pem", b"".join([issued.pem for issued in self.trust])),
         )
         for name, data in parts:
             (folder / name).write_bytes(data)
@@ -140,14 +142,14 @@ def odd_key_usage() -> Kind:
 
 @kind
 def server_only() -> Kind:
-    made = _leaf("server only", usage=("key_encipherment", "data_encipherment"), purposes=(Purpose.SERVER_AUTH,))
-    return replace(made, as_client=False)
+    leaf = _leaf("server only", usage=("key_encipherment", "data_encipherment"), purposes=(Purpose.SERVER_AUTH,))
+    return replace(leaf, as_client=False)
 
 
 @kind
 def client_only() -> Kind:
-    made = _leaf("client only", usage=("key_encipherment",), purposes=(Purpose.CLIENT_AUTH,))
-    return replace(made, as_server=False)
+    leaf = _leaf("client only", usage=("key_encipherment",), purposes=(Purpose.CLIENT_AUTH,))
+    return replace(leaf, as_server=False)
 
 
 @kind
@@ -157,8 +159,8 @@ def any_purpose() -> Kind:
 
 @kind
 def other_purpose() -> Kind:
-    made = _leaf("other purpose", usage=("data_encipherment",), purposes=(Purpose.CODE_SIGNING,))
-    return replace(made, as_client=False, as_server=False)
+    leaf = _leaf("other purpose", usage=("data_encipherment",), purposes=(Purpose.CODE_SIGNING,))
+    return replace(leaf, as_client=False, as_server=False)
 
 
 @kind
@@ -313,8 +315,8 @@ def name_out_of_bounds() -> Kind:
 @kind
 def critical_extension_that_nobody_knows() -> Kind:
     unknown = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4.5"), b"\x05\x00")
-    made = _leaf("critical", extensions=((unknown, True),), usage=("data_encipherment",))
-    return replace(made, as_client=False, as_server=False)
+    leaf = _leaf("critical", extensions=((unknown, True),), usage=("data_encipherment",))
+    return replace(leaf, as_client=False, as_server=False)
 
 
 @kind

@@ -51,21 +51,21 @@ class Asker:
     def ask(self, method: str, request: Any) -> str:
         """Make the call and return the letter of its outcome."""
         path = f"/{method}" if "." in method else f"/etcdserverpb.{method}"
-        # A stream may stay open as long as it likes: its first answer is all that is asked for.
+        # A stream may stay open: only its first response is needed.
         stub = self._calls.channel.stream_stream(path, request_serializer=type(request).SerializeToString)
-        answers = stub(iter([request]), timeout=10, metadata=self._metadata)
+        responses = stub(iter([request]), timeout=10, metadata=self._metadata)
         try:
-            answer = next(answers)
+            response = next(responses)
         except StopIteration:
             return "."
         except grpc.RpcError as refusal:
             return letter(refusal.code().value[0], refusal.details() or "")
         finally:
-            answers.cancel()
+            responses.cancel()
         if method == "Watch/Watch":
-            words = rpc.WatchResponse.FromString(answer).cancel_reason
+            reason = rpc.WatchResponse.FromString(response).cancel_reason
             for (number, text), sign in LETTERS.items():
-                if text in words and number != 2:
+                if text in reason and number != 2:
                     return sign
         return "."
 

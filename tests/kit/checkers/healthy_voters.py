@@ -75,7 +75,7 @@ class HealthyVoters:
         self.seen: set[str] = set()
         self.lost: list[str] = []
         self.looked_on = True
-        self._thread = threading.Thread(target=self._look, daemon=True)
+        self._thread = threading.Thread(target=self._poll, daemon=True)
         self._thread.start()
 
     def end(self) -> None:
@@ -83,12 +83,12 @@ class HealthyVoters:
         self._has_ended.set()
         self._thread.join(2 * ANSWER_S)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         while not self._has_ended.wait(PAUSE_S):
             for host in self._cluster.hosts:
-                self._look_at(host)
+                self._poll_host(host)
 
-    def _look_at(self, host: Voter) -> None:
+    def _poll_host(self, host: Voter) -> None:
         faults, may_end = host.faults, host.may_end
         is_healthy = self._is_healthy(host)
         if may_end or host.may_end or host.faults != faults:
@@ -115,4 +115,4 @@ class HealthyVoters:
             return None
         finally:
             self._loop.run(client.close())
-        return any(listed.header.member_id == one.ID and not one.isLearner for one in listed.members)
+        return any(listed.header.member_id == member.ID and not member.isLearner for member in listed.members)

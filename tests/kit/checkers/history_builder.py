@@ -47,9 +47,9 @@ class Book:
         machine: str = "m1",
     ) -> Operation:
         operations = self.history.operations
-        made = Operation(len(operations), "c1", machine, request, when[0], when[1], outcome, revision, result, "")
-        operations.append(made)
-        return made
+        operation = Operation(len(operations), "c1", machine, request, when[0], when[1], outcome, revision, result, "")
+        operations.append(operation)
+        return operation
 
     def put(self, when: tuple[float, float], key: bytes, value: bytes, revision: int, *, lease: int = 0) -> None:
         self.op(when, Put(key, value, lease), revision, PutResult())
@@ -81,16 +81,18 @@ class Book:
 
     def watch(self, *messages: WatchMessage, start: int = 1, ended: float = NEVER, key: bytes = b"\0") -> WatchSession:
         end = b"\0" if key == b"\0" else b""
-        made = WatchSession("w1", "m1", key, end, start, 0.5, created_revision=1, messages=list(messages), ended=ended)
-        self.history.watches.append(made)
-        return made
+        session = WatchSession(
+            "w1", "m1", key, end, start, 0.5, created_revision=1, messages=list(messages), ended=ended
+        )
+        self.history.watches.append(session)
+        return session
 
     def lease(
         self, kind: str, when: tuple[float, float], lease: int = 7, *, ttl: int = 0, told: int = 0, revision: int = 1
     ) -> LeaseStep:
-        made = LeaseStep(kind, lease, "t1", "m1", when[0], ttl, when[1], DONE, told, keys=(), revision=revision)
-        self.history.leases.append(made)
-        return made
+        step = LeaseStep(kind, lease, "t1", "m1", when[0], ttl, when[1], DONE, told, keys=(), revision=revision)
+        self.history.leases.append(step)
+        return step
 
     def final(self, machine: str, revision: int, *kvs: KeyValue, hash: int = 1, leases: tuple[int, ...] = ()) -> None:
         self.history.finals.append(FinalState(machine, revision, -1, revision, hash, revision + 5, kvs, leases))

@@ -70,8 +70,8 @@ class Past:
         return versions[place - 1][1] if place else None
 
     def range(self, asked: Range, revision: int) -> tuple[KeyValue, ...]:
-        found = [self.at(key, revision) for key in sorted(self._versions) if covers(asked.key, asked.end, key)]
-        return tuple(kv for kv in found if kv is not None)
+        kvs = [self.at(key, revision) for key in sorted(self._versions) if covers(asked.key, asked.end, key)]
+        return tuple(kv for kv in kvs if kv is not None)
 
 
 def check_history(history: History) -> None:
@@ -150,10 +150,10 @@ def _contradiction(operation: Operation, past: Past, owners: dict[int, Operation
         if holds != result.succeeded:
             return f"but the comparison {'held' if holds else 'did not hold'} at revision {seen_at}"
         parts = request.success if result.succeeded else request.failure
-        for part, told in zip(parts, result.results, strict=True):
-            if isinstance(part, Range) and isinstance(told, RangeResult):
+        for part, part_result in zip(parts, result.results, strict=True):
+            if isinstance(part, Range) and isinstance(part_result, RangeResult):
                 expected = past.range(part, revision)
-                if told.kvs != expected:
+                if part_result.kvs != expected:
                     return f"but {part} was {expected}"
     elif isinstance(request, Range):
         assert isinstance(result, RangeResult)
@@ -193,7 +193,7 @@ def _explain(operations: Sequence[Operation], past: Past, owners: dict[int, Oper
 
 def _check_order(operations: Sequence[Operation], owners: dict[int, Operation]) -> None:
     """Check that revisions never decrease in real time."""
-    made = {id(operation): revision for revision, operation in owners.items()}
+    revisions = {id(operation): revision for revision, operation in owners.items()}
     done = [operation for operation in operations if operation.outcome == DONE]
     by_return = sorted(done, key=lambda operation: operation.returned)
     place, newest = 0, None
@@ -204,9 +204,9 @@ def _check_order(operations: Sequence[Operation], owners: dict[int, Operation]) 
             place += 1
         if newest is None:
             continue
-        if id(operation) in made:
-            assert made[id(operation)] > newest.revision, (
-                f"{operation}\nmade revision {made[id(operation)]}, but began after this had returned:\n{newest}"
+        if id(operation) in revisions:
+            assert revisions[id(operation)] > newest.revision, (
+                f"{operation}\nmade revision {revisions[id(operation)]}, but began after this had returned:\n{newest}"
             )
         elif operation.outcome == DONE and not getattr(operation.request, "serializable", False):
             assert operation.revision >= newest.revision, (
@@ -223,8 +223,8 @@ def _around(operations: Sequence[Operation], operation: Operation) -> str:
     return "near it:\n" + "\n".join(f"  {other}" for other in near[:20])
 
 
-def _difference(one: list[WatchEvent], other: list[WatchEvent]) -> str:
-    for place in range(min(len(one), len(other))):
-        if one[place] != other[place]:
-            return f"{one[place]}\n{other[place]}"
-    return f"{len(one)} and {len(other)} events"
+def _difference(first: list[WatchEvent], second: list[WatchEvent]) -> str:
+    for place in range(min(len(first), len(second))):
+        if first[place] != second[place]:
+            return f"{first[place]}\n{second[place]}"
+    return f"{len(first)} and {len(second)} events"

@@ -62,11 +62,11 @@ class RealEtcd:
             self._process.wait(120)
             self._process = None
 
-    def _call(self, method: str, request: Any, answer: type[M]) -> M:
+    def _call(self, method: str, request: Any, response_type: type[M]) -> M:
         call = self._channel.unary_unary(
             f"/etcdserverpb.{method}",
             request_serializer=lambda message: message.SerializeToString(),
-            response_deserializer=answer.FromString,  # type: ignore[attr-defined]
+            response_deserializer=response_type.FromString,  # type: ignore[attr-defined]
         )
         result: M = call(request, timeout=10)
         return result

@@ -103,10 +103,10 @@ class AuthCalls:
             response_deserializer=rpc.WatchResponse.FromString,
         )
         metadata = [("token", token)] if token is not None else []
-        answers = stub(iter([rpc.WatchRequest(create_request=request)]), timeout=TIMEOUT_S, metadata=metadata)
-        answer: rpc.WatchResponse = next(answers)
-        answers.cancel()
-        return answer
+        responses = stub(iter([rpc.WatchRequest(create_request=request)]), timeout=TIMEOUT_S, metadata=metadata)
+        response: rpc.WatchResponse = next(responses)
+        responses.cancel()
+        return response
 
     # What most tests begin with.
 

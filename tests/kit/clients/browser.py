@@ -70,7 +70,7 @@ class Browser:
         self._last = 0
         self._session = ""
         self.events: list[dict[str, Any]] = []
-        pages = [one for one in self.call("Target.getTargets")["targetInfos"] if one["type"] == "page"]
+        pages = [info for info in self.call("Target.getTargets")["targetInfos"] if info["type"] == "page"]
         target = pages[0]["targetId"] if pages else self.call("Target.createTarget", url="about:blank")["targetId"]
         self._session = self.call("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         for domain in ("Page", "Runtime", "Log", "Network"):
@@ -102,13 +102,13 @@ class Browser:
             message["sessionId"] = self._session
         os.write(self._write, json.dumps(message).encode() + b"\0")
         while True:
-            answer = self._next(ANSWER_S)
-            if answer.get("id") == self._last:
-                if "error" in answer:
-                    is_replaced = any(text in answer["error"]["message"] for text in PAGE_REPLACED)
-                    raise (PageReplacedError if is_replaced else PageError)(f"{method}: {answer['error']}")
-                return answer["result"]
-            self.events.append(answer)
+            response = self._next(ANSWER_S)
+            if response.get("id") == self._last:
+                if "error" in response:
+                    is_replaced = any(text in response["error"]["message"] for text in PAGE_REPLACED)
+                    raise (PageReplacedError if is_replaced else PageError)(f"{method}: {response['error']}")
+                return response["result"]
+            self.events.append(response)
 
     def _next(self, timeout_s: float) -> dict[str, Any]:
         while b"\0" not in self._buffer:
@@ -119,8 +119,8 @@ class Browser:
                 raise PageError("the browser has ended")
             self._buffer += data
         message, _, self._buffer = self._buffer.partition(b"\0")
-        found: dict[str, Any] = json.loads(message)
-        return found
+        parsed: dict[str, Any] = json.loads(message)
+        return parsed
 
     def _wait_for_page(self) -> None:
         """Wait until a new page is loaded and will not reload itself. The previous page may still report a load."""
@@ -138,17 +138,17 @@ class Browser:
     def open(self, url: str) -> None:
         """Navigate to a URL and wait until it is loaded, also if the page redirects at once."""
         self.events.clear()
-        said = self.call("Page.navigate", url=url)
-        if said.get("errorText"):
-            raise PageError(f"{url}: {said['errorText']}")
+        result = self.call("Page.navigate", url=url)
+        if result.get("errorText"):
+            raise PageError(f"{url}: {result['errorText']}")
         self._wait_for_page()
 
     def run(self, script: str) -> Any:
         """Evaluate a JavaScript expression, also on pages that forbid scripts."""
-        answer = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
-        if "exceptionDetails" in answer:
-            raise PageError(str(answer["exceptionDetails"]))
-        return answer["result"].get("value")
+        result = self.call("Runtime.evaluate", expression=script, returnByValue=True, awaitPromise=True)
+        if "exceptionDetails" in result:
+            raise PageError(str(result["exceptionDetails"]))
+        return result["result"].get("value")
 
     def until(self, script: str, timeout_s: float = ANSWER_S) -> Any:
         """Wait until an expression is true."""
@@ -163,10 +163,10 @@ class Browser:
         return str(self.run(f"document.querySelector({json.dumps(selector)})?.innerText ?? ''"))
 
     def texts(self, selector: str) -> list[str]:
-        found: list[str] = self.run(
+        texts: list[str] = self.run(
             f"[...document.querySelectorAll({json.dumps(selector)})].map(one => one.innerText.trim())"
         )
-        return found
+        return texts
 
     def click(self, selector: str) -> None:
         """Click an element with the mouse, and wait for the next page."""
@@ -204,11 +204,11 @@ class Browser:
     def complaints(self) -> list[str]:
         """The console messages since the last page: script errors and policy violations."""
         self.run("0")
-        entries = [one["params"]["entry"] for one in self.events if one.get("method") == "Log.entryAdded"]
-        failed = [str(one["params"]) for one in self.events if one.get("method") == "Runtime.exceptionThrown"]
-        return [f"{one['text']} {one.get('url', '')}" for one in entries if one["level"] == "error"] + failed
+        entries = [event["params"]["entry"] for event in self.events if event.get("method") == "Log.entryAdded"]
+        failed = [str(event["params"]) for event in self.events if event.get("method") == "Runtime.exceptionThrown"]
+        return [f"{entry['text']} {entry.get('url', '')}" for entry in entries if entry["level"] == "error"] + failed
 
     def screenshot(self, path: str, *, whole: bool = True) -> None:
-        answer = self.call("Page.captureScreenshot", captureBeyondViewport=whole)
+        result = self.call("Page.captureScreenshot", captureBeyondViewport=whole)
         with open(path, "wb") as file:
-            file.write(base64.b64decode(answer["data"]))
+            file.write(base64.b64decode(result["data"]))

@@ -68,9 +68,9 @@ class Load:
         """As Kubernetes' informers do: list, watch from there on, and list again when that is compacted."""
         while not self._ended.is_set():
             try:
-                found = await client.kv.get(PREFIX, prefix=True, count_only=True, timeout=3)
-                self._note(found.header.revision)
-                watcher = client.watch.watch(PREFIX, prefix=True, revision=found.header.revision + 1)
+                listing = await client.kv.get(PREFIX, prefix=True, count_only=True, timeout=3)
+                self._note(listing.header.revision)
+                watcher = client.watch.watch(PREFIX, prefix=True, revision=listing.header.revision + 1)
                 client.loop.create_task(self._cancel_at_end(client, watcher))
                 async for response in watcher:
                     for event in response.events:

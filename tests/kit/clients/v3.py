@@ -80,8 +80,8 @@ class V3:
         )
 
     def leases(self) -> list[int]:
-        answer = self.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
-        return sorted(lease.ID for lease in answer.leases)
+        response = self.call("Lease/LeaseLeases", rpc.LeaseLeasesRequest(), rpc.LeaseLeasesResponse)
+        return sorted(lease.ID for lease in response.leases)
 
     def members(self) -> rpc.MemberListResponse:
         return self.call("Cluster/MemberList", rpc.MemberListRequest(linearizable=True), rpc.MemberListResponse)

@@ -200,21 +200,21 @@ class Load:
         assert self.acknowledged > 100
         with connect(f"127.0.0.1:{self._members.seat(at).client.number}") as v3:
             for key, value in self.last.items():
-                found = v3.range(key).kvs[0].value
-                assert int(found) >= value, f"{key!r}: {found!r}, acknowledged {value}"
+                stored = v3.range(key).kvs[0].value
+                assert int(stored) >= value, f"{key!r}: {stored!r}, acknowledged {value}"
 
 
 @contextlib.contextmanager
 def cluster(folder: Path, programs: dict[str, Program], *flags: str) -> Iterator[Cluster]:
     """Start a new cluster, wait until it is healthy, and stop it when the block ends."""
-    made = Cluster(folder, [Seat(name) for name in programs], flags)
+    new_cluster = Cluster(folder, [Seat(name) for name in programs], flags)
     try:
         for name, program in programs.items():
-            made.start(name, program)
-        made.wait_healthy()
-        yield made
+            new_cluster.start(name, program)
+        new_cluster.wait_healthy()
+        yield new_cluster
     finally:
-        made.stop()
-        for seat in made.seats:
+        new_cluster.stop()
+        for seat in new_cluster.seats:
             seat.client.release()
             seat.peer.release()

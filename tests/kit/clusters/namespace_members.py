@@ -228,11 +228,11 @@ class Members:
         session = WatchSession(PAST, name, EVERYTHING, EVERYTHING, 1, time.monotonic(), wants_previous=True)
         with self.ask(name) as v3:
             watch = v3.watch(create_request(session))
-            told = 0
-            while told < revision:
-                answer = watch.next()
-                assert not answer.canceled, f"watch of {name}: {answer}"
-                told = note(session, answer) or told
+            received_revision = 0
+            while received_revision < revision:
+                response = watch.next()
+                assert not response.canceled, f"watch of {name}: {response}"
+                received_revision = note(session, response) or received_revision
             watch.close()
         session.ended = time.monotonic()
         return session
@@ -245,14 +245,14 @@ class Members:
             for name in self.names:
                 with self.ask(name) as v3:
                     hashed = v3.hash_kv()
-                    found = v3.range(EVERYTHING, range_end=EVERYTHING, serializable=True)
+                    response = v3.range(EVERYTHING, range_end=EVERYTHING, serializable=True)
                     index = v3.status().raftAppliedIndex
                 revision = hashed.header.revision
                 compacted = max(0, hashed.compact_revision)
-                kvs = tuple(key_value(kv) for kv in found.kvs)
+                kvs = tuple(key_value(kv) for kv in response.kvs)
                 finals.append(FinalState(name, revision, compacted, revision, hashed.hash, index, kvs, ()))
             self.history.finals = finals
-            return len({(each.revision, each.hash, each.compact_revision) for each in finals}) == 1
+            return len({(final.revision, final.hash, final.compact_revision) for final in finals}) == 1
 
         self.until("equal HashKV", equal)
 

@@ -259,9 +259,9 @@ class RaftMember:
                 EntryType.CONF_CHANGE,
                 1,
                 at + 1,
-                codec.encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, one.id, encode_member(one))),
+                codec.encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, member.id, encode_member(member))),
             )
-            for at, one in enumerate(cluster.members())
+            for at, member in enumerate(cluster.members())
         ]
         self.log.set_hard_state(HardState(1, 0, len(entries)))
         self.log.append(entries)
@@ -287,9 +287,9 @@ class RaftMember:
             self.transport, self.pages, disk=env.disk, snapshotter=Snapshotter(env.disk, str(folder)), tls=tls
         )
         self._is_secure = tls is not None
-        for one in cluster.members():
-            if one.id != self.id:
-                self.transport.add_peer(one.id, one.peer_urls)
+        for member in cluster.members():
+            if member.id != self.id:
+                self.transport.add_peer(member.id, member.peer_urls)
 
     async def __aenter__(self) -> RaftMember:
         await self.listener.listen_bound(self._sock, secure=self._is_secure)

@@ -92,18 +92,18 @@ class Member:
         if self.append_work:
             message = self.append_work.pop(0)
             self._save(HardState(message.term, message.vote, message.commit), message.entries, message.snapshot)
-            self._answer(message)
+            self._send_responses(message)
 
     def do_apply(self) -> None:
         if self.apply_work:
             message = self.apply_work.pop(0)
             self._apply(message.entries)
-            self._answer(message)
+            self._send_responses(message)
 
-    def _answer(self, message: Message) -> None:
+    def _send_responses(self, message: Message) -> None:
         for response in message.responses:
             if response.to == self.id:
-                # A member that is removed meanwhile takes no answer, not even its own.
+                # A member that has been removed accepts no response, not even its own.
                 with contextlib.suppress(StepPeerNotFoundError):
                     self.node.step(response)
             else:
@@ -163,8 +163,8 @@ class RaftWorld:
     # The laws
 
     def check_appended(self, entry: Entry, previous_term: int) -> None:
-        said = (entry.type, entry.data, previous_term)
-        assert self.entries.setdefault((entry.index, entry.term), said) == said, "logs do not match"
+        content = (entry.type, entry.data, previous_term)
+        assert self.entries.setdefault((entry.index, entry.term), content) == content, "logs do not match"
 
     def check_applied(self, entry: Entry, term: int) -> None:
         known = self.committed.setdefault(entry.index, (entry.term, entry.data, term))
@@ -208,13 +208,13 @@ class RaftWorld:
         elif dice < 0.98:
             member.node.report_snapshot(self.random.randint(1, len(self.members)), self.random.random() < 0.5)
         elif dice < 0.99:
-            # Now and then one of them, often the leader, can neither hear nor be heard.
+            # Occasionally partition one member, often the leader, from all others.
             leader = self.leader()
             self.cut = self.random.choice((0, 0, member.id, leader.id if leader is not None else 0))
         elif self.changes:
             self.change(member)
-        for one in self.members.values():
-            self.check_leader(one)
+        for other in self.members.values():
+            self.check_leader(other)
 
     def deliver(self, reliably: bool = False) -> None:
         if not self.wire:

@@ -116,16 +116,16 @@ class HeardCall:
     @property
     def messages(self) -> list[bytes]:
         self._client.connection.flush()
-        answer = self._client.answers.get(self._stream_id)
-        return answer.messages if answer is not None else []
+        response = self._client.answers.get(self._stream_id)
+        return response.messages if response is not None else []
 
     @property
     def status(self) -> tuple[int, str] | None:
         self._client.connection.flush()
-        answer = self._client.answers.get(self._stream_id)
-        if answer is None or not answer.ended:
+        response = self._client.answers.get(self._stream_id)
+        if response is None or not response.ended:
             return None
-        return answer.status, dict(answer.headers[-1]).get("grpc-message", "")
+        return response.status, dict(response.headers[-1]).get("grpc-message", "")
 
     @property
     def answers(self) -> int:
@@ -143,8 +143,8 @@ class HeardCall:
 
     @property
     def on_writable(self) -> Callable[[], None] | None:
-        found: Callable[[], None] | None = self.given.on_writable
-        return found
+        callback: Callable[[], None] | None = self.given.on_writable
+        return callback
 
     @property
     def closed(self) -> bool:
@@ -362,7 +362,7 @@ def put(member: Any, call: FakeCall, request: Any) -> None:
 
 def propose(member: Any, field: str, request: Any) -> list[Any]:
     """Have a member propose any internal request. Return a list that will receive the response."""
-    answers: list[Any] = []
+    responses: list[Any] = []
     request_id = member.proposals.next_id()
-    member.proposals.propose_raw(request_bytes(field, request, request_id), request_id, answers.append)
-    return answers
+    member.proposals.propose_raw(request_bytes(field, request, request_id), request_id, responses.append)
+    return responses

@@ -17,25 +17,25 @@ _DATE = re.compile(rb"^Date: (.+)\r$", re.MULTILINE)
 def wrong_clock(port: int, ahead_s: int) -> Iterator[str]:
     """Yield a URL at which the member on `port` appears to have a clock offset."""
 
-    def wrong(found: re.Match[bytes]) -> bytes:
-        told = parsedate_to_datetime(found[1].decode()).timestamp()
-        return f"Date: {formatdate(told + ahead_s, usegmt=True)}\r".encode()
+    def shift_date(match: re.Match[bytes]) -> bytes:
+        timestamp = parsedate_to_datetime(match[1].decode()).timestamp()
+        return f"Date: {formatdate(timestamp + ahead_s, usegmt=True)}\r".encode()
 
     class Relay(socketserver.BaseRequestHandler):
         def handle(self) -> None:
             with socket.create_connection(("127.0.0.1", port)) as member:
-                back = threading.Thread(target=self.answer, args=(member,), daemon=True)
+                back = threading.Thread(target=self.relay_responses, args=(member,), daemon=True)
                 back.start()
                 self.copy(self.request, member)
                 back.join()
 
-        def answer(self, member: socket.socket) -> None:
-            self.copy(member, self.request, is_answer=True)
+        def relay_responses(self, member: socket.socket) -> None:
+            self.copy(member, self.request, is_response=True)
 
-        def copy(self, source: socket.socket, target: socket.socket, *, is_answer: bool = False) -> None:
+        def copy(self, source: socket.socket, target: socket.socket, *, is_response: bool = False) -> None:
             with contextlib.suppress(OSError):
                 while data := source.recv(1 << 16):
-                    target.sendall(_DATE.sub(wrong, data) if is_answer else data)
+                    target.sendall(_DATE.sub(shift_date, data) if is_response else data)
                 target.shutdown(socket.SHUT_WR)
 
     class Server(socketserver.ThreadingTCPServer):

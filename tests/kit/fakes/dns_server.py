@@ -46,7 +46,7 @@ class DnsServer:
         while True:
             try:
                 query, sender = self._udp.recvfrom(4096)
-                self._udp.sendto(self._answer(query, "udp"), sender)
+                self._udp.sendto(self._build_response(query, "udp"), sender)
             except OSError:
                 return
 
@@ -59,10 +59,10 @@ class DnsServer:
             with connection:
                 data = connection.recv(4096)
                 if len(data) > 2:
-                    answer = self._answer(data[2:], "tcp")
-                    connection.sendall(struct.pack(">H", len(answer)) + answer)
+                    response = self._build_response(data[2:], "tcp")
+                    connection.sendall(struct.pack(">H", len(response)) + response)
 
-    def _answer(self, query: bytes, way: str) -> bytes:
+    def _build_response(self, query: bytes, transport: str) -> bytes:
         labels = []
         pos = 12
         while query[pos]:
@@ -71,7 +71,7 @@ class DnsServer:
         name = ".".join(labels).lower()
         (kind,) = struct.unpack(">H", query[pos + 1 : pos + 3])
         question = query[12 : pos + 5]
-        self.asked.append((way, name))
+        self.asked.append((transport, name))
         records: list[bytes] = []
         if kind == SRV:
             for priority, weight, port, target in self.zone.srv.get(name, ()):
@@ -85,7 +85,7 @@ class DnsServer:
         if not code and name not in self.zone.srv and name not in self.zone.addresses:
             code = NO_SUCH_NAME
         flags = 0x8180 | code
-        if way == "udp" and len(records) > self.zone.udp_records_max:
+        if transport == "udp" and len(records) > self.zone.udp_records_max:
             flags |= 0x0200
             records = records[: self.zone.udp_records_max]
         return query[:2] + struct.pack(">HHHHH", flags, 1, len(records), 0, 0) + question + b"".join(records)

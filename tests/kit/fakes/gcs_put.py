@@ -28,17 +28,17 @@ def with_xml_put(port: int) -> Iterator[str]:
                 method, path = "POST", f"/upload/storage/v1/b/{bucket}/o?uploadType=media&name={name}"
                 if condition := self.headers.get("x-goog-if-generation-match"):
                     path += f"&ifGenerationMatch={condition}"
-            there = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
-            there.request(method, path, body, {"Host": f"127.0.0.1:{port}"})
-            answer = there.getresponse()
-            content = answer.read()
-            fields = {name: value for name, value in answer.getheaders() if name not in ("Date", "Transfer-Encoding")}
+            upstream = http.client.HTTPConnection("127.0.0.1", port, timeout=60)
+            upstream.request(method, path, body, {"Host": f"127.0.0.1:{port}"})
+            response = upstream.getresponse()
+            content = response.read()
+            fields = {name: value for name, value in response.getheaders() if name not in ("Date", "Transfer-Encoding")}
             fields |= {"Content-Length": fields.get("Content-Length", str(len(content)))}
-            if self.command == "PUT" and answer.status == 200:
-                made = json.loads(content)
-                fields |= {"ETag": f'"{made["etag"]}"', "x-goog-generation": made["generation"]}
-            there.close()
-            self.send_response(answer.status)
+            if self.command == "PUT" and response.status == 200:
+                metadata = json.loads(content)
+                fields |= {"ETag": f'"{metadata["etag"]}"', "x-goog-generation": metadata["generation"]}
+            upstream.close()
+            self.send_response(response.status)
             for name, value in fields.items():
                 self.send_header(name, value)
             self.end_headers()

@@ -33,16 +33,16 @@ class MemoryBackend:
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None, limit: int = 0) -> list[tuple[bytes, bytes]]:
         content = self.buckets[bucket]
-        found: list[tuple[bytes, bytes]] = []
+        rows: list[tuple[bytes, bytes]] = []
         keys = sorted(content)
         for at in range(bisect_left(keys, start), len(keys) if end is None else bisect_left(keys, end)):
             key = keys[at]
             value = content[key]
             if value is not None:
-                found.append((key, value))
-                if len(found) == limit:
+                rows.append((key, value))
+                if len(rows) == limit:
                     break
-        return found
+        return rows
 
     def stretches(self, bucket: bytes) -> Iterator[Stretch]:
         for key, value in self.scan(bucket, b"", None):
@@ -56,8 +56,8 @@ class MemoryBackend:
     ) -> tuple[list[Stretch], bytes | None]:
         limit = 3  # rows stand for pages
         rows = self.scan(bucket, start, end, limit)
-        found: list[Stretch] = [(key + value, 0, (len(key),), (len(value),)) for key, value in rows]
-        return found, rows[-1][0] + b"\0" if len(rows) == limit else None
+        stretches: list[Stretch] = [(key + value, 0, (len(key),), (len(value),)) for key, value in rows]
+        return stretches, rows[-1][0] + b"\0" if len(rows) == limit else None
 
     def copy(self) -> MemoryBackend:
         """The state that a crash would leave now."""

@@ -47,8 +47,8 @@ class LyingMember(Running):
         if self._is_refused(call):
             return
         key = rpc.RangeRequest.FromString(body).key
-        answer = rpc.RangeResponse(header=rpc.ResponseHeader(revision=self.revision))
+        response = rpc.RangeResponse(header=rpc.ResponseHeader(revision=self.revision))
         if key in self.keys:
-            answer.count = 1
-            answer.kvs.add(key=key, value=b"" if self.empties else self.keys[key])
-        call.respond(answer.SerializeToString())
+            response.count = 1
+            response.kvs.add(key=key, value=b"" if self.empties else self.keys[key])
+        call.respond(response.SerializeToString())

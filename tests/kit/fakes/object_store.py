@@ -76,7 +76,7 @@ class _Handler(BaseHTTPRequestHandler):
         path = unquote(urlsplit(self.path).path).lstrip("/")
         return path if host.startswith("backups.") else path.partition("/")[2]
 
-    def _answer(self, status: int, body: bytes = b"", **headers: str) -> None:
+    def _respond(self, status: int, body: bytes = b"", **headers: str) -> None:
         self.send_response(status)
         for name, value in headers.items():
             self.send_header(name.replace("_", "-"), value)
@@ -86,7 +86,7 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def _refuse(self, status: int, code: str, message: str) -> None:
-        self._answer(status, f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode())
+        self._respond(status, f"<Error><Code>{code}</Code><Message>{message}</Message></Error>".encode())
 
     def _is_at_wrong_address(self) -> bool:
         if self.store.wants_virtual_host and not self.headers.get("Host", "").startswith("backups."):
@@ -126,7 +126,7 @@ class _Handler(BaseHTTPRequestHandler):
             if not (store.loses and re.search(store.loses, name)):
                 store.objects[name] = data
         version = {"x_amz_version_id": "1"} if store.is_versioned else {}
-        self._answer(200, ETag=f'"{hashlib.md5(data).hexdigest()}"', **version)
+        self._respond(200, ETag=f'"{hashlib.md5(data).hexdigest()}"', **version)
 
     def do_GET(self) -> None:
         if self._is_at_wrong_address():
@@ -139,7 +139,7 @@ class _Handler(BaseHTTPRequestHandler):
         if data is None:
             self._refuse(404, "NoSuchKey", "The specified key does not exist.")
             return
-        self._answer(200, data, ETag=f'"{hashlib.md5(data).hexdigest()}"', Last_Modified=formatdate(usegmt=True))
+        self._respond(200, data, ETag=f'"{hashlib.md5(data).hexdigest()}"', Last_Modified=formatdate(usegmt=True))
 
     do_HEAD = do_GET
 
@@ -150,7 +150,7 @@ class _Handler(BaseHTTPRequestHandler):
             for name, data in sorted(self.store.objects.items())
             if name.startswith(prefix)
         ]
-        self._answer(
+        self._respond(
             200, f"<ListBucketResult>{''.join(rows)}<IsTruncated>false</IsTruncated></ListBucketResult>".encode()
         )
 
@@ -168,11 +168,11 @@ class _Handler(BaseHTTPRequestHandler):
                 rows.append(
                     f"<Error><Key>{name}</Key><Code>AccessDenied</Code><Message>Access Denied</Message></Error>"
                 )
-        self._answer(200, f"<DeleteResult>{''.join(rows)}</DeleteResult>".encode())
+        self._respond(200, f"<DeleteResult>{''.join(rows)}</DeleteResult>".encode())
 
     def do_DELETE(self) -> None:
         if not self.store.may_delete:
             self._refuse(403, "AccessDenied", "Access Denied")
             return
         is_missing = self.store.objects.pop(self._name(), None) is None
-        self._answer(404 if is_missing and self.store.missing_is_error else 204)
+        self._respond(404 if is_missing and self.store.missing_is_error else 204)

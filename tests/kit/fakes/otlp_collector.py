@@ -51,7 +51,10 @@ class Collector(trace_service_pb2_grpc.TraceServiceServicer):
 
 
 def _plain(attributes: Any) -> dict[str, Any]:
-    return {one.key: getattr(one.value, one.value.WhichOneof("value") or "string_value") for one in attributes}
+    return {
+        attribute.key: getattr(attribute.value, attribute.value.WhichOneof("value") or "string_value")
+        for attribute in attributes
+    }
 
 
 @contextmanager

@@ -64,16 +64,16 @@ class FakeStream:
         while not self._answers:
             self._waiter = self._loop.create_future()
             await self._waiter
-        answer = self._answers.popleft()
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        response = self._answers.popleft()
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     async def read(self) -> bytes | None:
         from balsad.client import codec
 
-        answer = await self.receive(Message)
-        return None if answer is None else codec.encode(answer)
+        response = await self.receive(Message)
+        return None if response is None else codec.encode(response)
 
     def cancel(self) -> None:
         self.cancelled = True

@@ -199,44 +199,44 @@ class Answer:
 
     @property
     def messages(self) -> list[bytes]:
-        found = []
+        messages = []
         pos = 0
         while pos < len(self.data):
             flag, length = unpack_from(">BI", self.data, pos)
             assert flag == 0
-            found.append(bytes(self.data[pos + 5 : pos + 5 + length]))
+            messages.append(bytes(self.data[pos + 5 : pos + 5 + length]))
             pos += 5 + length
-        return found
+        return messages
 
 
 def read_answers(frames: list[Frame]) -> dict[int, Answer]:
     """The responses by stream, checked for frame order."""
     decoder = hpack.Decoder(max_header_list_size=1 << 20)
-    answers: dict[int, Answer] = {}
+    responses: dict[int, Answer] = {}
     block = b""
     for got in frames:
         if not got.stream_id or got.kind == WINDOW:
             continue
-        answer = answers.setdefault(got.stream_id, Answer())
+        response = responses.setdefault(got.stream_id, Answer())
         if got.kind == RST:
-            answer.reset = unpack_from(">I", got.payload)[0]
+            response.reset = unpack_from(">I", got.payload)[0]
             continue
-        assert not answer.ended or (got.kind == CONTINUATION and block), "something follows the end of a stream"
-        assert answer.reset is None
+        assert not response.ended or (got.kind == CONTINUATION and block), "something follows the end of a stream"
+        assert response.reset is None
         if got.kind in (HEADERS, CONTINUATION):
             block += got.payload
             if got.kind == HEADERS and got.flags & END_STREAM:
-                answer.ended = True
+                response.ended = True
             if got.flags & END_HEADERS:
-                answer.headers.append([(str(name), str(value)) for name, value in decoder.decode(block)])
+                response.headers.append([(str(name), str(value)) for name, value in decoder.decode(block)])
                 block = b""
         elif got.kind == DATA:
-            assert answer.headers
-            answer.data += got.payload
-            answer.ended = bool(got.flags & END_STREAM)
+            assert response.headers
+            response.data += got.payload
+            response.ended = bool(got.flags & END_STREAM)
         else:
             raise AssertionError(f"frame {got.kind} on a stream")
-    return answers
+    return responses
 
 
 class Talk:
@@ -379,8 +379,8 @@ class RawClient:
     @property
     def goaway(self) -> tuple[int, int, bytes] | None:
         """Last stream ID, error code and debug text of the last GOAWAY."""
-        found = [got.payload for got in self.frames if got.kind == GOAWAY]
-        return (*unpack_from(">II", found[-1]), found[-1][8:]) if found else None
+        payloads = [got.payload for got in self.frames if got.kind == GOAWAY]
+        return (*unpack_from(">II", payloads[-1]), payloads[-1][8:]) if payloads else None
 
 
 class RawHttp1:

@@ -141,9 +141,9 @@ class _Relay:
 
     def _run(self) -> None:
         selector = selectors.DefaultSelector()
-        for one, other in self._pairs:
-            selector.register(one, selectors.EVENT_READ, other)
-            selector.register(other, selectors.EVENT_READ, one)
+        for left, right in self._pairs:
+            selector.register(left, selectors.EVENT_READ, right)
+            selector.register(right, selectors.EVENT_READ, left)
         due_last: dict[int, float] = {}
         waiting: list[tuple[float, int, int, bytes]] = []
         count = 0

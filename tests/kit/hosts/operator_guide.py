@@ -160,9 +160,9 @@ class Host:
 
         `TLS3`, `EP1` and `EP3` stand for the usual options.
         """
-        said = self.try_etcdctl(*words)
-        assert said.status == status, f"{self.name}: etcdctl {' '.join(words)}: {said}\n{self._hosts.logs()}"
-        return said
+        result = self.try_etcdctl(*words)
+        assert result.status == status, f"{self.name}: etcdctl {' '.join(words)}: {result}\n{self._hosts.logs()}"
+        return result
 
     def etcdctl_v2(self, *words: str) -> str:
         """Run `ETCDCTL_API=2 etcdctl ...` with certificates against this host, and return its output."""
@@ -173,9 +173,9 @@ class Host:
 
     def backup(self, folder: str) -> None:
         """Run `ETCDCTL_API=2 etcdctl backup`, which needs no server."""
-        words = ("backup", "--data-dir", f"{self.data_dir}/", "-backup-dir", folder)
-        done = self._inside([*self._hosts.tool.command, *words], {"ETCDCTL_API": "2"})
-        assert done.returncode == 0, f"{self.name}: {' '.join(words)}: {done}"
+        args = ("backup", "--data-dir", f"{self.data_dir}/", "-backup-dir", folder)
+        done = self._inside([*self._hosts.tool.command, *args], {"ETCDCTL_API": "2"})
+        assert done.returncode == 0, f"{self.name}: {' '.join(args)}: {done}"
 
     def curl(self, method: str, url: str, body: str) -> tuple[int, str]:
         """Status and body of an HTTP request with a JSON body."""
@@ -188,9 +188,9 @@ class Host:
         """Run `etcdctl member add`. Repeat it until the members have been connected for the required 5 s."""
 
         def add() -> Said | None:
-            said = self.try_etcdctl(*words)
-            assert said.status == 0 or "etcdserver: unhealthy cluster" in said.err, said
-            return said if said.status == 0 else None
+            result = self.try_etcdctl(*words)
+            assert result.status == 0 or "etcdserver: unhealthy cluster" in result.err, result
+            return result if result.status == 0 else None
 
         return wait_until(add, "the cluster accepts a new member", interval_s=0.5)
 

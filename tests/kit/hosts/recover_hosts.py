@@ -224,8 +224,8 @@ class Hosts:
             client = self.client(host)
             try:
                 await client.kv.get("ready", timeout=ANSWER_S)  # linearizable: it has caught up
-                found = await client.maintenance.hash_kv(revision, timeout=ANSWER_S)
-                return revision or found.header.revision, found.hash
+                response = await client.maintenance.hash_kv(revision, timeout=ANSWER_S)
+                return revision or response.header.revision, response.hash
             finally:
                 await client.close()
 
@@ -240,7 +240,7 @@ class Hosts:
 
     def listed(self) -> list[str]:
         """The members' names, in the order of the member list."""
-        return [one.name for one in self._ask_members().members]
+        return [member.name for member in self._ask_members().members]
 
     def note_id(self) -> None:
         """Write the cluster's id into balsadm's file, as `cluster add` does."""

@@ -37,19 +37,19 @@ def ssh_hosts(scratch: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     if ssh is None:
         pytest.skip("OpenSSH's client is not installed (package openssh-client)")
     with sftp(scratch) as (url, settings):
-        place, nobody = urlsplit(url), HeldPort()
+        place, unused_port = urlsplit(url), HeldPort()
         texts = {"host": HOST, "user": place.username, "port": place.port}
         texts |= {"key": settings["ssh-key"], "known": settings["known-hosts"]}
-        silent = {**texts, "host": SILENT_HOST, "port": nobody.number}
+        silent = {**texts, "host": SILENT_HOST, "port": unused_port.number}
         config = scratch / "ssh_config"
         config.write_text(_CONFIG.format(**texts) + _CONFIG.format(**silent))
-        folder = scratch / "bin"
-        folder.mkdir()
-        (folder / "ssh").write_text(f'#!/bin/sh\nexec {ssh} -F {config} "$@"\n')
-        (folder / "ssh").chmod(0o755)
-        monkeypatch.setenv("PATH", f"{folder}:{os.environ['PATH']}")
+        bin_dir = scratch / "bin"
+        bin_dir.mkdir()
+        (bin_dir / "ssh").write_text(f'#!/bin/sh\nexec {ssh} -F {config} "$@"\n')
+        (bin_dir / "ssh").chmod(0o755)
+        monkeypatch.setenv("PATH", f"{bin_dir}:{os.environ['PATH']}")
         monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
         try:
             yield
         finally:
-            nobody.release()
+            unused_port.release()

@@ -90,12 +90,12 @@ class SystemdHost:
         """The process that `unshare` has started."""
         process = Path(f"/proc/{self._process.pid}")
         children = process / "task" / str(self._process.pid) / "children"
-        found = wait_until(
+        pids = wait_until(
             lambda: (process / "comm").read_text() == "unshare\n" and children.read_text().split(),
             f"{self.name} starts",
             timeout_s=START_S,
         )
-        return found[0]
+        return pids[0]
 
     def run(self, command: str, *, check: bool = True) -> str:
         """Run a shell command as root."""

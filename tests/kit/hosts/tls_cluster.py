@@ -143,8 +143,8 @@ class TlsCluster:
             command = [*program, *(f"--{name}={value}" for name, value in settings.items())]
             head = "[Service]\nType=notify\nRestart=on-failure\n"
             if self.layout == "kubeadm":
-                words = "".join(f"    - {word}\n" for word in command)
-                host.write(MANIFEST, f"spec:\n  containers:\n  - name: etcd\n    image: etcd\n    command:\n{words}")
+                items = "".join(f"    - {word}\n" for word in command)
+                host.write(MANIFEST, f"spec:\n  containers:\n  - name: etcd\n    image: etcd\n    command:\n{items}")
             elif self.layout == "kubespray":
                 lines = (f"ETCD_{name.upper().replace('-', '_')}={value}\n" for name, value in settings.items())
                 host.write("/etc/etcd.env", "".join(lines))
@@ -230,8 +230,8 @@ class TlsCluster:
 
     def assert_no_write_lost(self) -> None:
         for url in self.urls:
-            found = self.request(lambda client: client.kv.get("load/", prefix=True, timeout=30), [url])
-            assert not self.acknowledged - {kv.key for kv in found.kvs}, url
+            response = self.request(lambda client: client.kv.get("load/", prefix=True, timeout=30), [url])
+            assert not self.acknowledged - {kv.key for kv in response.kvs}, url
 
     # ---- balsadm and the hosts
 
@@ -251,10 +251,10 @@ class TlsCluster:
             assert done.returncode == -9, f"{words}, step {step}: exit code {done.returncode}"
         return self.balsadm(*words, *last, "--yes")
 
-    def _run(self, program: Sequence[str], words: Sequence[str]) -> subprocess.CompletedProcess[str]:
+    def _run(self, program: Sequence[str], args: Sequence[str]) -> subprocess.CompletedProcess[str]:
         began = time.monotonic()
-        done = subprocess.run([sys.executable, *program, "-w", "json", *words], capture_output=True, text=True)
-        head = f"$ balsadm {' '.join(words)}  # exit code {done.returncode}, {time.monotonic() - began:.1f} s"
+        done = subprocess.run([sys.executable, *program, "-w", "json", *args], capture_output=True, text=True)
+        head = f"$ balsadm {' '.join(args)}  # exit code {done.returncode}, {time.monotonic() - began:.1f} s"
         print(f"{head}\n{done.stderr}{done.stdout[:1500]}", flush=True)
         return done
 
@@ -283,9 +283,9 @@ def play(module: str, scenarios: str, folder: Path, *, layout: str = "guide", se
 
 def run_scenarios(functions: Mapping[str, object], *, members: int = 3, spares: int = 0) -> int:
     """The main function of a scenario module, inside the sandbox. `spares` are hosts without a member."""
-    (scenarios, layout, server), folder = sys.argv[1].split(","), Path(sys.argv[2])
-    with systemd_hosts(folder, sorted({str(sandbox.ROOT), sys.prefix}), members + spares) as hosts:
-        cluster = TlsCluster(hosts[:members], folder, layout, server)
+    (scenarios, layout, server), directory = sys.argv[1].split(","), Path(sys.argv[2])
+    with systemd_hosts(directory, sorted({str(sandbox.ROOT), sys.prefix}), members + spares) as hosts:
+        cluster = TlsCluster(hosts[:members], directory, layout, server)
         cluster.spares = hosts[members:]
         try:
             if members:

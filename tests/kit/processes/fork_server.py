@@ -71,14 +71,14 @@ def launch(
         return subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=out, stderr=log, env=environ, cwd=folder, start_new_session=True
         )
-    outcome, told = os.pipe()
+    outcome, status_fd = os.pipe()
     try:
         place = {"folder": os.path.abspath(folder), "network": network}
         request = json.dumps({"command": command, "environ": environ, **place}).encode()
         with _ONE_AT_A_TIME:
-            socket.send_fds(_template(), [request], [out.fileno(), log.fileno(), told])
+            socket.send_fds(_template(), [request], [out.fileno(), log.fileno(), status_fd])
     finally:
-        os.close(told)
+        os.close(status_fd)
     return Forked(os.fdopen(outcome, "rb", buffering=0), command)
 
 
@@ -128,10 +128,10 @@ class Forked:
         started.record(self)
 
     def _number(self) -> int:
-        told = self._outcome.read(4)
-        if len(told) != 4:
+        data = self._outcome.read(4)
+        if len(data) != 4:
             raise RuntimeError("the process that members are forked from has ended")
-        return int(struct.unpack("i", told)[0])
+        return int(struct.unpack("i", data)[0])
 
     def poll(self) -> int | None:
         with contextlib.suppress(subprocess.TimeoutExpired):
@@ -168,11 +168,11 @@ def _serve(requests: socket.socket) -> dict[str, Any]:
     while True:
         for ready, _ in poll.poll():
             if ready != requests.fileno():
-                pid, told = children.pop(ready)
+                pid, status_fd = children.pop(ready)
                 poll.unregister(ready)
                 os.close(ready)
-                _tell(told, os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
-                os.close(told)
+                _write_number(status_fd, os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+                os.close(status_fd)
                 continue
             request, files, _, _ = socket.recv_fds(requests, REQUEST_BYTES_MAX, 3)
             if not request:
@@ -180,11 +180,11 @@ def _serve(requests: socket.socket) -> dict[str, Any]:
                     with contextlib.suppress(ProcessLookupError):
                         os.killpg(pid, signal.SIGKILL)
                 sys.exit()
-            out, log, told = files
+            out, log, status_fd = files
             pid = os.fork()
             if pid == 0:
                 os.setsid()
-                _tell(told, os.getpid())
+                _write_number(status_fd, os.getpid())
                 os.dup2(out, 1)
                 os.dup2(log, 2)
                 os.closerange(3, os.sysconf("SC_OPEN_MAX"))
@@ -192,11 +192,11 @@ def _serve(requests: socket.socket) -> dict[str, Any]:
             os.close(out)
             os.close(log)
             child = os.pidfd_open(pid)
-            children[child] = pid, told
+            children[child] = pid, status_fd
             poll.register(child, select.POLLIN)
 
 
-def _tell(pipe: int, number: int) -> None:
+def _write_number(pipe: int, number: int) -> None:
     with contextlib.suppress(BrokenPipeError):
         os.write(pipe, array.array("i", [number]).tobytes())
 

@@ -70,8 +70,8 @@ def run(name: str, folder: Path, seconds: float, body: str = "tests.nemesis.scen
             check=False,
         )
     except subprocess.TimeoutExpired as late:
-        said = late.stdout.decode("utf-8", "replace") if late.stdout else ""
-        pytest.fail(f"{name} did not end within {seconds} s\n{said}")
+        output = late.stdout.decode("utf-8", "replace") if late.stdout else ""
+        pytest.fail(f"{name} did not end within {seconds} s\n{output}")
     if done.returncode == SKIPPED:
         pytest.skip(done.stdout.strip())
     print(done.stdout)

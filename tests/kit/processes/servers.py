@@ -177,9 +177,9 @@ class Member:
 
     def is_healthy(self) -> bool:
         try:
-            # One without a quorum answers after seconds.
-            answer = json.loads(fetch(f"{self.client_url}/health", timeout_s=HEALTH_S)[1])
-            return bool(answer["health"] == "true") or str(answer.get("reason")).startswith("ALARM")
+            # A member without a quorum responds only after several seconds.
+            health = json.loads(fetch(f"{self.client_url}/health", timeout_s=HEALTH_S)[1])
+            return bool(health["health"] == "true") or str(health.get("reason")).startswith("ALARM")
         except (OSError, ValueError, KeyError):
             return False
 
@@ -273,8 +273,8 @@ def fetch(
     request = urllib.request.Request(url, data=body, headers=headers or {}, method=method)
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     try:
-        with opener.open(request, timeout=timeout_s) as answer:
-            return answer.status, answer.read(), dict(answer.headers)
+        with opener.open(request, timeout=timeout_s) as response:
+            return response.status, response.read(), dict(response.headers)
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.read(), dict(error.headers)

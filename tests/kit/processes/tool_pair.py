@@ -37,15 +37,15 @@ class Tool:
         self.name = name
         self.folder = folder / name
         self.endpoint = endpoint
-        bin_folder = self.folder / "bin"
-        bin_folder.mkdir(parents=True)
+        bin_dir = self.folder / "bin"
+        bin_dir.mkdir(parents=True)
         for tool, command in commands.items():
-            path = bin_folder / tool
+            path = bin_dir / tool
             path.write_text(f'#!/bin/sh\nexec {shlex.join(command)} "$@"\n')
             path.chmod(0o755)
         self.env = {
             **clean_environment(),
-            "PATH": f"{bin_folder}{os.pathsep}{os.environ['PATH']}",
+            "PATH": f"{bin_dir}{os.pathsep}{os.environ['PATH']}",
             "EP": endpoint,
             "LC_ALL": "C",
         }
@@ -111,7 +111,7 @@ ADDED = re.compile(
 
 def without_additions(text: str) -> str:
     # etcdctl's help ends with an empty line, etcdutl's does not.
-    return ADDED.sub(lambda found: "\n" if found[1].isupper() else "", text)
+    return ADDED.sub(lambda match: "\n" if match[1].isupper() else "", text)
 
 
 def _without_logs(text: str) -> str:

@@ -10,9 +10,12 @@ import pytest
 
 def long(*variants: Any) -> list[Any]:
     """For parametrize: these variants, marked `long`. A tuple holds the values of several arguments."""
-    return [pytest.param(*(one if isinstance(one, tuple) else (one,)), marks=pytest.mark.long) for one in variants]
+    return [
+        pytest.param(*(variant if isinstance(variant, tuple) else (variant,)), marks=pytest.mark.long)
+        for variant in variants
+    ]
 
 
 def long_except(usual: Any, variants: Iterable[Any]) -> list[Any]:
     """For parametrize: all variants, each but `usual` marked `long`."""
-    return [one if one == usual else long(one)[0] for one in variants]
+    return [variant if variant == usual else long(variant)[0] for variant in variants]

@@ -51,13 +51,13 @@ def writing(endpoints: Sequence[str], rate: float, log: Path, user: str = "-") -
 
 def written(log: Path) -> list[Write]:
     """The acknowledged writes by revision. A truncated last line is ignored."""
-    found = []
+    writes = []
     for line in log.read_text().splitlines():
         try:
-            found.append(Write(*json.loads(line)))
+            writes.append(Write(*json.loads(line)))
         except (ValueError, TypeError):
             continue
-    return sorted(found, key=lambda one: one.revision)
+    return sorted(writes, key=lambda write: write.revision)
 
 
 def check_keys(data: Path, writes: Sequence[Write], revision: int) -> None:
@@ -68,22 +68,22 @@ def check_keys(data: Path, writes: Sequence[Write], revision: int) -> None:
     state = FileState(str(data))
     try:
         loop = SmallLoop()
-        found = loop.run(state.load(list(loop.run(state.keys(b"written/")))))
+        stored = loop.run(state.load(list(loop.run(state.keys(b"written/")))))
     finally:
         state.close()
-    known = {one.revision: one for one in writes}
-    last = {one.key: one for one in writes if one.revision <= revision}
-    is_whole = sum(1 for one in writes if one.revision <= revision) == revision - writes[0].revision + 1
-    for kv in found.values():
+    known = {write.revision: write for write in writes}
+    last = {write.key: write for write in writes if write.revision <= revision}
+    is_whole = sum(1 for write in writes if write.revision <= revision) == revision - writes[0].revision + 1
+    for kv in stored.values():
         assert kv.mod_revision <= revision
         write = known.get(kv.mod_revision)
         assert write is None or (write.key, write.value) == (kv.key.decode(), kv.value.decode()), write
     for key, write in last.items():
-        there = found.get(key.encode())
-        if there is None:
+        stored_kv = stored.get(key.encode())
+        if stored_kv is None:
             assert write.value is None or not is_whole, (write, revision)
         else:
-            assert there.mod_revision >= write.revision + (write.value is None), (write, there, revision)
+            assert stored_kv.mod_revision >= write.revision + (write.value is None), (write, stored_kv, revision)
 
 
 async def _main(endpoints: list[str], user: str, rate: float, path: str) -> None:
@@ -97,13 +97,13 @@ async def _main(endpoints: list[str], user: str, rate: float, path: str) -> None
                 key, value = f"written/{number % KEYS:04}", f"{number} " + "x" * (number % 300)
                 try:
                     if number % 11 == 5:
-                        answer = await client.kv.delete(key, timeout=5)
-                        if not answer.deleted:
+                        response = await client.kv.delete(key, timeout=5)
+                        if not response.deleted:
                             return
                         value = None  # type: ignore[assignment]
                     else:
-                        answer = await client.kv.put(key, value, timeout=5)  # type: ignore[assignment]
-                    log.write(json.dumps([answer.header.revision, time.time(), key, value]) + "\n")
+                        response = await client.kv.put(key, value, timeout=5)  # type: ignore[assignment]
+                    log.write(json.dumps([response.header.revision, time.time(), key, value]) + "\n")
                 except RequestError:
                     pass  # not acknowledged
 

@@ -177,11 +177,11 @@ def back_up(world: World, cluster: Cluster, *flags: str, writes: int | None = No
     host.target.writes_left, host.corrupt_value = writes, corrupt
     selection = () if "--endpoints" in flags else ("-C", cluster.name)
     with world.exclusive:
-        answer = host.balsadm(*selection, "backup", "run", "--command-timeout=60s", "--dial-timeout=60s", *flags)
-    result, findings = answer.json["result"], [finding["id"] for finding in answer.json["findings"]]
-    world.trace.append(f"    {result.get('name')} revision {result.get('revision')} -> exit {answer.code} {findings}")
+        outcome = host.balsadm(*selection, "backup", "run", "--command-timeout=60s", "--dial-timeout=60s", *flags)
+    result, findings = outcome.json["result"], [finding["id"] for finding in outcome.json["findings"]]
+    world.trace.append(f"    {result.get('name')} revision {result.get('revision')} -> exit {outcome.code} {findings}")
     # An interrupted backup that is resumed reports its own, earlier time. `latest` skips an empty cluster.
-    if not answer.code and result.get("taken_ms") == world.clock.now_ms and cluster.log.current.revision > 1:
+    if not outcome.code and result.get("taken_ms") == world.clock.now_ms and cluster.log.current.revision > 1:
         log = cluster.log
         # The member may have been restored to exactly the last stored revision, which this backup cannot notice.
         # An archiver may then still store the discarded writes, and `latest` has them in addition to this state.

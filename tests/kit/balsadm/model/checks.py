@@ -94,15 +94,15 @@ class Checker:
         self.db = self.data_dir / "member" / "snap" / "db"
 
     def run(self, *args: object) -> tuple[int, dict, list[str]]:
-        answer = self._world.host(self._files).balsadm("-C", self._cluster.name, *args)
-        output = answer.json
+        outcome = self._world.host(self._files).balsadm("-C", self._cluster.name, *args)
+        output = outcome.json
         findings = [finding["id"] for finding in output["findings"]]
         shown = {
             name: output["result"][name] for name in ("revision", "timeline", "backup") if name in output["result"]
         }
-        words = " ".join(str(arg) for arg in args if arg not in ("--to-dir", self.data_dir))
-        self._world.trace.append(f"    {words} -> exit {answer.code} {shown or ''} {findings or ''}")
-        return answer.code, output["result"], findings
+        command = " ".join(str(arg) for arg in args if arg not in ("--to-dir", self.data_dir))
+        self._world.trace.append(f"    {command} -> exit {outcome.code} {shown or ''} {findings or ''}")
+        return outcome.code, output["result"], findings
 
     def restore(self, *args: object, may_be_inherited: bool = False) -> Result:
         shutil.rmtree(self.data_dir, ignore_errors=True)
@@ -119,7 +119,7 @@ class Checker:
         if not matches and may_be_inherited and self._log.has_inherited(state):
             return Result(code, findings, state)
         require(matches, "wrong-data", f"{self._cluster.name} never had {state}")
-        require(any(one.state.roles == state.roles for one in self._log.records), "wrong-data", state.roles)
+        require(any(record.state.roles == state.roles for record in self._log.records), "wrong-data", state.roles)
         for lease in {entry.lease for entry in state.keys.values()} - {0}:
             require(lease in state.ttls, "wrong-data", f"lease {lease} is missing")
             if not self._damages and self._log.must_have_ttl(lease, matches[0]):
@@ -159,8 +159,8 @@ class Checker:
 
     def listed(self) -> None:
         _, listing, _ = self.run("backup", "list")
-        own = [one for one in listing.get("timelines", ()) if one["cluster"] == self._cluster.name]
-        ranges = [(one["timeline"], span["first"], span["last"]) for one in own for span in one["ranges"]]
+        own = [entry for entry in listing.get("timelines", ()) if entry["cluster"] == self._cluster.name]
+        ranges = [(entry["timeline"], span["first"], span["last"]) for entry in own for span in entry["ranges"]]
         if not ranges:
             return
         timeline, first, last = self._world.chance.choice(ranges)
@@ -184,8 +184,8 @@ class Checker:
             with verifier.prepared_source(str(snapshot), snapshot.name, quota_bytes) as source:
                 server.restore(Path(source))
             server.start(f"--quota-backend-bytes={quota_bytes}")
-            found = server.call(lambda client: client.kv.get(b"\0", b"\0"))
-            keys = {kv.key: (kv.value, kv.mod_revision, kv.lease) for kv in found.kvs}
+            response = server.call(lambda client: client.kv.get(b"\0", b"\0"))
+            keys = {kv.key: (kv.value, kv.mod_revision, kv.lease) for kv in response.kvs}
             require(keys == self._log.current.keys, "wrong-data", keys)
             try:
                 server.call(lambda client: client.kv.put(b"key", b"value"))
@@ -245,9 +245,9 @@ def wait_until_archived(world: World, cluster: Cluster) -> None:
         result = checker.latest()
         if result.findings == ["timeline-reset"]:
             result = checker.restore("--timeline", point.stored.label)
-        found = result.state
-        tried.append(point.chain if found else ())
-        return found is not None and (found.keys, found.roles) == (state.keys, state.roles)
+        restored = result.state
+        tried.append(point.chain if restored else ())
+        return restored is not None and (restored.keys, restored.roles) == (state.keys, state.roles)
 
     _wait(is_archived, f"revision {state.revision} of {cluster.name} is restorable")
     cluster.confirmed_run, cluster.log.stored = cluster.runs, len(cluster.log.records) - 1

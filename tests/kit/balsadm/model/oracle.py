@@ -72,10 +72,12 @@ class Log:
     def matches(self, state: State) -> list[int]:
         """The records with this revision and exactly these keys."""
         wanted = state.revision, state.keys
-        return [index for index, one in enumerate(self.records) if (one.state.revision, one.state.keys) == wanted]
+        return [
+            index for index, record in enumerate(self.records) if (record.state.revision, record.state.keys) == wanted
+        ]
 
     def has_inherited(self, state: State) -> bool:
-        return any((one.revision, one.keys) == (state.revision, state.keys) for one in self.inherited)
+        return any((inherited.revision, inherited.keys) == (state.revision, state.keys) for inherited in self.inherited)
 
     def index_at(self, time_ms: int) -> int:
         """The record that was current at a time; -1 before the first."""
@@ -91,5 +93,6 @@ class Log:
         has_lasted = holders == list(range(holders[0], len(self.records)))
         run = self.records[holders[0]].run
         return has_lasted and any(
-            holders[0] <= one <= index and self.records[one].run == run for one, _ in self.archived
+            holders[0] <= archived_index <= index and self.records[archived_index].run == run
+            for archived_index, _ in self.archived
         )

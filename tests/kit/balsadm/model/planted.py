@@ -43,7 +43,9 @@ def cluster_id_is_the_identity(patch: MonkeyPatch) -> None:
     def select(catalog: Catalog, cluster: ClusterIdentity) -> ClusterHistory:
         own = catalog.history_of(cluster)
         ids = {stored.timeline.cluster_id for stored in own.timelines}
-        return replace(own, timelines=tuple(one for one in catalog.timelines if one.timeline.cluster_id in ids))
+        return replace(
+            own, timelines=tuple(stored for stored in catalog.timelines if stored.timeline.cluster_id in ids)
+        )
 
     patch.setattr(Catalog, "select", select)
 
@@ -158,16 +160,16 @@ class PlantedFault:
 
     def seeds(self, count: int) -> list[int]:
         """The ordinary seeds below `count` that have the needed actions, those that have them soonest first."""
-        found = []
+        candidates = []
         for seed in range(count):
             missing = self.needs.split()
             for step, (is_first, action) in enumerate(plan(seed)):
                 if missing[0] == (action.__name__ if is_first else f"other:{action.__name__}"):
                     missing.pop(0)
                 if not missing:
-                    found.append((step, seed))
+                    candidates.append((step, seed))
                     break
-        return [seed for _, seed in sorted(found)]
+        return [seed for _, seed in sorted(candidates)]
 
 
 _WAIT = "wait_until_archived"

@@ -74,9 +74,9 @@ class ArchiverHost:
                 if target.is_down or target.is_full or not target.is_responding.is_set():
                     raise Problem("follow-run", reason="the target is unavailable")
                 host = Host(self.host.clock, MemoryTarget(target.files), self.host.skew_ms)
-                answer = host.balsadm("-C", self._cluster.name, "backup", *args)
-            if answer.code:
-                raise Problem("follow-run", reason=str(answer.json["findings"]))
+                outcome = host.balsadm("-C", self._cluster.name, "backup", *args)
+            if outcome.code:
+                raise Problem("follow-run", reason=str(outcome.json["findings"]))
 
         def connect(loop: Any) -> Client:
             return Client([self._cluster.server.url], loop=loop)
@@ -154,9 +154,9 @@ class World:
 
     def write_cluster_file(self) -> None:
         text = "".join(
-            f'[clusters.{one.name}]\nendpoints = ["{one.server.url}"]\nid = "{one.id}"\n'
-            f'[clusters.{one.name}.backup]\ntarget = "{URL}"\n'
-            for one in self.clusters
+            f'[clusters.{cluster.name}]\nendpoints = ["{cluster.server.url}"]\nid = "{cluster.id}"\n'
+            f'[clusters.{cluster.name}.backup]\ntarget = "{URL}"\n'
+            for cluster in self.clusters
         )
         (self.directory / "clusters.new").write_text(text)
         (self.directory / "clusters.new").rename(self.directory / "clusters.toml")
@@ -173,10 +173,10 @@ class World:
     def start(self, cluster: Cluster, state: State, *flags: str) -> None:
         """Start the member on data that must hold `state`."""
         cluster.server.start(*flags)
-        found = cluster.server.call(lambda client: client.kv.get(b"\0", b"\0"))
-        keys = {kv.key: (kv.value, kv.mod_revision, kv.lease) for kv in found.kvs}
-        assert (found.header.revision, keys) == (state.revision, state.keys), "the member started with other data"
-        cluster.id, cluster.runs = f"{found.header.cluster_id:x}", cluster.runs + 1
+        response = cluster.server.call(lambda client: client.kv.get(b"\0", b"\0"))
+        keys = {kv.key: (kv.value, kv.mod_revision, kv.lease) for kv in response.kvs}
+        assert (response.header.revision, keys) == (state.revision, state.keys), "the member started with other data"
+        cluster.id, cluster.runs = f"{response.header.cluster_id:x}", cluster.runs + 1
         self.record(cluster, state)
 
     @contextmanager

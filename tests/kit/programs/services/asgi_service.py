@@ -14,8 +14,8 @@ async def app(scope, _receive, send):
         clients.append(Client([os.environ["ENDPOINT"]], timeout=30))
     (client,) = clients
     async with client.session(ttl_s=30) as session, client.lock(session, "count"):
-        found = (await client.kv.get("calls")).kvs
-        calls = int(found[0].value) + 1 if found else 1
+        kvs = (await client.kv.get("calls")).kvs
+        calls = int(kvs[0].value) + 1 if kvs else 1
         await client.kv.put("calls", str(calls))
     await client.kv.put(f"worker/{os.getpid()}", "")
     await send({"type": "http.response.start", "status": 200, "headers": []})

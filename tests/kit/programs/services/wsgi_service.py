@@ -12,8 +12,8 @@ watcher = client.watch.watch("begun")
 def count() -> int:
     """Count a call under a lock that all workers share."""
     with client.session(ttl_s=30) as session, client.lock(session, "count"):
-        found = client.kv.get("calls").kvs
-        calls = int(found[0].value) + 1 if found else 1
+        kvs = client.kv.get("calls").kvs
+        calls = int(kvs[0].value) + 1 if kvs else 1
         client.kv.put("calls", str(calls))
     client.kv.put(f"worker/{os.getpid()}", "")
     return calls
