@@ -218,8 +218,8 @@ class Archiver:
             self._archive_timeline(_Attempt(loop, client, member, cluster, catalog, self._history_in(catalog, cluster)))
         finally:
             self.is_standby = False
-            for one in clients:
-                loop.run(one.close())
+            for opened in clients:
+                loop.run(opened.close())
 
     def _history_in(self, catalog: Catalog, cluster: ClusterIdentity) -> ClusterHistory:
         history = catalog.history_of(cluster)
@@ -228,7 +228,12 @@ class Archiver:
         # A cluster without a name was restored under a new ID.
         own_id = self._timeline.id
         return next(
-            (one for one in catalog.clusters() if any(own.timeline.id == own_id for own in one.timelines)), history
+            (
+                candidate
+                for candidate in catalog.clusters()
+                if any(own.timeline.id == own_id for own in candidate.timelines)
+            ),
+            history,
         )
 
     def _archive_timeline(self, attempt: _Attempt) -> None:
@@ -257,7 +262,7 @@ class Archiver:
         self._timeline, self._break, self._new_anchor = timeline, None, None
         self._complete_ms = self.dropped_revision = 0
         if is_new:
-            previous = next((one.label for one in history.timelines if one.timeline.id == timeline.parent), "")
+            previous = next((stored.label for stored in history.timelines if stored.timeline.id == timeline.parent), "")
             revisions = timeline.start_revision, timeline.parent_revision
             self._emit(events.TimelineStarted(timeline.label, timeline.reason, previous, *revisions))
 
@@ -345,7 +350,9 @@ class Archiver:
         at = format_time(datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC))
         has_won = store.take_turn(turn.number + 1, self._runner, at)
         # The previous archiver may have stored more since the catalog was read.
-        is_stale = self.is_standby or max((one.last for one in store.segments()), default=0) > current.segments_end
+        is_stale = (
+            self.is_standby or max((segment.last for segment in store.segments()), default=0) > current.segments_end
+        )
         return has_won and not is_stale
 
     def _wait_for_takeover(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
@@ -377,7 +384,7 @@ class Archiver:
 
         outbox = Outbox(self._outbox_directory(timeline), store, options, emit)
         outbox.open(-1)
-        outbox.stored, outbox.stored_ms = anchor.revision, _time_of(current, anchor)
+        outbox.stored, outbox.stored_ms = anchor.revision, _anchor_time_ms(current, anchor)
         store.announce_start(anchor.revision + 1)
         hooks = self._hooks(timeline, anchor, scheduler, lambda: is_superseded.is_set() or is_replaced.is_set())
         is_new, self._new_anchor = self._new_anchor is not None, None
@@ -391,7 +398,7 @@ class Archiver:
         self._active = outbox, watcher
         attempt.loop.before_wait = lambda: time.sleep(self._timings.read_pause_s)
         try:
-            found = attempt.loop.run(watcher.run())
+            timeline_break = attempt.loop.run(watcher.run())
         finally:
             is_done.set()
             attempt.loop.before_wait = None
@@ -406,9 +413,9 @@ class Archiver:
             self._emit(events.Replaced())
             return None
         outbox.finish()
-        if found is None:
+        if timeline_break is None:
             store.end_turn()
-        return found
+        return timeline_break
 
     def _hooks(
         self, timeline: Timeline, anchor: Anchor, scheduler: Scheduler, is_over: Callable[[], bool]
@@ -492,7 +499,7 @@ class Archiver:
                         scheduler.set_auth_revision(auth_revision)
 
 
-def _time_of(stored: StoredTimeline, anchor: Anchor) -> int:
+def _anchor_time_ms(stored: StoredTimeline, anchor: Anchor) -> int:
     """When the revision of an anchor was stored."""
     times = [segment.time_ms for segment in stored.segments if segment.last <= anchor.revision]
     times += [base.time_ms for base in stored.bases if base.revision <= anchor.revision]

@@ -65,32 +65,32 @@ class NoChainError(Exception):
 
 def following(segments: Iterable[Segment], revision: int) -> list[Segment]:
     """The consecutive segments after a revision, each reaching as far as possible."""
-    found: list[Segment] = []
+    consecutive: list[Segment] = []
     best: Segment | None = None
     for segment in sorted(segments):
         if segment.last <= revision:
             continue
         if segment.first > revision + 1 and best is not None:
-            found.append(best)
+            consecutive.append(best)
             revision, best = best.last, None
         if segment.first > revision + 1:
-            return found
+            return consecutive
         if segment.last > revision and (best is None or segment.last > best.last):
             best = segment
-    return [*found, best] if best is not None else found
+    return [*consecutive, best] if best is not None else consecutive
 
 
 def gaps(segments: Iterable[Segment], first: int, last: int) -> list[Gap]:
     """The revisions from `first` to `last` that no segment contains."""
-    found = []
+    missing = []
     at = first
     for segment in sorted(segments):
         if segment.first > last:
             break
         if segment.first > at:
-            found.append(Gap(at, segment.first - 1))
+            missing.append(Gap(at, segment.first - 1))
         at = max(at, segment.last + 1)
-    return [*found, Gap(at, last)] if at <= last else found
+    return [*missing, Gap(at, last)] if at <= last else missing
 
 
 def extend(base: Base, segments: Sequence[Segment], up_to: int = NO_LIMIT) -> Chain:
@@ -98,17 +98,19 @@ def extend(base: Base, segments: Sequence[Segment], up_to: int = NO_LIMIT) -> Ch
     limit = min(base.limit, up_to)
     if limit <= base.revision:
         return Chain(base, (), base.revision)
-    found = following((segment for segment in segments if segment.first <= limit), base.revision)
-    if not found:
+    consecutive = following((segment for segment in segments if segment.first <= limit), base.revision)
+    if not consecutive:
         return Chain(base, (), base.revision)
-    joint = next((one for one in (found[0], *segments) if one.first <= base.revision <= one.last), None)
-    return Chain(base, tuple(found), min(limit, found[-1].last), joint)
+    joint = next(
+        (segment for segment in (consecutive[0], *segments) if segment.first <= base.revision <= segment.last), None
+    )
+    return Chain(base, tuple(consecutive), min(limit, consecutive[-1].last), joint)
 
 
 def reach(bases: Sequence[Base], segments: Sequence[Segment], up_to: int = NO_LIMIT) -> Chain | None:
     """The shortest chain to the highest revision that can be restored; None without a full backup."""
     best: Chain | None = None
-    for base in sorted(bases, key=lambda one: one.position, reverse=True):
+    for base in sorted(bases, key=lambda base: base.position, reverse=True):
         chain = extend(base, segments, up_to)
         if best is None or chain.revision > best.revision:
             best = chain
@@ -125,7 +127,7 @@ def chain_to(bases: Sequence[Base], segments: Sequence[Segment], revision: int) 
     # A later full backup contains the revisions that were not compacted when it was taken.
     later = [base for base in bases if base.compacted <= revision < base.revision]
     if later:
-        return Chain(min(later, key=lambda one: one.position), (), revision)
+        return Chain(min(later, key=lambda base: base.position), (), revision)
     raise NoChainError(revision)
 
 
@@ -141,18 +143,18 @@ class Span:
 
 def spans(bases: Sequence[Base], segments: Sequence[Segment]) -> list[Span]:
     """The revisions that can be restored, in order, from the oldest full backup on."""
-    found: list[Span] = []
-    for base in sorted(bases, key=lambda one: one.position):
+    restorable: list[Span] = []
+    for base in sorted(bases, key=lambda base: base.position):
         chain = extend(base, segments)
         last_ms = chain.segments[-1].time_ms if chain.segments else base.time_ms
-        if found and base.compacted <= found[-1].last + 1:
-            previous = found[-1]
+        if restorable and base.compacted <= restorable[-1].last + 1:
+            previous = restorable[-1]
             if chain.revision > previous.last:
-                found[-1] = Span(previous.first, chain.revision, previous.first_ms, last_ms)
+                restorable[-1] = Span(previous.first, chain.revision, previous.first_ms, last_ms)
         else:
-            first = base.compacted if found else base.revision
-            found.append(Span(first, chain.revision, base.time_ms, last_ms))
-    return found
+            first = base.compacted if restorable else base.revision
+            restorable.append(Span(first, chain.revision, base.time_ms, last_ms))
+    return restorable
 
 
 def followed(bases: Sequence[Base], segments: Sequence[Segment]) -> Span | None:
@@ -180,8 +182,8 @@ def expired(bases: Sequence[Base], segments: Sequence[Segment], before_ms: int) 
     def is_expired(segment: Segment) -> bool:
         return segment.last <= newest and (segment.time_ms < before_ms or segment.last <= oldest)
 
-    found = list(takewhile(is_expired, sorted(segments)))
-    if found and any(base.revision == found[-1].last for base in bases):
-        if len(found) < len(segments) or found[-1].time_ms >= before_ms:
-            found.pop()
-    return found
+    removable = list(takewhile(is_expired, sorted(segments)))
+    if removable and any(base.revision == removable[-1].last for base in bases):
+        if len(removable) < len(segments) or removable[-1].time_ms >= before_ms:
+            removable.pop()
+    return removable

@@ -19,7 +19,7 @@ from balsad.errors import CompactedError, RequestError
 async def identify(member: Client, name: str, endpoints: Iterable[str], timeout_s: float) -> ClusterIdentity:
     """Raises RequestError."""
     listed = await member.cluster.members(linearizable=False, timeout=timeout_s)
-    urls = [*endpoints, *(url for one in listed.members for url in one.clientURLs)]
+    urls = [*endpoints, *(url for peer in listed.members for url in peer.clientURLs)]
     return ClusterIdentity(name, f"{listed.header.cluster_id:x}", addresses_of(urls))
 
 
@@ -35,8 +35,8 @@ async def find_break(
         return Break(Reason.CLUSTER_ID)
     if position.revision < stored.segments_end:
         return Break(Reason.REVISION)
-    if found := check_position(newest, position.revision, position.raft_term):
-        return found
+    if timeline_break := check_position(newest, position.revision, position.raft_term):
+        return timeline_break
     if stored.is_directory_shared:
         return Break(Reason.UNVERIFIED)
     # A backup of an earlier release has no anchor; the segments are the only evidence then.
@@ -70,13 +70,13 @@ async def has_diverged(client: Client, cluster_id: str, anchor: Anchor, timeout_
         return True
     try:
         position = await read_position(client, timeout_s)
-        found = check_position(anchor, position.revision, position.raft_term)
-        if found is None:
+        timeline_break = check_position(anchor, position.revision, position.raft_term)
+        if timeline_break is None:
             with closing(await open_overlap(client, anchor.first, anchor.revision)) as overlap:
-                found = overlap.check(anchor)
+                timeline_break = overlap.check(anchor)
     except (RequestError, StreamEndedError):
         return header.revision < anchor.revision
-    return found is not None and found.reason in DIVERGED
+    return timeline_break is not None and timeline_break.reason in DIVERGED
 
 
 async def read_anchor(member: Client, timeout_s: float) -> tuple[Anchor, int]:

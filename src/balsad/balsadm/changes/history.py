@@ -27,14 +27,14 @@ class History:
 
     def __init__(self, store: ChangeStore, segments: Sequence[Segment]) -> None:
         self._store = store
-        self._segments = sorted(segments, key=lambda one: one.last, reverse=True)
+        self._segments = sorted(segments, key=lambda segment: segment.last, reverse=True)
         self._moments: dict[Segment, list[Moment]] = {}
 
     def versions(self, key: bytes, before: int, limit: int, is_late: Callable[[], bool]) -> Found:
         """The newest `limit` versions of a key below a revision. Raises Problem."""
-        found = Found()
+        result = Found()
         needle = b"\x0a" + uvarint(len(key)) + key
-        wanted = [one for one in self._segments if one.first < before]
+        wanted = [segment for segment in self._segments if segment.first < before]
         for segment, data in self._store.read_all(wanted):
             if needle in data:
                 try:
@@ -43,36 +43,36 @@ class History:
                 except SegmentError as error:
                     raise self._store.damaged(segment, error) from error
                 if within:
-                    found.versions += within
+                    result.versions += within
                     before = within[-1].revision
-            if len(found.versions) >= limit:
+            if len(result.versions) >= limit:
                 break
             if is_late():
-                found.ended_ms = segment.time_ms
+                result.ended_ms = segment.time_ms
                 break
-        del found.versions[limit:]
-        return found
+        del result.versions[limit:]
+        return result
 
     def times(self, revisions: Iterable[int]) -> dict[int, int]:
         """The times of revisions in milliseconds, without those that are unknown. Raises Problem."""
-        found = {}
+        times_ms = {}
         for revision in revisions:
-            holder = next((one for one in self._segments if one.first <= revision <= one.last), None)
+            holder = next((segment for segment in self._segments if segment.first <= revision <= segment.last), None)
             if holder is None:
                 continue
             if holder not in self._moments:
                 self._moments[holder] = self._store.moments(holder)
             moment = time_of_revision(self._moments[holder], revision)
             if moment is not None and not moment.since_ms:
-                found[revision] = moment.time_ms
-        return found
+                times_ms[revision] = moment.time_ms
+        return times_ms
 
 
 def _versions(segment: Segment, data: bytes, key: bytes, before: int) -> list[Version]:
     """The versions of a key in a segment, newest first."""
-    found = []
-    for one in whole_changes(segment, data):
-        if one.revision < before and data[one.key_start : one.key_end] == key:
-            kv = None if one.is_deletion else decode(KeyValue, data[one.start : one.end])
-            found.append(Version(one.revision, kv))
-    return found[::-1]
+    versions = []
+    for change in whole_changes(segment, data):
+        if change.revision < before and data[change.key_start : change.key_end] == key:
+            kv = None if change.is_deletion else decode(KeyValue, data[change.start : change.end])
+            versions.append(Version(change.revision, kv))
+    return versions[::-1]

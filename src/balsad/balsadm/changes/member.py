@@ -51,7 +51,7 @@ async def choose_endpoint(client: Client, cluster_ids: Sequence[str], avoid: str
             return error
 
     results = dict(zip(client.endpoints, await run_concurrently(client, map(status_of, client.endpoints)), strict=True))
-    statuses = {endpoint: one for endpoint, one in results.items() if isinstance(one, StatusResponse)}
+    statuses = {endpoint: result for endpoint, result in results.items() if isinstance(result, StatusResponse)}
     if not statuses:
         raise next(error for error in results.values() if isinstance(error, RequestError))
     ids = {endpoint: f"{status.header.cluster_id:x}" for endpoint, status in statuses.items()}

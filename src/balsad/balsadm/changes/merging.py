@@ -33,7 +33,7 @@ class Merging:
             self.runs[level] = [segment]
             return run
         run.append(segment)
-        if len(run) < RUN and sum(one.size for one in run) < BYTES_MAX:
+        if len(run) < RUN and sum(part.size for part in run) < BYTES_MAX:
             return []
         return self.close(level)
 

@@ -168,7 +168,7 @@ class Outbox:
             self._emit(events.SegmentLost(segment.first, segment.last))
             self._dequeue()
             return
-        anchor = anchor or self._anchor_of(segment, packed)
+        anchor = anchor or self._compute_anchor(segment, packed)
         is_encrypted = self._put(segment, packed)
         self._store.put_mark(anchor.for_target(is_encrypted=is_encrypted))
         self.stored, self.stored_ms = segment.last, segment.time_ms
@@ -184,7 +184,7 @@ class Outbox:
         self._store.put(segment, Packer(packer.steps[1:], packer.recipients).pack(packed))
         return AGE in packer.steps
 
-    def _anchor_of(self, segment: Segment, packed: bytes) -> Anchor:
+    def _compute_anchor(self, segment: Segment, packed: bytes) -> Anchor:
         digests = {}
         with suppress(SegmentError):
             data = self._store.unpacked(segment, packed)

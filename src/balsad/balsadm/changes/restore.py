@@ -68,7 +68,7 @@ def build(
     """Write the db file of a chain's revision to `path`. Raises Problem, OtherHistoryError."""
     backup = archive.find(chain.base.name)
     # The segments are compressed, so this is a lower bound.
-    require_space(os.path.dirname(path), backup.manifest.file.size + sum(one.size for one in chain.segments))
+    require_space(os.path.dirname(path), backup.manifest.file.size + sum(segment.size for segment in chain.segments))
     fetch(archive, backup, identities, path, progress)
     if not chain.segments and chain.revision == chain.base.revision:
         return Built(chain.revision)
@@ -95,7 +95,7 @@ def _check_same_history(backend: Backend, store: ChangeStore, chain: Chain) -> N
     first, revision, place = overlap_start(base.revision), 0, 0
     try:
         data = store.read(segment)
-        for change in takewhile(lambda one: one.revision <= base.revision, whole_changes(segment, data)):
+        for change in takewhile(lambda change: change.revision <= base.revision, whole_changes(segment, data)):
             place = place + 1 if change.revision == revision else 0
             revision = change.revision
             if revision >= first and not _has_change(backend, base, data, change, place):

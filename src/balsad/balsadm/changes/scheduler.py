@@ -148,10 +148,10 @@ class Scheduler:
         self._emit(events.BackupStarted(cause))
         self._actions.take_backup()
         known = {backup.name for backup in before.backups}
-        made = [backup for backup in self._load()[1].backups if backup.name not in known and backup.is_usable]
-        if not made:
+        new_backups = [backup for backup in self._load()[1].backups if backup.name not in known and backup.is_usable]
+        if not new_backups:
             return self._back_off()  # Another process may still be taking it.
-        self._emit(events.BackupFinished(made[0].name, made[0].manifest.revision))
+        self._emit(events.BackupFinished(new_backups[0].name, new_backups[0].manifest.revision))
         self._saved_auth_revision, self._has_failed = auth_revision, False
         self._retry_s = self._timings.backup_retry_s
         self._next_backup_s = started_s + self._timings.backup_pause_s

@@ -64,14 +64,14 @@ class Segment:
 
 def parse_name(name: str, size: int = 0) -> Segment | None:
     """The segment of that name; None for any other file."""
-    found = _NAME.fullmatch(name)
-    if found is None:
+    match = _NAME.fullmatch(name)
+    if match is None:
         return None
     try:
-        at = datetime.strptime(found[3], "%Y%m%dT%H%M%S").replace(tzinfo=UTC)
+        at = datetime.strptime(match[3], "%Y%m%dT%H%M%S").replace(tzinfo=UTC)
     except ValueError:
         return None
-    return Segment(int(found[1]), int(found[2]), int(at.timestamp()) * 1000 + int(found[4]), size)
+    return Segment(int(match[1]), int(match[2]), int(at.timestamp()) * 1000 + int(match[4]), size)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -190,22 +190,22 @@ def whole_changes(segment: Segment, data: bytes) -> Iterator[Change]:
 
 def moments(data: bytes) -> list[Moment]:
     """The times of revisions, in order. Raises SegmentError."""
-    found = []
+    recorded = []
     for tag, start, end in fields(data):
         if tag == _MOMENT:
             numbers = _numbers(data[start:end])
-            found.append(Moment(numbers.get(1, 0), numbers.get(2, 0), numbers.get(3, 0)))
-    return found
+            recorded.append(Moment(numbers.get(1, 0), numbers.get(2, 0), numbers.get(3, 0)))
+    return recorded
 
 
 def lease_ttls(data: bytes) -> dict[int, int]:
     """Granted TTLs by lease. Raises SegmentError."""
-    found = {}
+    ttls = {}
     for tag, start, end in fields(data):
         if tag == _LEASE:
             numbers = _numbers(data[start:end])
-            found[to_int64(numbers.get(1, 0))] = numbers.get(2, 0)
-    return found
+            ttls[to_int64(numbers.get(1, 0))] = numbers.get(2, 0)
+    return ttls
 
 
 def _numbers(data: bytes) -> dict[int, int]:

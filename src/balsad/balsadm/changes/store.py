@@ -116,12 +116,12 @@ class ChangeStore:
 
     def moments(self, segment: Segment) -> list[Moment]:
         try:
-            found = moments(self.read(segment))
+            recorded = moments(self.read(segment))
         except SegmentError as error:
             raise self.damaged(segment, error) from error
-        if not found or found[-1].revision != segment.last:
+        if not recorded or recorded[-1].revision != segment.last:
             raise self.damaged(segment, SegmentError("the times of its last revisions are missing"))
-        return found
+        return recorded
 
     def damaged(self, segment: Segment, error: Exception) -> SegmentDamagedError:
         fields: dict[str, Any] = {"url": self.target.url, "reason": str(error), "last": segment.first - 1}

@@ -87,13 +87,15 @@ def reached_at(moments: Iterable[Moment], time_ms: int) -> Reached | None:
 
     A clock that was set back makes times repeat: the newer changes count.
     """
-    found: Reached | None = None
+    reached: Reached | None = None
     for moment in moments:
         if moment.time_ms <= time_ms:
-            found = Reached(moment.revision, moment.time_ms)
-        elif found is not None and moment.may_precede(time_ms):
-            found = Reached(found.revision, found.time_ms, moment.revision, found.complete_ms or moment.since_ms)
-    return found
+            reached = Reached(moment.revision, moment.time_ms)
+        elif reached is not None and moment.may_precede(time_ms):
+            reached = Reached(
+                reached.revision, reached.time_ms, moment.revision, reached.complete_ms or moment.since_ms
+            )
+    return reached
 
 
 def time_of_revision(moments: Iterable[Moment], revision: int) -> Moment | None:

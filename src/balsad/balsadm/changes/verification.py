@@ -38,7 +38,9 @@ class ChainVerdict:
 def base_before(stored: StoredTimeline, backup: Backup) -> Base | None:
     """The previous usable full backup of the same timeline."""
     position = stored.base_of(backup).position
-    return max((base for base in stored.bases if base.position < position), key=lambda one: one.position, default=None)
+    return max(
+        (base for base in stored.bases if base.position < position), key=lambda base: base.position, default=None
+    )
 
 
 def needs_verification(stored: StoredTimeline, backup: Backup) -> bool:
@@ -127,7 +129,7 @@ def damaged_segments(store: ChangeStore, segments: Sequence[Segment]) -> Failure
                 pass
         except SegmentGoneError:
             # It was merged meanwhile, or has expired: read the segment that replaces it.
-            merged = {one for one in store.segments() if one.first <= segment.last <= one.last} - seen
+            merged = {other for other in store.segments() if other.first <= segment.last <= other.last} - seen
             pending += merged
             seen |= merged
         except (SegmentError, SegmentDamagedError) as error:

@@ -102,8 +102,8 @@ class Watcher:
         """Returns None when it is stopped. Raises Problem, RequestError, OSError."""
         while not self._hooks.should_stop():
             try:
-                if found := await self._watch_one_member():
-                    return found
+                if timeline_break := await self._watch_one_member():
+                    return timeline_break
             except (RequestError, StreamEndedError, Problem) as error:
                 if self._failure is not None:
                     raise self._failure from None
@@ -126,20 +126,20 @@ class Watcher:
             if f"{position.cluster_id:x}" != self._timeline.cluster_id:
                 return Break(Reason.CLUSTER_ID)
             anchor = self._anchor
-            if found := check_position(anchor, position.revision, position.raft_term):
-                return found
+            if timeline_break := check_position(anchor, position.revision, position.raft_term):
+                return timeline_break
             if position.raft_term < self._term:
                 return Break(Reason.TERM)
             # A full backup may have revisions that the last stream missed, and that a restore has discarded since.
             # A failing target is not asked: waiting for it would keep new changes out of the outbox.
             can_check = is_reconnecting and self._outbox.error is None
-            if can_check and (found := await self._hooks.check_backups(member, anchor)):
-                return found
+            if can_check and (timeline_break := await self._hooks.check_backups(member, anchor)):
+                return timeline_break
             self._term = position.raft_term
             try:
                 if position.revision - anchor.revision > self._options.catch_up_revisions:
-                    if found := await self._catch_up(member):
-                        return found
+                    if timeline_break := await self._catch_up(member):
+                        return timeline_break
                     position = await read_position(member, self._timings.request_s)
                 return await self._watch(member, position.revision)
             except CompactedError:
@@ -162,8 +162,8 @@ class Watcher:
             if overlap.cluster_id != self._timeline.cluster_id:
                 return Break(Reason.CLUSTER_ID)
             # A timeline that starts at the compaction revision has no events to compare.
-            if not (self._is_new and anchor.first > anchor.revision) and (found := overlap.check(anchor)):
-                return found
+            if not (self._is_new and anchor.first > anchor.revision) and (timeline_break := overlap.check(anchor)):
+                return timeline_break
             self._is_new = False
             self._progress_s = self._loop.time()
             self._builder.restart(cluster_revision, _complete(overlap.digests, overlap.compacted) | anchor.by_revision)
@@ -235,8 +235,8 @@ class Watcher:
             if compacted > anchor.revision:
                 return Break(Reason.COMPACTED)
             digests = snapshot_digests(view, anchor.first, anchor.revision)
-            if found := check_events(anchor, digests, compacted):
-                return found
+            if timeline_break := check_events(anchor, digests, compacted):
+                return timeline_break
             builder.restart(1 << 62, _complete(digests, compacted))
             for data in events_after(view, anchor.revision):
                 builder.add(data, self._hooks.now_ms())
@@ -308,7 +308,7 @@ class Watcher:
         try:
             self._hooks.on_auth_revision((await member.auth.status(timeout=self._timings.request_s)).authRevision)
         except RequestError as error:
-            if _code_of(error) == Code.UNIMPLEMENTED:
+            if _status_code(error) == Code.UNIMPLEMENTED:
                 self._hooks.on_auth_revision(None)
 
 
@@ -316,12 +316,12 @@ def _complete(digests: dict[int, str], compacted: int) -> dict[int, str]:
     return {revision: digest for revision, digest in digests.items() if revision > compacted}
 
 
-def _code_of(error: RequestError) -> object:
+def _status_code(error: RequestError) -> object:
     return getattr(error, "status", error.code)
 
 
 def _is_transient(error: Exception) -> bool:
     """Whether a new stream may succeed."""
     if isinstance(error, RequestError):
-        return isinstance(error, NoLeaderError) or _code_of(error) in _TRANSIENT
+        return isinstance(error, NoLeaderError) or _status_code(error) in _TRANSIENT
     return not isinstance(error, Problem) or error.id in ("no-voting-member", "followed-another")

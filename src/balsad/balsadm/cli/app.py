@@ -24,7 +24,7 @@ _CHILD_OF_OLD_GUARD: Final = ["-P", "-c", "from balsad.ctl.balsadm import main; 
 
 
 def run(console: Console, args: list[str]) -> int:
-    texts = Texts(language_of(_flag_of(args, "lang"), os.environ))
+    texts = Texts(language_of(_peek_flag(args, "lang"), os.environ))
     root = make_root()
     if args[:1] and args[0].startswith("__complete"):
         from balsad.balsadm.cli.completion import complete
@@ -118,7 +118,7 @@ def _name(command: Command) -> str:
     return command.path.removeprefix(command.root.name).strip() or "balsadm"
 
 
-def _flag_of(args: list[str], name: str) -> str:
+def _peek_flag(args: list[str], name: str) -> str:
     """A flag that is needed before the command line is parsed."""
     for at, arg in enumerate(args):
         if arg == f"--{name}":

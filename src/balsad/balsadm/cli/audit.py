@@ -32,14 +32,14 @@ def run(context: Context) -> None:
         refused=flags.on("refused"),
     )
     try:
-        found = audit.search(paths, wanted, limit=limit and limit + 1, newest_first=not oldest_first)
+        matches = audit.search(paths, wanted, limit=limit and limit + 1, newest_first=not oldest_first)
     except OSError as error:
         path = error.filename or paths[0]
         raise Problem("audit-unreadable", code=FAILED, path=path, reason=reason(error)) from error
     if own := [entry for entry in guards if wanted.fits(entry)]:
-        found = sorted([*found, *own], key=lambda entry: str(entry["time"]), reverse=not oldest_first)
-    more = bool(limit) and len(found) > limit
-    entries = found[:limit] if more else found
+        matches = sorted([*matches, *own], key=lambda entry: str(entry["time"]), reverse=not oldest_first)
+    more = bool(limit) and len(matches) > limit
+    entries = matches[:limit] if more else matches
     context.output.result.update(files=list(paths), more=more, entries=entries)
     if not entries:
         context.output.say("audit.none" if paths else "audit.none-of-guards", files=", ".join(paths))

@@ -24,13 +24,15 @@ def check(context: Context) -> None:
     archive = settings.archive_of(context)
     target, spool = archive.target, spool_of(context, archive)
     target.check(is_new=spool.is_new)
-    found = probe_target(target, datetime.now(UTC))
+    capabilities = probe_target(target, datetime.now(UTC))
     # Running this command confirms that an empty target is intended.
     spool.forget_used()
-    context.output.result.update(target=target.url, exclusive=found.is_exclusive, removes=not found.delete_error)
+    context.output.result.update(
+        target=target.url, exclusive=capabilities.is_exclusive, removes=not capabilities.delete_error
+    )
     context.output.say("backup.check-works", url=target.url)
-    report_capabilities(context, target.url, found)
-    if found.is_exclusive and not found.delete_error:
+    report_capabilities(context, target.url, capabilities)
+    if capabilities.is_exclusive and not capabilities.delete_error:
         context.output.say("backup.check-all")
 
 

@@ -60,7 +60,7 @@ def _run_once(context: Context, once_per_s: int = 0) -> None:
     begin = time.monotonic()
     try:
         archive = settings.archive_of(context)
-        made = _take_backup(context, archive, once_per_s)
+        outcome = _take_backup(context, archive, once_per_s)
     except FAILURES as error:
         if context.session.problem_of(error).id == "runs-here":
             context.output.say("backup.runs-here", name=context.session.connection.title)
@@ -68,15 +68,15 @@ def _run_once(context: Context, once_per_s: int = 0) -> None:
         with suppress(Problem):  # the failure of the backup is the error to report
             _write_metrics(context, None, time.monotonic() - begin)
         raise
-    if made.made_by is not None:
-        other = made.made_by
+    if outcome.made_by is not None:
+        other = outcome.made_by
         context.output.result.update(name=other.backup, made_by=other.runner)
         done = "backup.made-already" if other.is_done else "backup.being-made"
         context.output.say(done, name=other.backup, host=other.runner.partition(":")[0])
         return
-    _report(context, archive, made)
-    backup_place.save_settings(context, archive, made)
-    _write_metrics(context, made, time.monotonic() - begin)
+    _report(context, archive, outcome)
+    backup_place.save_settings(context, archive, outcome)
+    _write_metrics(context, outcome, time.monotonic() - begin)
 
 
 def _take_backup(context: Context, archive: Archive, once_per_s: int) -> Outcome:
@@ -84,13 +84,13 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int) -> Outcome
     try:
         check_new_target(context, archive, spool)
         source = Source(session.client, session.loop, session.timeout_s, page_tls(session.connection))
-        made = BackupRun(source, archive, spool, _options(context, once_per_s), _Progress(context)).run()
+        outcome = BackupRun(source, archive, spool, _options(context, once_per_s), _Progress(context)).run()
     except Problem as problem:
         if problem.id == "target-full":
             spool.set_target_full(is_full=True)
         raise
     spool.set_target_full(is_full=False)
-    return made
+    return outcome
 
 
 def _options(context: Context, once_per_s: int) -> Options:
@@ -141,11 +141,15 @@ class _Progress(Progress):
             self._output.note("backup.progress-saved", name=manifest.name, size=humanize_bytes(manifest.stored_bytes))
 
 
-def _report(context: Context, archive: Archive, made: Outcome) -> None:
-    manifest, verdict = made.manifest, made.verdict
+def _report(context: Context, archive: Archive, outcome: Outcome) -> None:
+    manifest, verdict = outcome.manifest, outcome.verdict
     assert manifest is not None
-    context.output.result.update(manifest.facts, name=manifest.name, target=archive.target.url, proven=made.is_proven)
-    context.output.result.update(sent_parts=made.sent, kept=made.kept, removed=made.removed, seconds=made.seconds)
+    context.output.result.update(
+        manifest.facts, name=manifest.name, target=archive.target.url, proven=outcome.is_proven
+    )
+    context.output.result.update(
+        sent_parts=outcome.sent, kept=outcome.kept, removed=outcome.removed, seconds=outcome.seconds
+    )
     context.output.say(
         "backup.taken",
         name=context.session.connection.title,
@@ -157,19 +161,23 @@ def _report(context: Context, archive: Archive, made: Outcome) -> None:
     where = f"{archive.target.url.rstrip('/')}/{manifest.name}"
     how = "backup.encrypted" if AGE in manifest.packed else "backup.compressed"
     stored = context.text(how, size=humanize_bytes(manifest.stored_bytes))
-    rows = [(context.text("backup.saved"), f"{where}   {stored}", _took(made, "saved"))]
-    if made.is_proven:
-        is_equal = verdict is not None and made.live is not None and verdict.equals(made.live)
+    rows = [(context.text("backup.saved"), f"{where}   {stored}", _step_duration(outcome, "saved"))]
+    if outcome.is_proven:
+        is_equal = verdict is not None and outcome.live is not None and verdict.equals(outcome.live)
         same = context.text("backup.proven-equal" if is_equal else "backup.proven-alone")
-        rows.append((context.text("backup.proven"), same, _took(made, "all")))
+        rows.append((context.text("backup.proven"), same, _step_duration(outcome, "all")))
     rows.append(
-        (context.text("backup.kept"), context.text("backup.kept-counts", kept=made.kept, removed=len(made.removed)), "")
+        (
+            context.text("backup.kept"),
+            context.text("backup.kept-counts", kept=outcome.kept, removed=len(outcome.removed)),
+            "",
+        )
     )
     context.output.table(("step", "what", "took"), rows)
-    if made.kept == 1 and not made.failures and not backup_place.is_scheduled(context):
+    if outcome.kept == 1 and not outcome.failures and not backup_place.is_scheduled(context):
         context.output.say("backup.next" if context.session.connection.cluster else "backup.next-name")
-    context.output.find_errors(made.failures)
-    _report_target(context, archive, made)
+    context.output.find_errors(outcome.failures)
+    _report_target(context, archive, outcome)
     if manifest.left_out:
         context.output.find("v2-keys", severity="info", member=manifest.member.name)
     if not settings.setting(context, "target") and os.path.isdir(archive.target.url):
@@ -177,10 +185,10 @@ def _report(context: Context, archive: Archive, made: Outcome) -> None:
         context.output.find("backup-same-disk", remedy=remedy, path=archive.target.url)
 
 
-def _report_target(context: Context, archive: Archive, made: Outcome) -> None:
-    assert made.manifest is not None
-    timeline, about = made.manifest.timeline, context.session.connection.title
-    if timeline is not None and made.has_started_timeline and timeline.has_diverged:
+def _report_target(context: Context, archive: Archive, outcome: Outcome) -> None:
+    assert outcome.manifest is not None
+    timeline, about = outcome.manifest.timeline, context.session.connection.title
+    if timeline is not None and outcome.has_started_timeline and timeline.has_diverged:
         reason = describe_reason(context, timeline.reason)
         context.output.say("backup.timeline-started", timeline=timeline.label, reason=reason)
         fields = {
@@ -189,30 +197,34 @@ def _report_target(context: Context, archive: Archive, made: Outcome) -> None:
             "time": format_local_time(timeline.started_ms / 1000),
         }
         context.output.report(Finding(id="timeline-started", about=about, remedy="balsadm backup list", facts=fields))
-    if timeline is not None and timeline.reason == Reason.RESET and made.manifest.revision < timeline.parent_revision:
-        revision, saved = made.manifest.revision, timeline.parent_revision
+    if (
+        timeline is not None
+        and timeline.reason == Reason.RESET
+        and outcome.manifest.revision < timeline.parent_revision
+    ):
+        revision, saved = outcome.manifest.revision, timeline.parent_revision
         context.output.find("data-lost", about=about, remedy="balsadm restore latest", revision=revision, saved=saved)
-    if made.not_removed is not None:
-        why = made.not_removed.facts.get("reason", made.not_removed.id)
+    if outcome.not_removed is not None:
+        why = outcome.not_removed.facts.get("reason", outcome.not_removed.id)
         context.output.find("not-removed", severity="info", url=archive.target.url, reason=why)
 
 
-def _took(made: Outcome, step: str) -> str:
-    return f"{made.seconds.get(step, 0):.0f} s"
+def _step_duration(outcome: Outcome, step: str) -> str:
+    return f"{outcome.seconds.get(step, 0):.0f} s"
 
 
-def _write_metrics(context: Context, made: Outcome | None, seconds: float) -> None:
+def _write_metrics(context: Context, outcome: Outcome | None, seconds: float) -> None:
     path = settings.setting(context, "metrics-file")
     if not path:
         return
     values: dict[str, float] = {"last_run_timestamp_seconds": time.time(), "duration_seconds": seconds}
     values["last_run_success"] = 0
-    if made is not None and made.manifest is not None:
-        values["size_bytes"] = made.manifest.stored_bytes
-        values["keys"] = made.manifest.keys or 0
-        if made.is_proven:
+    if outcome is not None and outcome.manifest is not None:
+        values["size_bytes"] = outcome.manifest.stored_bytes
+        values["keys"] = outcome.manifest.keys or 0
+        if outcome.is_proven:
             values["last_run_success"] = 1
-            values["last_proven_timestamp_seconds"] = made.manifest.taken.timestamp()
+            values["last_proven_timestamp_seconds"] = outcome.manifest.taken.timestamp()
     write_metrics(path, context.session.connection.title, values)
 
 
@@ -272,7 +284,10 @@ def _check_age(context: Context, backups: Sequence[Backup], now: datetime) -> No
     if max_age := context.flags.text("max-age"):
         age = timedelta(seconds=parse_duration(max_age))
         # A backup from a clock that was far ahead says nothing about today.
-        if not any(one.state == "proven" and one.is_usable and abs(now - one.manifest.taken) <= age for one in backups):
+        if not any(
+            backup.state == "proven" and backup.is_usable and abs(now - backup.manifest.taken) <= age
+            for backup in backups
+        ):
             context.output.find("backup-old", severity="error", remedy="balsadm backup run", age=max_age)
 
 
@@ -288,34 +303,34 @@ def _facts(backup: Backup) -> dict[str, object]:
     }
 
 
-def _row(context: Context, one: Backup, now: datetime) -> tuple[str, ...]:
-    size = humanize_bytes(one.manifest.stored_bytes)
-    state = context.text(f"backup.state-{one.state if one.is_complete else 'incomplete'}")
+def _row(context: Context, backup: Backup, now: datetime) -> tuple[str, ...]:
+    size = humanize_bytes(backup.manifest.stored_bytes)
+    state = context.text(f"backup.state-{backup.state if backup.is_complete else 'incomplete'}")
     return (
-        one.name,
-        context.text.ago(now - one.manifest.taken),
+        backup.name,
+        context.text.ago(now - backup.manifest.taken),
         size,
-        str(one.manifest.revision),
-        "?" if one.manifest.keys is None else str(one.manifest.keys),
+        str(backup.manifest.revision),
+        "?" if backup.manifest.keys is None else str(backup.manifest.keys),
         state,
     )
 
 
 def show(context: Context) -> None:
     archive = settings.archive_of(context)
-    _, found = find_backup(context, archive, context.args[0])
-    manifest = found.manifest
-    verification = archive.target.get(f"{found.name}/{found.verdicts[-1]}") if found.verdicts else None
-    context.output.result.update(manifest.facts, name=found.name, target=archive.target.url, state=found.state)
-    context.output.result["verdicts"] = list(found.verdicts)
+    _, backup = find_backup(context, archive, context.args[0])
+    manifest = backup.manifest
+    verification = archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") if backup.verdicts else None
+    context.output.result.update(manifest.facts, name=backup.name, target=archive.target.url, state=backup.state)
+    context.output.result["verdicts"] = list(backup.verdicts)
     hidden = ("parts", "piece", "contents", "anchor", "taken_ms", "timeline")
     rows = [(name, _plain(value)) for name, value in manifest.facts.items() if name not in hidden]
     if manifest.timeline is not None:
         rows.append(("timeline", manifest.timeline.label))
     rows.append(("parts", str(len(manifest.parts))))
-    context.output.table(("field", "value"), [("backup", f"{archive.target.url.rstrip('/')}/{found.name}"), *rows])
+    context.output.table(("field", "value"), [("backup", f"{archive.target.url.rstrip('/')}/{backup.name}"), *rows])
     context.output.line()
-    context.output.say(f"backup.state-{found.state}")
+    context.output.say(f"backup.state-{backup.state}")
     if verification is not None:
         context.output.table(("field", "value"), _verdict_rows(verification))
     context.output.line()
@@ -333,7 +348,7 @@ def _verdict_rows(verdict: bytes) -> list[tuple[str, str]]:
 def _plain(value: object) -> str:
     """A manifest value as a table cell."""
     if isinstance(value, dict):
-        return ", ".join(f"{name} {_plain(one)}" for name, one in value.items()) or "-"
+        return ", ".join(f"{name} {_plain(item)}" for name, item in value.items()) or "-"
     if isinstance(value, list | tuple):
         return ", ".join(map(_plain, value)) or "-"
     return "-" if value is None else str(value).lower() if isinstance(value, bool) else str(value)
@@ -399,7 +414,9 @@ def prune(context: Context) -> None:
     expired = expired_backups(history, keep, now)
     kept = {backup.name for backup in history.backups} - {backup.name for backup in expired}
     context.output.result.update(kept=sorted(kept), removed=[backup.name for backup in expired])
-    context.output.table(("backup", "age"), [(one.name, context.text.ago(now - one.manifest.taken)) for one in expired])
+    context.output.table(
+        ("backup", "age"), [(backup.name, context.text.ago(now - backup.manifest.taken)) for backup in expired]
+    )
     if not keep.is_set:
         context.output.say("backup.keeps-all", count=len(kept))
     if context.flags.on("dry-run"):

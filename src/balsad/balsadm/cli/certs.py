@@ -30,8 +30,8 @@ def list_all(context: Context) -> None:
     now = datetime.now(UTC)
     defects = on_all(inventory.files, lambda file: file_defects(inventory, file, now))
     entries = [
-        _entry(file, certificate, found)
-        for file, found in zip(inventory.files, defects, strict=True)
+        _entry(file, certificate, findings)
+        for file, findings in zip(inventory.files, defects, strict=True)
         for certificate in (file.certificates[:1] if file.key_path else file.certificates)
     ]
     context.output.result["certificates"] = entries
@@ -45,7 +45,7 @@ def list_all(context: Context) -> None:
     context.output.table(("host", "file", "role", "cert-expires", "cert-names", "cert-problems"), rows, header=True)
     if not inventory.files and not inventory.failures:
         context.output.say("problem.no-certificates")
-    context.output.report(*(finding for found in defects for finding in found))
+    context.output.report(*(finding for findings in defects for finding in findings))
     _report_failures(context, inventory)
 
 

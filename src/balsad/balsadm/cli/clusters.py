@@ -38,7 +38,7 @@ def add(context: Context) -> None:
     name = context.args[0]
     require_valid_name(name)
     require_new_name(context, name)
-    connection = _described(context)
+    connection = _choose_connection(context)
     context.session.connection = connection
     context.session.call(
         reach(context.session.client, connection.command_timeout_s, patience_s=connection.dial_timeout_s)
@@ -55,9 +55,9 @@ def add(context: Context) -> None:
         settings["user"] = connection.user_name
     if connection.insecure_skip_tls_verify:
         settings["insecure-skip-tls-verify"] = True
-    for one in context.session.cluster_file.clusters.values():
-        if one.text("id") == settings["id"]:
-            context.output.note("cluster.same", name=one.name, path=one.path)
+    for cluster in context.session.cluster_file.clusters.values():
+        if cluster.text("id") == settings["id"]:
+            context.output.note("cluster.same", name=cluster.name, path=cluster.path)
     path = cluster_file.path_to_write(os.environ)
     is_default = not context.session.cluster_file.default
     cluster_file.add(path, name, settings, make_default=is_default)
@@ -70,20 +70,20 @@ def add(context: Context) -> None:
     context.output.say("cluster.next", name=name)
 
 
-def _described(context: Context) -> Connection:
-    """The connection by flags or environment, else to the etcd that runs here."""
+def _choose_connection(context: Context) -> Connection:
+    """The connection given by flags or the environment, otherwise one to the local etcd."""
     has_connection_flags = any(context.flags.flags[name].changed for name in _CONNECTION_FLAGS)
     if has_connection_flags or any(os.environ.get("ETCDCTL_" + name) for name in ("ENDPOINTS", "CACERT", "CERT")):
         return replace(context.session.connection, cluster=None)
-    found = find_local()
-    if not found:
+    servers = find_local()
+    if not servers:
         raise Problem("no-local-etcd", code=USAGE, name=context.args[0])
-    server = found[0]
+    server = servers[0]
     context.output.note(
         "cluster.found", name=server.name, source=server.unit or server.source, endpoints=", ".join(server.endpoints)
     )
-    if len(found) > 1:
-        context.output.note("cluster.found-more", count=len(found) - 1)
+    if len(servers) > 1:
+        context.output.note("cluster.found-more", count=len(servers) - 1)
     return Connection(endpoints=server.endpoints, cacert=server.cacert, cert=server.cert, key=server.key)
 
 
@@ -91,9 +91,9 @@ def _all_endpoints(context: Context, connection: Connection, listed: MemberListR
     """The client URLs of all members if they are reachable from this host; otherwise the given endpoints."""
     urls = [url for member in listed.members for url in member.clientURLs]
     own = listed.header.member_id
-    asked = next((list(member.clientURLs) for member in listed.members if own == member.ID), [])
+    own_urls = next((list(member.clientURLs) for member in listed.members if own == member.ID), [])
 
-    async def answers(client: Client) -> bool:
+    async def is_same_member(client: Client) -> bool:
         try:
             return (await client.maintenance.status(timeout=2.0)).header.member_id == own
         except RequestError:
@@ -101,10 +101,12 @@ def _all_endpoints(context: Context, connection: Connection, listed: MemberListR
         finally:
             await client.close()
 
-    if asked:
-        client = make_client(replace(connection, endpoints=tuple(asked)), context.session.loop, context.output.console)
+    if own_urls:
+        client = make_client(
+            replace(connection, endpoints=tuple(own_urls)), context.session.loop, context.output.console
+        )
         client.channel.token = context.session.client.channel.token
-        if context.session.call(answers(client)):
+        if context.session.call(is_same_member(client)):
             return urls
     return list(connection.endpoints)
 
@@ -122,14 +124,14 @@ def _facts(known: KnownCluster, *, is_default: bool) -> dict[str, object]:
 def list_all(context: Context) -> None:
     known = context.session.cluster_file
     context.output.result["clusters"] = [
-        _facts(one, is_default=one.name == known.default) for one in known.clusters.values()
+        _facts(cluster, is_default=cluster.name == known.default) for cluster in known.clusters.values()
     ]
     if not known.clusters:
         context.output.say("cluster.none")
     mark = context.text("column.default")
     rows = [
-        (one.name, mark if one.name == known.default else "", ", ".join(one.endpoints), one.path)
-        for one in known.clusters.values()
+        (cluster.name, mark if cluster.name == known.default else "", ", ".join(cluster.endpoints), cluster.path)
+        for cluster in known.clusters.values()
     ]
     context.output.table(("cluster", "default", "endpoints", "file"), rows)
 

@@ -30,24 +30,24 @@ def ls(context: Context) -> None:
     kind = context.args[0] if context.args else ""
     namespace = "" if context.flags.on("all-namespaces") else context.flags.text("namespace")
     with opened(context, context.flags.text("at"), kind) as state:
-        found = of_kind(context, state, kind, namespace) if kind else everything(context, state, namespace)
+        listed = of_kind(context, state, kind, namespace) if kind else everything(context, state, namespace)
         if kind and namespace:
-            found = [one for one in found if one.namespace in ("", namespace)]
-        context.output.result.update(revision=state.revision, count=len(found))
-        if not found:
+            listed = [obj for obj in listed if obj.namespace in ("", namespace)]
+        context.output.result.update(revision=state.revision, count=len(listed))
+        if not listed:
             _explain_empty_result(context, state, namespace)
     if context.output.format == "json":
         context.output.result["objects"] = [
-            {"kind": one.kind, "namespace": one.namespace, "name": one.name, "key": one.key} for one in found
+            {"kind": obj.kind, "namespace": obj.namespace, "name": obj.name, "key": obj.key} for obj in listed
         ]
-    label = _labels(found)
-    if not found:
+    label = _labels(listed)
+    if not listed:
         return
     if kind or namespace:
-        rows = [(label[one.kind, one.group], one.namespace or "-", one.name) for one in found]
+        rows = [(label[obj.kind, obj.group], obj.namespace or "-", obj.name) for obj in listed]
         context.output.table(("kind", "namespace", "name"), rows, header=True)
     else:
-        counts = Counter(label[one.kind, one.group] for one in found)
+        counts = Counter(label[obj.kind, obj.group] for obj in listed)
         context.output.table(("kind", "objects"), [(name, str(counts[name])) for name in sorted(counts)], header=True)
 
 
@@ -65,9 +65,9 @@ def _explain_empty_result(context: Context, state: State, namespace: str) -> Non
     context.output.say("k8s.none")
 
 
-def _labels(found: Sequence[Object]) -> dict[tuple[str, str], str]:
+def _labels(listed: Sequence[Object]) -> dict[tuple[str, str], str]:
     """Labels of kinds and groups: two groups may have a kind of the same name."""
-    kinds = {(one.kind, one.group) for one in found}
+    kinds = {(obj.kind, obj.group) for obj in listed}
     counts = Counter(kind for kind, _ in kinds)
     return {(kind, group): f"{kind}.{group}" if group and counts[kind] > 1 else kind for kind, group in kinds}
 
@@ -78,20 +78,20 @@ def get(context: Context) -> None:
     if output not in ("yaml", "json"):
         raise Problem("output", code=USAGE, form=output)
     with opened(context, context.flags.text("at"), kind) as state:
-        found, kv = find(context, state, kind, name)
+        obj, kv = find(context, state, kind, name)
         context.output.result.update(revision=state.revision, key=kv.key)
     stored = find_stored(kv.value)
     if stored is not None and stored.how is How.ENCRYPTED:
-        raise Problem("k8s-encrypted", kind=found.kind, name=found.name, provider=stored.provider)
+        raise Problem("k8s-encrypted", kind=obj.kind, name=obj.name, provider=stored.provider)
     try:
-        whole = decode(kv.value, revision=kv.mod_revision, managed_fields=context.flags.on("show-managed-fields"))
+        decoded = decode(kv.value, revision=kv.mod_revision, managed_fields=context.flags.on("show-managed-fields"))
     except UnreadableValueError as error:
         raise Problem(
-            "k8s-value", kind=found.kind, name=name, key=shown(kv.key), quoted=quote(kv.key), reason=str(error)
+            "k8s-value", kind=obj.kind, name=name, key=shown(kv.key), quoted=quote(kv.key), reason=str(error)
         ) from error
-    context.output.result["object"] = whole
+    context.output.result["object"] = decoded
     context.output.line(
-        (to_yaml(whole) if output == "yaml" else json.dumps(whole, indent=4, ensure_ascii=False)).rstrip("\n")
+        (to_yaml(decoded) if output == "yaml" else json.dumps(decoded, indent=4, ensure_ascii=False)).rstrip("\n")
     )
 
 
@@ -159,24 +159,24 @@ def of_kind(context: Context, state: State, kind: str, namespace: str = "") -> l
     """
     root = root_of(context)
     directory = likely_directory(kind)
-    found = _in_directory(context, state, directory, namespace) if directory else []
-    if found:
-        return found
+    listed = _in_directory(context, state, directory, namespace) if directory else []
+    if listed:
+        return listed
     custom: dict[str, list[str]] = {}
     with ignored(*_NO_READ) if directory else needs(below(root, DEFINITIONS), to_find=kind):
         custom = context.session.call(custom_kinds(state, root))
     for plural, _, group in (resource.partition(".") for resource in custom.get(kind.lower(), ())):
-        found += _in_directory(context, state, f"{group}/{plural}", namespace)
-    if found or kind.lower() in custom or is_own(kind):
-        return found
+        listed += _in_directory(context, state, f"{group}/{plural}", namespace)
+    if listed or kind.lower() in custom or is_own(kind):
+        return listed
     with ignored(*_NO_READ):
-        found = context.session.call(objects(state, root=root, kind=kind))  # their definition may be gone
-    if not found:
+        listed = context.session.call(objects(state, root=root, kind=kind))  # their definition may be gone
+    if not listed:
         near = nearest(kind, custom)
         raise Problem(
             "k8s-kind-near" if near else "k8s-kind", code=USAGE, kind=kind, **({"near": near} if near else {})
         )
-    return found
+    return listed
 
 
 def _in_directory(context: Context, state: State, directory: str, namespace: str) -> list[Object]:
@@ -188,9 +188,9 @@ def _in_directory(context: Context, state: State, directory: str, namespace: str
     root = root_of(context)
     if namespace:
         with needs(below(root, directory, context.flags.text("namespace"))):
-            found = context.session.call(in_directory(state, directory, root=root, namespace=namespace))
-        if found:
-            return found
+            listed = context.session.call(in_directory(state, directory, root=root, namespace=namespace))
+        if listed:
+            return listed
         with ignored(*_NO_READ):
             return context.session.call(in_directory(state, directory, root=root))
         return []
@@ -210,18 +210,18 @@ def find(context: Context, state: State, kind: str, name: str) -> tuple[Object, 
     """An object by its kind and name, in the namespace of -n or in none. Raises Problem."""
     namespace = context.flags.text("namespace") or _NAMESPACE
     listed = of_kind(context, state, kind, namespace)
-    everywhere = [one for one in listed if one.name == name]
-    if not everywhere and any(one.namespace == namespace for one in listed):
+    everywhere = [obj for obj in listed if obj.name == name]
+    if not everywhere and any(obj.namespace == namespace for obj in listed):
         with ignored(*_NO_READ):
-            everywhere = [one for one in of_kind(context, state, kind) if one.name == name]
-    found = [one for one in everywhere if one.namespace in ("", namespace)]
-    if not found:
+            everywhere = [obj for obj in of_kind(context, state, kind) if obj.name == name]
+    matches = [obj for obj in everywhere if obj.namespace in ("", namespace)]
+    if not matches:
         if everywhere:
-            spaces = sorted({one.namespace for one in everywhere})
+            spaces = sorted({obj.namespace for obj in everywhere})
             others = ", ".join(spaces[:_SHOWN]) + ", ..." * (len(spaces) > _SHOWN)
             raise Problem("k8s-namespace", code=USAGE, kind=kind, name=name, namespace=namespace, others=others)
         raise Problem("k8s-no-object", code=FAILED, kind=kind, quoted=quote(kind), name=name, revision=state.revision)
-    if len(found) > 1:
-        groups = ", ".join(sorted(shown(one.key) for one in found))
+    if len(matches) > 1:
+        groups = ", ".join(sorted(shown(obj.key) for obj in matches))
         raise Problem("k8s-several", code=USAGE, kind=kind, name=name, keys=groups)
-    return found[0], context.session.call(state.load([found[0].key]))[found[0].key]
+    return matches[0], context.session.call(state.load([matches[0].key]))[matches[0].key]

@@ -59,7 +59,7 @@ class Chosen:
 
     @property
     def all(self) -> list[Object]:
-        return [one for one in (*self.inside, self.about) if one.key in self.kvs]
+        return [obj for obj in (*self.inside, self.about) if obj.key in self.kvs]
 
 
 def delete(context: Context) -> None:
@@ -69,23 +69,23 @@ def delete(context: Context) -> None:
         state = context.session.call(LiveState.at(context.session.client, about))
     chosen = _choose(context, state)
     _show(context, chosen)
-    only_free = context.flags.on("finalizers-only")
-    everything = [chosen.kvs[one.key] for one in chosen.all]
-    touched = [kv for kv in everything if _has_foreign_finalizers(kv)] if only_free else everything
-    closed = sum(1 for kv in everything if not _is_readable(kv))
-    if only_free and closed:
-        context.output.find("closed-values", severity="info", count=closed)
+    finalizers_only = context.flags.on("finalizers-only")
+    everything = [chosen.kvs[obj.key] for obj in chosen.all]
+    touched = [kv for kv in everything if _has_foreign_finalizers(kv)] if finalizers_only else everything
+    unreadable_count = sum(1 for kv in everything if not _is_readable(kv))
+    if finalizers_only and unreadable_count:
+        context.output.find("closed-values", severity="info", count=unreadable_count)
     if not touched:
-        is_terminating = chosen.folder and "deletionTimestamp" in _metadata_of(chosen.kvs.get(chosen.about.key))
+        is_terminating = chosen.folder and "deletionTimestamp" in _read_metadata(chosen.kvs.get(chosen.about.key))
         context.output.say("k8s.own-finalizer" if is_terminating else "k8s.no-finalizers")
         return
-    change = _free if only_free else lambda kv: delete_request(kv.key)
+    change = _free if finalizers_only else lambda kv: delete_request(kv.key)
     deleted = {kv.key for kv in touched if isinstance(change(kv), DeleteRangeRequest)}
     plan = [context.text("k8s.step-copy", count=len(touched))]
     if len(deleted) < len(touched):
         plan.append(context.text("k8s.step-finalizers", count=len(touched) - len(deleted)))
     if deleted:
-        plan.append(context.text("k8s.step-waited" if only_free else "k8s.step-delete", count=len(deleted)))
+        plan.append(context.text("k8s.step-waited" if finalizers_only else "k8s.step-delete", count=len(deleted)))
     context.confirm(plan)
 
     facts = {"cluster": context.session.connection.title, "revision": state.revision, "about": shown(chosen.about.key)}
@@ -94,14 +94,14 @@ def delete(context: Context) -> None:
     with needs(common_directory([kv.key for kv in touched]), writes=True):
         conflicts = _write(context, touched, change)
     _report_conflicts(context, "changed-meanwhile", sorted(conflicts))
-    if only_free:
+    if finalizers_only:
         context.output.result["freed"] = len(touched) - len(conflicts)
         context.output.say("k8s.freed", count=len(touched) - len(conflicts))
     context.output.result["deleted"] = len(deleted - conflicts)
     if deleted:
         context.output.say("k8s.deleted", count=len(deleted - conflicts))
     context.output.say("rollback.undo", command=context.session.for_this_cluster(f"balsadm k8s undo {copy}"))
-    if not only_free and chosen.folder:
+    if not finalizers_only and chosen.folder:
         _report_new_objects(context, chosen)
 
 
@@ -126,7 +126,7 @@ def _choose(context: Context, state: State) -> Chosen:
             raise
         # Objects may outlive their namespace if a controller created them during its deletion.
         about = Object(f"{root_of(context)}/{directory}/{name}".encode(), _NAMESPACE, "", name)
-    return Chosen(about, directory, inside, context.session.call(state.load([one.key for one in (*inside, about)])))
+    return Chosen(about, directory, inside, context.session.call(state.load([obj.key for obj in (*inside, about)])))
 
 
 def _inside(context: Context, state: State, directory: str, name: str) -> list[Object]:
@@ -144,9 +144,9 @@ def _inside(context: Context, state: State, directory: str, name: str) -> list[O
 def _report_new_objects(context: Context, chosen: Chosen) -> None:
     """Report the objects that were created in a namespace during its deletion."""
     state = context.session.call(LiveState.at(context.session.client, below(root_of(context))))
-    known = {one.key for one in chosen.inside}
-    found = _inside(context, state, chosen.folder, chosen.about.name)
-    _report_conflicts(context, "made-meanwhile", [one.key for one in found if one.key not in known])
+    known = {obj.key for obj in chosen.inside}
+    remaining = _inside(context, state, chosen.folder, chosen.about.name)
+    _report_conflicts(context, "made-meanwhile", [obj.key for obj in remaining if obj.key not in known])
 
 
 def _write(
@@ -195,7 +195,7 @@ def _freed(value: bytes) -> bytes:
 
 def _waits_only_for_finalizers(kv: KeyValue) -> bool:
     """Whether an object is being deleted and only its finalizers keep it: no kubelet, no contents."""
-    metadata = _metadata_of(kv)
+    metadata = _read_metadata(kv)
     is_over = bool(metadata.get("deletionTimestamp")) and not metadata.get("deletionGracePeriodSeconds")
     stored = read_stored(kv.value)
     return is_over and (stored.api_version, stored.kind) != ("v1", _NAMESPACE)
@@ -222,19 +222,19 @@ def _is_readable(kv: KeyValue) -> bool:
 def _show(context: Context, chosen: Chosen) -> None:
     about = chosen.about
     context.output.result.update(kind=about.kind, namespace=about.namespace, name=about.name, inside=len(chosen.inside))
-    since = _metadata_of(chosen.kvs.get(about.key)).get("deletionTimestamp")
+    since = _read_metadata(chosen.kvs.get(about.key)).get("deletionTimestamp")
     if since:
         context.output.say("k8s.terminating", kind=about.kind, name=about.name, since=since)
         context.output.result["waits_for"] = obstacles = _obstacles(chosen.kvs[about.key])
         for message in obstacles:
             context.output.say("k8s.obstacle", message=message)
     if chosen.folder:
-        of = "k8s.inside" if chosen.folder == _NAMESPACES else "k8s.defined"
-        context.output.say(of, name=about.name, count=len(chosen.inside))
+        text_id = "k8s.inside" if chosen.folder == _NAMESPACES else "k8s.defined"
+        context.output.say(text_id, name=about.name, count=len(chosen.inside))
     holders = {key: names for key, kv in chosen.kvs.items() if (names := _finalizers(kv))}
     waits = {key: context.text("k8s.waits", finalizers=", ".join(names)) for key, names in holders.items()}
     rows = [
-        (one.kind, one.name, waits.get(one.key, "")) for one in sorted(chosen.all, key=lambda one: one.key not in waits)
+        (obj.kind, obj.name, waits.get(obj.key, "")) for obj in sorted(chosen.all, key=lambda obj: obj.key not in waits)
     ]
     context.output.table(("kind", "name", "state"), rows[:_SHOWN])
     if len(rows) > _SHOWN:
@@ -249,13 +249,13 @@ def _obstacles(kv: KeyValue) -> list[str]:
     except UnreadableValueError:
         return []
     return [
-        str(one.get("message"))
-        for one in conditions
-        if one.get("status") == "True" and str(one.get("type")).startswith(("Namespace", "Terminating"))
+        str(condition.get("message"))
+        for condition in conditions
+        if condition.get("status") == "True" and str(condition.get("type")).startswith(("Namespace", "Terminating"))
     ]
 
 
-def _metadata_of(kv: KeyValue | None) -> dict[str, Any]:
+def _read_metadata(kv: KeyValue | None) -> dict[str, Any]:
     try:
         return decode_metadata(kv.value) if kv else {}
     except UnreadableValueError:
@@ -265,12 +265,12 @@ def _metadata_of(kv: KeyValue | None) -> dict[str, Any]:
 def _report_conflicts(context: Context, finding: str, keys: Sequence[bytes]) -> None:
     reported = context.output.result.get("changed_meanwhile")
     context.output.result["changed_meanwhile"] = [*(reported if isinstance(reported, list) else ()), *keys]
-    named_ones = keys if context.output.format == "json" else keys[:_SHOWN]
-    for key in named_ones:
+    listed_keys = keys if context.output.format == "json" else keys[:_SHOWN]
+    for key in listed_keys:
         context.output.find(finding, about=shown(key))
         context.output.code = PARTLY
-    if len(keys) > len(named_ones):
-        context.output.say("restore.more", count=len(keys) - len(named_ones))
+    if len(keys) > len(listed_keys):
+        context.output.say("restore.more", count=len(keys) - len(listed_keys))
 
 
 # ---- undo
@@ -282,7 +282,7 @@ def undo(context: Context) -> None:
         copy = read_copy(os.environ, context.args[0])
         context.session.check_cluster()
         context.output.result["copy"] = context.args[0]
-        _put_back(context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("about")))
+        _restore_objects(context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("about")))
         return
     when = context.flags.text("at")
     if not when:
@@ -290,20 +290,20 @@ def undo(context: Context) -> None:
     context.session.check_cluster()
     with opened(context, when, _read_kind(context.args[0])) as old:
         chosen = _choose(context, old)
-        _put_back(context, old, [one.key for one in chosen.all], shown(chosen.about.key))
+        _restore_objects(context, old, [obj.key for obj in chosen.all], shown(chosen.about.key))
 
 
-def _put_back(context: Context, old: State, keys: Sequence[bytes], about: str) -> None:
+def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about: str) -> None:
     """Restore missing objects; those that were changed or recreated meanwhile are left unchanged."""
     if isinstance(old, FileState):
         old.verify()
-    place = common_directory(keys)
+    prefix = common_directory(keys)
     leases = context.session.call(live_leases(context.session.client))
-    with needs(place):
+    with needs(prefix):
         now = context.session.call(LiveState.at(context.session.client, keys[0]))
-        found = differences(old, now, sorted(keys))
+        changes = differences(old, now, sorted(keys))
         plan = context.session.call(
-            plan_rollback(found, without_lease=context.flags.on("without-lease"), leases=leases)
+            plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases)
         )
     context.output.result.update(missing=len(plan.missing), leased=len(plan.leased))
     lost = _only_terminating(context, now, plan.changed)
@@ -315,11 +315,11 @@ def _put_back(context: Context, old: State, keys: Sequence[bytes], about: str) -
     if not steps:
         context.output.say("restore.nothing")
         return
-    going = sum(1 for step in steps if _metadata_of(_object(step)).get("deletionTimestamp"))
-    if going:
-        context.output.find("goes-again", severity="info", count=going)
+    terminating_count = sum(1 for step in steps if _read_metadata(_object(step)).get("deletionTimestamp"))
+    if terminating_count:
+        context.output.find("goes-again", severity="info", count=terminating_count)
     context.confirm([context.text("restore.step-put", count=len(steps))])
-    with needs(place, writes=True):
+    with needs(prefix, writes=True):
         conflicts = context.session.call(write_steps(context.session.client, steps))
     _report_conflicts(context, "there-again", conflicts)
     context.output.say("k8s.undone", count=len(steps) - len(conflicts))
@@ -328,13 +328,13 @@ def _put_back(context: Context, old: State, keys: Sequence[bytes], about: str) -
 def _only_terminating(context: Context, now: LiveState, changed: Sequence[Step]) -> list[Step]:
     """The changed objects that only lost their finalizers, or are being deleted and were not then."""
     kvs = context.session.call(now.load([step.key for step in changed]))
-    found = []
+    steps = []
     for step in changed:
         old, new = _object(step), kvs[step.key]
-        is_terminating = "deletionTimestamp" in _metadata_of(new) and "deletionTimestamp" not in _metadata_of(old)
+        is_terminating = "deletionTimestamp" in _read_metadata(new) and "deletionTimestamp" not in _read_metadata(old)
         if is_terminating or _is_freed(old.value, new.value):
-            found.append(step)
-    return found
+            steps.append(step)
+    return steps
 
 
 def _is_freed(old: bytes, new: bytes) -> bool:

@@ -48,20 +48,20 @@ def member(context: Context) -> None:
     runner.resume_if_interrupted(context)
     context.session.check_cluster()
     cluster = runner.cluster_client(context)
-    peer_url, folder = context.flags.text("peer-url"), context.flags.text("print")
+    peer_url, script_dir = context.flags.text("peer-url"), context.flags.text("print")
     if peer_url and not is_peer_url(peer_url):
         raise Problem("peer-url", code=USAGE, text=peer_url)
-    seen = context.session.look()
-    zombies = find_zombies(seen, context.session.noted)
-    named = [one for one in seen if context.args[0] in (one.member.name, f"{one.member.ID:x}")]
-    if zombie := next((one for one in named if one in zombies), None):
+    members = context.session.look()
+    zombies = find_zombies(members, context.session.noted)
+    named = [peer for peer in members if context.args[0] in (peer.member.name, f"{peer.member.ID:x}")]
+    if zombie := next((peer for peer in named if peer in zombies), None):
         raise Problem("zombie-member", code=REFUSED, name=zombie.name, member_id=f"{zombie.member.ID:x}")
-    old, others = find_member(seen, context.args[0], peer_url)
+    old, others = find_member(members, context.args[0], peer_url)
     if old.status is None and old.member.ID:
         refuse_expired_certificates(context, cluster.client, [old])
-        report_hidden(context, seen)
+        report_hidden(context, members)
     with runner.prepared(context) as journal:
-        find = noted_host if folder else find_host  # the script in `folder` looks for itself
+        find = noted_host if script_dir else find_host  # the printed script inspects the host itself
         host = find(
             old.name,
             [peer_url] if peer_url else old.member.peerURLs,
@@ -69,9 +69,9 @@ def member(context: Context) -> None:
         )
         refuse_host_of_another(host, old, others)
         runner.report_data_dir(context, host)
-        db_bytes = max((one.status.dbSize for one in others if one.status is not None), default=0)
+        db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
         require_space(journal.folder, 4 * db_bytes)  # the backup, the seed, its data dir and its archive
-        if not folder:
+        if not script_dir:
             HostWork(host, journal.stamp).require_space(db_bytes)
         plan = MemberPlan(
             member=old.name,
@@ -79,7 +79,7 @@ def member(context: Context) -> None:
             is_learner=old.member.isLearner or not old.member.ID,
             host=host,
             stamp=journal.stamp,
-            print=os.path.abspath(folder) if folder else "",
+            print=os.path.abspath(script_dir) if script_dir else "",
             old_hosts=_old_hosts(context, others),
         )
         _report_member(context, old, others, host)
@@ -95,18 +95,20 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
             context.output.say("member.startable", command=host.start_command)
     else:
         context.output.say("member.answers", name=old.name)
-    context.output.say("member.others", alive=", ".join(one.name for one in others if one.status is not None))
+    context.output.say("member.others", alive=", ".join(other.name for other in others if other.status is not None))
 
 
 def _old_hosts(context: Context, members: Sequence[MemberStatus]) -> tuple[MemberHost, ...]:
     """Hosts of members whose snapshots lack what only their logs have. Raises Problem with --print."""
-    found = []
-    for one in members:
-        if version := old_version(one):
+    hosts = []
+    for peer in members:
+        if version := old_version(peer):
             if context.flags.text("print"):
-                raise Problem("too-old-to-replace", code=REFUSED, name=one.name, version=version)
-            found.append(find_host(one.name, one.member.peerURLs, context.session.connection.host_settings(one.name)))
-    return tuple(found)
+                raise Problem("too-old-to-replace", code=REFUSED, name=peer.name, version=version)
+            hosts.append(
+                find_host(peer.name, peer.member.peerURLs, context.session.connection.host_settings(peer.name))
+            )
+    return tuple(hosts)
 
 
 # ---- recover quorum, recover reset
@@ -181,16 +183,16 @@ def _kept(context: Context) -> int:
 
 
 def _show_shares(context: Context, path: str) -> None:
-    found = shares(path)
-    total, left = sum(share.size for share in found), sum(share.size_left for share in found)
+    prefix_shares = shares(path)
+    total, left = sum(share.size for share in prefix_shares), sum(share.size_left for share in prefix_shares)
     context.output.result["shares"] = [
         {"prefix": share.prefix, "bytes": share.size, "revisions": share.revisions, "keys": len(share.latest)}
-        for share in found[:_SHARES_SHOWN]
+        for share in prefix_shares[:_SHARES_SHOWN]
     ]
     rows = [
         (share.prefix.decode(errors="backslashreplace") or "-", humanize_bytes(share.size))
         + (str(share.revisions), str(len(share.latest)))
-        for share in found[:_SHARES_SHOWN]
+        for share in prefix_shares[:_SHARES_SHOWN]
     ]
     context.output.table(("prefix", "bytes", "revisions", "keys"), rows, header=True)
     context.output.say("space.left", total=humanize_bytes(total), left=humanize_bytes(left))
@@ -200,11 +202,11 @@ def _show_shares(context: Context, path: str) -> None:
 
 
 def resume(context: Context) -> None:
-    folder = state_dir(os.environ, "repairs")
-    if known := unfinished(folder, context.session.connection.title):
+    directory = state_dir(os.environ, "repairs")
+    if known := unfinished(directory, context.session.connection.title):
         runner.resume(context, known[0])
         return
-    others = sorted({one.cluster for one in unfinished(folder)})
+    others = sorted({journal.cluster for journal in unfinished(directory)})
     if others:
         raise Problem("repair-of-another", code=USAGE, name=context.session.connection.title, known=", ".join(others))
     context.output.say("recover.none")
@@ -220,27 +222,37 @@ def clean(context: Context) -> None:
     age = context.flags.text("older-than")
     keep = timedelta(seconds=0 if age == "0s" else parse_duration(age))
     context.session.check_cluster()
-    found = of_journals(repairs, context.session.connection.title)
-    found += [one for each in on_all(context.session.look(), lambda seen: _leftovers(context, seen)) for one in each]
-    old = [one for one in found if now - one.at >= keep]
-    context.output.result["leftovers"] = [
-        {"host": one.place, "path": one.path, "bytes": one.size, "is_old": one in old} for one in found
+    leftovers = of_journals(repairs, context.session.connection.title)
+    leftovers += [
+        leftover
+        for per_member in on_all(context.session.look(), lambda seen: _leftovers(context, seen))
+        for leftover in per_member
     ]
-    if not found:
+    old = [leftover for leftover in leftovers if now - leftover.at >= keep]
+    context.output.result["leftovers"] = [
+        {"host": leftover.place, "path": leftover.path, "bytes": leftover.size, "is_old": leftover in old}
+        for leftover in leftovers
+    ]
+    if not leftovers:
         context.output.say("clean.nothing", name=context.session.connection.title)
         return
     rows = [
-        (one.place, one.path, humanize_bytes(one.size), "" if one in old else context.text("clean.stays"))
-        for one in found
+        (
+            leftover.place,
+            leftover.path,
+            humanize_bytes(leftover.size),
+            "" if leftover in old else context.text("clean.stays"),
+        )
+        for leftover in leftovers
     ]
     context.output.table(("host", "file", "bytes", "state"), rows, header=True)
-    total = humanize_bytes(sum(one.size for one in old))
+    total = humanize_bytes(sum(leftover.size for leftover in old))
     if not old:
         context.output.say("clean.all-new", age=age)
         return
     context.confirm([context.text("step.clean", count=len(old), size=total)])
-    for one in old:
-        one.remove()
+    for leftover in old:
+        leftover.remove()
     context.output.say("clean.done", size=total)
 
 

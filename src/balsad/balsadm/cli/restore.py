@@ -61,10 +61,12 @@ def _restore(context: Context) -> None:
 
 
 def _to_dir(context: Context, path: str) -> None:
-    """A data dir for one member, to look into or to start from."""
+    """Create a data dir for one member, which can be inspected or started."""
     data_dir = os.path.abspath(context.flags.text("to-dir"))
     name = context.flags.text("name") or "default"
-    members = {one.name: one.peer_urls for one in members_flag(context).members} or {name: ("http://localhost:2380",)}
+    members = {member.name: member.peer_urls for member in members_flag(context).members} or {
+        name: ("http://localhost:2380",)
+    }
     if name not in members:
         raise Problem("name-not-in-members", code=USAGE, name=name, known=", ".join(members))
     if os.path.isdir(data_dir) and os.listdir(data_dir):
@@ -74,10 +76,10 @@ def _to_dir(context: Context, path: str) -> None:
     verify_source(path, str(context.output.result.get("backup", path)))
     require_space(data_dir, os.path.getsize(path))
     try:
-        done = snapshot_restore(restore_options(path, name, members, data_dir))
+        restored = snapshot_restore(restore_options(path, name, members, data_dir))
     except OpsError as error:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error
-    revision = max(1, done.revision)  # A database without keys has no rows, but its member starts at revision 1.
+    revision = max(1, restored.revision)  # A database without keys has no rows, but its member starts at revision 1.
     context.output.result.update(path=data_dir, revision=revision, name=name)
     context.output.say("restore.to-dir", path=data_dir, revision=revision)
     context.output.line(

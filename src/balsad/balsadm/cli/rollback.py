@@ -66,8 +66,8 @@ def put_back(
     name = keys if isinstance(keys, bytes) else keys[0]
     now = context.session.call(LiveState.at(context.session.client, name))
     leases = context.session.call(live_leases(context.session.client))
-    found = differences(old, now, keys)
-    plan = context.session.call(plan_rollback(found, without_lease=context.flags.on("without-lease"), leases=leases))
+    changes = differences(old, now, keys)
+    plan = context.session.call(plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases))
     _show(context, plan, name, delete_added)
     steps = plan.steps if delete_added else plan.puts
     context.output.result["changed_meanwhile"] = []

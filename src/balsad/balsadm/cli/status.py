@@ -135,9 +135,9 @@ def _show_backups(context: Context, report: Report) -> None:
         health = backup_health(
             context, max((member.revision for member in report.members if member.is_alive), default=0)
         )
-        if (found := health.last_verified) is not None:
-            context.output.result["last_proven_backup"] = found.manifest.facts["taken"]
-            context.output.say("status.last-backup", age=context.text.ago(datetime.now(UTC) - found.manifest.taken))
+        if (backup := health.last_verified) is not None:
+            context.output.result["last_proven_backup"] = backup.manifest.facts["taken"]
+            context.output.say("status.last-backup", age=context.text.ago(datetime.now(UTC) - backup.manifest.taken))
         if note := range_note(health):
             context.output.result["changes"] = [range_fields(health)]
             context.output.say(note.text_id, **note.facts)

@@ -40,10 +40,10 @@ class Table:
         self._known: dict[int, tuple[Field, ...]] = {}
 
     def message(self, at: int) -> tuple[Field, ...]:
-        found = self._known.get(at)
-        if found is None:
-            found = self._known[at] = tuple(Field(*field) for field in self._types[at])
-        return found
+        fields = self._known.get(at)
+        if fields is None:
+            fields = self._known[at] = tuple(Field(*field) for field in self._types[at])
+        return fields
 
 
 @cache

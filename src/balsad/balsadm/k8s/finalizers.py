@@ -28,7 +28,7 @@ def finalizers_of(value: bytes, *, and_spec: bool = True) -> list[str]:
     value = decompress(value)
     stored = read_plain(value)
     if stored.how is How.JSON:
-        return [str(one) for one in _json_lists(read_json(value), _is_namespace(stored, and_spec))]
+        return [str(name) for name in _json_lists(read_json(value), _is_namespace(stored, and_spec))]
     if stored.how is not How.PROTOBUF:
         return []
     try:
@@ -72,10 +72,10 @@ def _paths(is_namespace: bool) -> tuple[tuple[int, ...], ...]:
 
 
 def _find(data: bytes, path: tuple[int, ...]) -> list[str]:
-    found = [field for number, field in fields(data, 0, len(data)) if number == path[0] and isinstance(field, bytes)]
+    values = [field for number, field in fields(data, 0, len(data)) if number == path[0] and isinstance(field, bytes)]
     if len(path) == 1:
-        return [name.decode() for name in found]
-    return [name for inner in found for name in _find(inner, path[1:])]
+        return [name.decode() for name in values]
+    return [name for inner in values for name in _find(inner, path[1:])]
 
 
 def _cut(data: bytes, path: tuple[int, ...]) -> bytes:
@@ -94,9 +94,9 @@ def _cut(data: bytes, path: tuple[int, ...]) -> bytes:
     return b"".join(parts)
 
 
-def _json_lists(whole: dict[str, Any], is_namespace: bool) -> list[Any]:
-    places = [whole.get("metadata"), whole.get("spec") if is_namespace else None]
-    return [one for place in places if isinstance(place, dict) for one in place.get("finalizers") or []]
+def _json_lists(document: dict[str, Any], is_namespace: bool) -> list[Any]:
+    places = [document.get("metadata"), document.get("spec") if is_namespace else None]
+    return [name for place in places if isinstance(place, dict) for name in place.get("finalizers") or []]
 
 
 def _cut_json(value: bytes, is_namespace: bool) -> bytes:
@@ -108,7 +108,7 @@ def _cut_json(value: bytes, is_namespace: bool) -> bytes:
 
 def _without_member(text: str, path: tuple[str, str]) -> str:
     """JSON text without one member of a member; all other text is unchanged."""
-    outer = next((one for one in _members(text, 0) if one[0] == path[0]), None)
+    outer = next((member for member in _members(text, 0) if member[0] == path[0]), None)
     if outer is None or text[outer[2]] != "{":
         return text
     members = _members(text, outer[2])
@@ -124,22 +124,22 @@ def _without_member(text: str, path: tuple[str, str]) -> str:
 
 
 def _members(text: str, at: int) -> list[tuple[str, int, int, int]]:
-    """Name, place, place of the value and end of each member of the object that begins at `at`; the JSON is sound."""
+    """The name, start, value start and end of each member of the object at offset `at`. The JSON must be valid."""
     decoder = json.JSONDecoder()
-    found: list[tuple[str, int, int, int]] = []
-    at = _after_blanks(text, text.index("{", at) + 1)
+    members: list[tuple[str, int, int, int]] = []
+    at = _skip_whitespace(text, text.index("{", at) + 1)
     while text[at] != "}":
         name, colon = decoder.raw_decode(text, at)
-        value = _after_blanks(text, text.index(":", colon) + 1)
+        value = _skip_whitespace(text, text.index(":", colon) + 1)
         end = decoder.raw_decode(text, value)[1]
-        found.append((name, at, value, end))
-        at = _after_blanks(text, end)
+        members.append((name, at, value, end))
+        at = _skip_whitespace(text, end)
         if text[at] == ",":
-            at = _after_blanks(text, at + 1)
-    return found
+            at = _skip_whitespace(text, at + 1)
+    return members
 
 
-def _after_blanks(text: str, at: int) -> int:
+def _skip_whitespace(text: str, at: int) -> int:
     while text[at] in " \t\r\n":
         at += 1
     return at

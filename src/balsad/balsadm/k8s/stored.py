@@ -94,18 +94,18 @@ def _read_unknown(value: bytes) -> Stored:
 
 
 def fields(data: bytes, at: int, end: int) -> list[tuple[int, int | bytes]]:
-    """The fields of a message in order: numbers, varints as they are, all else as its bytes. Raises: WireError."""
-    found: list[tuple[int, int | bytes]] = []
+    """The (number, value) pairs of a message in order: varints as integers, the rest as bytes. Raises: WireError."""
+    parsed: list[tuple[int, int | bytes]] = []
     while at < end:
         tag, start = read_uvarint(data, at)
         if tag & 7 == 0:
             number, at = read_uvarint(data, start)
-            found.append((tag >> 3, number))
+            parsed.append((tag >> 3, number))
             continue
         at = skip_field(data, start, tag)
         if tag & 7 == 2:
             start = read_uvarint(data, start)[1]
-        found.append((tag >> 3, data[start:at]))
+        parsed.append((tag >> 3, data[start:at]))
     if at > end:
         raise WireError("unexpected end of message")
-    return found
+    return parsed

@@ -60,7 +60,7 @@ def decode_metadata(value: bytes) -> dict[str, Any]:
     stored = read_stored(value)
     if stored.how is How.JSON:
         metadata = read_json(stored.body).get("metadata")
-        return {name: one for name, one in metadata.items() if name != _MANAGED} if isinstance(metadata, dict) else {}
+        return {name: item for name, item in metadata.items() if name != _MANAGED} if isinstance(metadata, dict) else {}
     if stored.how is not How.PROTOBUF:
         raise UnreadableValueError(f"it is {stored.how.value}")
     # All kinds have the same type of metadata in the same field.
@@ -76,29 +76,29 @@ def _message(data: bytes, at: int, depth: int, *, without: str = "") -> dict[str
     """The fields of message `at`. Raises: WireError."""
     if depth > _DEPTH_MAX:
         raise WireError("messages within messages")
-    found: dict[int, list[Raw]] = {}
+    raw_fields: dict[int, list[Raw]] = {}
     for number, raw in fields(data, 0, len(data)):
-        found.setdefault(number, []).append(raw)
+        raw_fields.setdefault(number, []).append(raw)
     out: dict[str, Any] = {}
     for field in table().message(at):
         if without and field.name == without:
             continue
-        value = _value(field.shape, found.get(field.number, []), depth)
+        value = _value(field.shape, raw_fields.get(field.number, []), depth)
         if not field.name:
             out.update(value or {})
-        elif not _is_left_out(field, value, found):
+        elif not _is_left_out(field, value, raw_fields):
             out[field.name] = value
     return out
 
 
-def _is_left_out(field: Field, value: Any, found: dict[int, list[Raw]]) -> bool:
+def _is_left_out(field: Field, value: Any, raw_fields: dict[int, list[Raw]]) -> bool:
     if not field.left:
         return False
     if field.shape[0] == "*":
         return value is None
     if field.shape[0] == "m" or field.shape.startswith(("!quantity", "!int-or-string")):
         # Go never takes a struct for empty.
-        return field.left == "zero" and not any(found.get(field.number, []))
+        return field.left == "zero" and not any(raw_fields.get(field.number, []))
     if field.shape == "!time" or field.shape == "!microtime":
         return field.left == "zero" and value is None
     return value is None or value is False or value in ("", 0) or (isinstance(value, list | dict) and not value)
@@ -121,7 +121,7 @@ def _value(shape: str, raws: list[Raw], depth: int) -> Any:
     if kind == "m":
         return _message(b"".join(map(_bytes, raws)), int(inner), depth + 1)
     if kind == "!":
-        return _by_hand(inner, b"".join(map(_bytes, raws)), depth)
+        return _special_type(inner, b"".join(map(_bytes, raws)), depth)
     if kind == "s":
         return "" if last is None else _text(last)
     if kind == "y":
@@ -161,24 +161,26 @@ def _text(raw: Raw) -> str:
     return _bytes(raw).decode()
 
 
-def _by_hand(shape: str, data: bytes, depth: int) -> Any:
+def _special_type(shape: str, data: bytes, depth: int) -> Any:
     """The JSON of types that have a special form."""
     name, _, at = shape.partition(" ")
-    found = dict(fields(data, 0, len(data)))
+    raw_fields = dict(fields(data, 0, len(data)))
     if name in ("time", "microtime"):
-        return _time(found, "microseconds" if name == "microtime" else "seconds")
+        return _time(raw_fields, "microseconds" if name == "microtime" else "seconds")
     if name == "quantity":
-        return _text(found.get(1, b"")) or "0"
+        return _text(raw_fields.get(1, b"")) or "0"
     if name == "int-or-string":
-        number = found.get(2, 0)
-        return _text(found.get(3, b"")) if found.get(1) else to_int64(number if isinstance(number, int) else 0)
+        number = raw_fields.get(2, 0)
+        return (
+            _text(raw_fields.get(3, b"")) if raw_fields.get(1) else to_int64(number if isinstance(number, int) else 0)
+        )
     if name == "json":
-        raw = _bytes(found.get(1, b""))
+        raw = _bytes(raw_fields.get(1, b""))
         return read_json(raw) if raw else None
     if name == "duration":
-        nanoseconds = found.get(1, 0)
+        nanoseconds = raw_fields.get(1, 0)
         return f"{to_int64(nanoseconds) / 1e9:g}s" if isinstance(nanoseconds, int) else None
-    # What a schema may be besides: a list of them, of strings, or a bool.
+    # In place of a schema, there may be a list of schemas, a list of strings, or a bool.
     parts = _message(data, int(at), depth + 1)
     if name == "schema-or-bool":
         return parts["Schema"] if parts["Schema"] is not None else parts["Allows"]
@@ -186,8 +188,8 @@ def _by_hand(shape: str, data: bytes, depth: int) -> Any:
     return other or parts["Schema"]
 
 
-def _time(found: dict[int, Raw], precision: str) -> str | None:
-    seconds, nanoseconds = found.get(1, 0), found.get(2, 0)
+def _time(raw_fields: dict[int, Raw], precision: str) -> str | None:
+    seconds, nanoseconds = raw_fields.get(1, 0), raw_fields.get(2, 0)
     if not isinstance(seconds, int) or not isinstance(nanoseconds, int):
         raise WireError("a time is written as text")
     if not seconds and not nanoseconds:

@@ -113,17 +113,17 @@ def _style(text: str) -> str | None:
     return '"' if looks_else else None
 
 
-def _compare(one: str, other: str) -> int:
+def _compare(key: str, other: str) -> int:
     """The order of keys as in Go's YAML: letters after other characters, digits by their number."""
-    at = next((at for at, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), -1)
+    at = next((at for at, (a, b) in enumerate(zip(key, other, strict=False)) if a != b), -1)
     if at < 0:
-        return len(one) - len(other)
-    a, b = one[at], other[at]
+        return len(key) - len(other)
+    a, b = key[at], other[at]
     if a.isalpha() or b.isalpha():
         return ord(a) - ord(b) if a.isalpha() and b.isalpha() else (1 if a.isalpha() else -1)
-    digits, others = _digits(one, at), _digits(other, at)
+    digits, others = _digits(key, at), _digits(other, at)
     # Within a number that began before, the longer rest is the larger one, also if it begins with a 0.
-    begun = "1" if "0" in (a, b) and re.search(r"[1-9]\d*$", one[:at]) else ""
+    begun = "1" if "0" in (a, b) and re.search(r"[1-9]\d*$", key[:at]) else ""
     number, another = int(begun + digits or "0"), int(begun + others or "0")
     if number != another:
         return 1 if number > another else -1
@@ -131,5 +131,5 @@ def _compare(one: str, other: str) -> int:
 
 
 def _digits(text: str, at: int) -> str:
-    found = re.compile(r"\d*").match(text, at)
-    return "" if found is None else found[0]
+    match = re.compile(r"\d*").match(text, at)
+    return "" if match is None else match[0]

@@ -11,10 +11,10 @@ from balsad.balsadm.schedule.job import Job
 def cron_line(job: Job, secrets_path: str) -> str:
     """Secrets are read from the file, because any user can see a command line. Raises Problem."""
     requirements = job.requirements
-    words = job.command
+    argv = job.command
     if requirements.variables:
-        words = ["env", *(f"{name}={value}" for name, value in requirements.variables.items()), *words]
-    command = shlex.join(words)
+        argv = ["env", *(f"{name}={value}" for name, value in requirements.variables.items()), *argv]
+    command = shlex.join(argv)
     if requirements.secrets:
         command = f"set -a && . {shlex.quote(secrets_path)} && {command}"
     if "\n" in command:

@@ -102,8 +102,8 @@ class StoredTimeline:
     def lacks_changes_after(self, base: Base) -> bool:
         """Whether the lost segment directory may have had later revisions than a full backup."""
         return self.is_directory_lost and not any(
-            one.manifest.replaces_changes and self.changes_entry <= one.manifest.sequence <= base.sequence
-            for one in self.backups
+            backup.manifest.replaces_changes and self.changes_entry <= backup.manifest.sequence <= base.sequence
+            for backup in self.backups
         )
 
     @property
@@ -122,20 +122,26 @@ class StoredTimeline:
 
     @property
     def next_backup_sequence(self) -> int:
-        sequences = [entry.sequence for entry in self.entries] + [one.manifest.sequence for one in self.backups]
+        sequences = [entry.sequence for entry in self.entries] + [backup.manifest.sequence for backup in self.backups]
         return max(sequences, default=0) + 1
 
     @property
     def names(self) -> set[str]:
-        return {self.timeline.cluster, self.adopted_name, *(one.manifest.cluster_name for one in self.backups)} - {""}
+        return {
+            self.timeline.cluster,
+            self.adopted_name,
+            *(backup.manifest.cluster_name for backup in self.backups),
+        } - {""}
 
     def without(self, backups: Iterable[str], segments: Iterable[Segment]) -> StoredTimeline:
         """This timeline after some of its files turned out to be damaged."""
         damaged, broken = set(backups), set(segments)
         return replace(
             self,
-            backups=tuple(replace(one, is_complete=False) if one.name in damaged else one for one in self.backups),
-            segments=tuple(one for one in self.segments if one not in broken),
+            backups=tuple(
+                replace(backup, is_complete=False) if backup.name in damaged else backup for backup in self.backups
+            ),
+            segments=tuple(segment for segment in self.segments if segment not in broken),
             mark=self.segments_end,
         )
 
@@ -174,7 +180,9 @@ class ClusterHistory:
         return branches
 
     def timeline_of(self, backup_name: str) -> StoredTimeline | None:
-        return next((one for one in self.timelines if any(backup_name == own.name for own in one.backups)), None)
+        return next(
+            (stored for stored in self.timelines if any(backup_name == own.name for own in stored.backups)), None
+        )
 
     def find(self, label: str) -> StoredTimeline:
         """The timeline with this number or ID. Raises Problem."""
@@ -202,7 +210,9 @@ class Catalog:
         roots: dict[str, str] = {}
         for stored in self.timelines:
             roots[stored.timeline.id] = roots.get(stored.timeline.parent, stored.timeline.id)
-        root_names = {roots[one.timeline.id]: min(one.names) for one in reversed(self.timelines) if one.names}
+        root_names = {
+            roots[stored.timeline.id]: min(stored.names) for stored in reversed(self.timelines) if stored.names
+        }
         groups: dict[str, list[StoredTimeline]] = {}
         for stored in self.timelines:
             root = roots[stored.timeline.id]
@@ -221,7 +231,9 @@ class Catalog:
         unproved: list[StoredTimeline] = []
         for history in self.clusters():
             names = {name for stored in history.timelines for name in stored.names}
-            same_id = [one.timeline for one in history.timelines if one.timeline.cluster_id == cluster.cluster_id]
+            same_id = [
+                stored.timeline for stored in history.timelines if stored.timeline.cluster_id == cluster.cluster_id
+            ]
             if cluster.name and names:
                 own += history.timelines if cluster.name in names else ()
             elif any(set(timeline.addresses) & set(cluster.addresses) for timeline in same_id):
@@ -250,7 +262,11 @@ class Catalog:
     def _unnamed_backup(self, addresses: Iterable[str]) -> str:
         for history in reversed(self.clusters()):
             known = {address for stored in history.timelines for address in stored.timeline.addresses}
-            if history.backups and not known.isdisjoint(addresses) and not any(one.names for one in history.timelines):
+            if (
+                history.backups
+                and not known.isdisjoint(addresses)
+                and not any(stored.names for stored in history.timelines)
+            ):
                 return history.backups[0].name
         return ""
 
@@ -277,7 +293,9 @@ def assign_backups(
     timeline per cluster name and ID.
     """
     backups = sorted(backups, key=lambda backup: backup.manifest.time_ms)
-    timelines = {one.manifest.timeline.id: one.manifest.timeline for one in backups if one.manifest.timeline}
+    timelines = {
+        backup.manifest.timeline.id: backup.manifest.timeline for backup in backups if backup.manifest.timeline
+    }
     timelines |= {record.id: record for record in records}
     members: dict[str, list[Backup]] = {}
     for backup in backups:
@@ -285,7 +303,7 @@ def assign_backups(
         timelines.setdefault(timeline.id, timeline)
         members.setdefault(timeline.id, []).append(backup)
     stored = []
-    for timeline in sorted(timelines.values(), key=lambda one: (one.sequence, one.started_ms)):
+    for timeline in sorted(timelines.values(), key=lambda timeline: (timeline.sequence, timeline.started_ms)):
         users = [other for other in timelines.values() if other.directory == timeline.directory]
         owners = [other for other in users if other.cluster] or users
         directory = directories.get(timeline.directory) if timeline in owners else None
@@ -310,10 +328,14 @@ def _timeline_of_legacy(
 ) -> Timeline:
     """The timeline of a backup that names none. During an upgrade, the old release may write after the new one."""
     manifest = backup.manifest
-    same = [one for one in known if (one.cluster, one.cluster_id) == (manifest.cluster_name, manifest.cluster_id)]
-    started = [one for one in same if one.sequence and one.started_ms <= manifest.time_ms]
+    same = [
+        timeline
+        for timeline in known
+        if (timeline.cluster, timeline.cluster_id) == (manifest.cluster_name, manifest.cluster_id)
+    ]
+    started = [timeline for timeline in same if timeline.sequence and timeline.started_ms <= manifest.time_ms]
     if started:
-        return max(started, key=lambda one: one.sequence)
+        return max(started, key=lambda timeline: timeline.sequence)
     segments = directories.get(manifest.cluster_id, SegmentDirectory()).segments
     return Timeline(
         id=legacy_id(manifest.cluster_name, manifest.cluster_id),

@@ -132,7 +132,7 @@ def assess(history: ClusterHistory, revision: int, now: float, *, is_target_full
     except Refusal as error:
         latest_revision, refusal = 0, error
     summaries = tuple(summarize(history, stored) for stored in history.timelines)
-    recent = [one for one in history.timelines if now - one.timeline.started_ms / 1000 < NEW_TIMELINE_S]
+    recent = [stored for stored in history.timelines if now - stored.timeline.started_ms / 1000 < NEW_TIMELINE_S]
     diverged = [summarize(history, stored) for stored in recent if stored.timeline.has_diverged]
     point = furthest(current)
     stored_ms = point.time_ms if point else current.timeline.started_ms
@@ -142,7 +142,9 @@ def assess(history: ClusterHistory, revision: int, now: float, *, is_target_full
     health = replace(
         health,
         backups=tuple(history.backups),
-        last_verified=next((one for one in history.backups if one.state == "proven" and one.is_usable), None),
+        last_verified=next(
+            (backup for backup in history.backups if backup.state == "proven" and backup.is_usable), None
+        ),
         timelines=summaries,
         latest_revision=latest_revision,
         latest_refusal=refusal,

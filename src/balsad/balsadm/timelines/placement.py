@@ -73,8 +73,8 @@ class Placement:
         anchor = self._anchor
         if current.timeline.cluster_id != self._cluster.cluster_id:
             return Break(Reason.CLUSTER_ID)
-        if position is not None and (found := check_position(anchor, position.revision, position.raft_term)):
-            return found
+        if position is not None and (timeline_break := check_position(anchor, position.revision, position.raft_term)):
+            return timeline_break
         if draft.revision < anchor.revision:
             return Break(Reason.UNVERIFIED)  # The member is behind.
         return check_events(anchor, _digests(snapshot, anchor.first, anchor.revision), draft.compacted)
@@ -90,7 +90,7 @@ class Placement:
             self._load()
             current = self.history.current
             if planned.directory:
-                own = next((one for one in self._catalog.timelines if one.timeline.id == planned.id), None)
+                own = next((stored for stored in self._catalog.timelines if stored.timeline.id == planned.id), None)
                 return replace(draft, sequence=own.next_backup_sequence if own else 1)
             if current is not None and is_suspect and planned.reason == Reason.EVENTS:
                 return _joined(draft, current, is_continuous=False)

@@ -102,7 +102,7 @@ def resolve(history: ClusterHistory, request: Request, read_moments: ReadMoments
         return _named(selected, request.backup, request.revision)
     if request.revision:
         return _at_revision(selected or _timeline_of_revision(history, request.revision), request.revision)
-    return _end_of(history, selected) if selected else _latest(history)
+    return _resolve_end(history, selected) if selected else _latest(history)
 
 
 def restorable_ranges(stored: StoredTimeline) -> list[Span]:
@@ -126,7 +126,7 @@ def _latest(history: ClusterHistory) -> RestorePoint:
     # Members that lost all their data form an empty cluster. That is not worth restoring.
     with_data = [stored for stored in history.timelines if stored.reached >= FIRST_REVISION]
     selected = with_data[-1] if with_data else current
-    point = _end_of(history, selected)
+    point = _resolve_end(history, selected)
     if selected is not current:
         point = point.with_note("restore.empty-timeline-skipped", timeline=current.label)
     if newer := [number for number in history.damaged_records if number > selected.timeline.sequence]:
@@ -142,7 +142,7 @@ def _latest(history: ClusterHistory) -> RestorePoint:
     return point.with_note("restore.earlier-timeline-longer", **fields)
 
 
-def _end_of(history: ClusterHistory, stored: StoredTimeline) -> RestorePoint:
+def _resolve_end(history: ClusterHistory, stored: StoredTimeline) -> RestorePoint:
     """The end of a timeline, if nothing that was stored in it would be lost."""
     point = furthest(stored)
     if point is None:
@@ -275,9 +275,11 @@ def _at_time(
     if reached is None:
         raise Problem("moment-before", code=USAGE, time=format_local_time(time_ms / 1000))
     stored = started[-1]
-    point = replace(_with_users_of(stored, reached.revision, time_ms), time_ms=reached.time_ms)
+    point = replace(_at_revision_with_users(stored, reached.revision, time_ms), time_ms=reached.time_ms)
     point = replace(point, notes=(*point.notes, *clock_notes))
-    if selected is None and (newer := [one for one in history.damaged_records if one > stored.timeline.sequence]):
+    if selected is None and (
+        newer := [sequence for sequence in history.damaged_records if sequence > stored.timeline.sequence]
+    ):
         raise Refusal("timeline-record-damaged", point, timeline=newer[-1], url=history.url)
     following = reached.revision + 1
     if any(segment.first <= following <= segment.last for segment in stored.usable_segments):
@@ -348,7 +350,7 @@ def _check_nothing_lost(history: ClusterHistory, point: RestorePoint, time_ms: i
         raise _loss(stored, point, min((first - 1 for first in starts if first > revision + 1), default=end))
     # Backup names begin with their time in UTC.
     name_at_time = name_of_time(time_ms)
-    unusable = [(one.name, one.manifest.revision) for one in stored.backups if not one.is_usable]
+    unusable = [(backup.name, backup.manifest.revision) for backup in stored.backups if not backup.is_usable]
     for name, lost_revision in unusable + [(entry.name, entry.revision) for entry in stored.lost_backups]:
         if lost_revision > revision and name.partition("-")[0] <= name_at_time:
             raise _loss(stored, point, lost_revision)
@@ -395,7 +397,7 @@ def _refine(stored: StoredTimeline, start: Reached | None, time_ms: int, read_mo
     return reached_at([Moment(start.revision, start.time_ms), *moments] if start else moments, time_ms)
 
 
-def _with_users_of(stored: StoredTimeline, revision: int, time_ms: int) -> RestorePoint:
+def _at_revision_with_users(stored: StoredTimeline, revision: int, time_ms: int) -> RestorePoint:
     """Only full backups hold users and roles, so the base should be the last one taken before the time."""
     before = [base for base in stored.bases if base.time_ms <= time_ms]
     try:
@@ -403,10 +405,10 @@ def _with_users_of(stored: StoredTimeline, revision: int, time_ms: int) -> Resto
     except NoChainError:
         point = _at_revision(stored, revision)
     base = point.chain.base
-    all_bases = sorted(map(stored.base_of, stored.backups), key=lambda one: one.time_ms)
-    around = [one for one in all_bases if one.time_ms <= time_ms][-1:]
-    around += [one for one in all_bases if one.time_ms > time_ms][:1]
-    if any(-1 not in (one.users, base.users) and one.users != base.users for one in around):
+    all_bases = sorted(map(stored.base_of, stored.backups), key=lambda other: other.time_ms)
+    around = [other for other in all_bases if other.time_ms <= time_ms][-1:]
+    around += [other for other in all_bases if other.time_ms > time_ms][:1]
+    if any(-1 not in (other.users, base.users) and other.users != base.users for other in around):
         return point.with_note("restore.users-of-backup", name=base.name, time=format_local_time(base.time_ms / 1000))
     return point
 
@@ -415,7 +417,7 @@ def _check_clocks(timelines: Sequence[StoredTimeline], time_ms: int) -> list[Not
     """Raises Refusal if stored times run backwards near the requested time, which makes it ambiguous."""
     points: list[tuple[StoredTimeline, int, int]] = []
     for stored in timelines:
-        times = [(one.last, one.time_ms) for one in stored.segments]
+        times = [(segment.last, segment.time_ms) for segment in stored.segments]
         times = times or [(base.revision, base.time_ms) for base in stored.bases]
         # Archivers overlap after a takeover; the first one to see a revision has its time.
         points += [(stored, revision, at) for revision, at in sorted(dict(sorted(times, reverse=True)).items())]

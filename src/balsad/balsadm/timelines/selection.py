@@ -19,7 +19,9 @@ def select_history(context: Context, catalog: Catalog) -> ClusterHistory:
     clusters = catalog.clusters()
     if label := context.flag("timeline"):
         # A timeline number is unique in the target, so it identifies a cluster that has no name here.
-        owners = [one for one in clusters if any(label in (own.label, own.timeline.id) for own in one.timelines)]
+        owners = [
+            history for history in clusters if any(label in (own.label, own.timeline.id) for own in history.timelines)
+        ]
         if owners and not cluster.name:
             return owners[0]
     if cluster.name:

@@ -57,20 +57,21 @@ def load_catalog(archive: Archive) -> Catalog:
     # A listing is not atomic: it may show the entry of a new backup and miss its directory.
     listed = {backup.name for backup in backups} | set(archive.damaged)
     for name in {entry.name for own in entries.values() for entry in own} - listed:
-        backups += [one for one in archive.read_backups(target.list(f"{name}/")) if one.name == name]
+        backups += [backup for backup in archive.read_backups(target.list(f"{name}/")) if backup.name == name]
     numbers = [int(match[1]) for item in items if (match := _RECORD.fullmatch(item.name))]
     read = in_order(lambda number: _read_record(target, number), numbers, MANIFESTS_AT_ONCE)
     records = [record for record in read if record is not None]
     anchors = {timeline.id: anchor for timeline, anchor in records}
     changes_entries = dict(
-        sorted((one[1], int(one[2])) for item in items if (one := _CHANGES_ENTRY.fullmatch(item.name)))
+        sorted((match[1], int(match[2])) for item in items if (match := _CHANGES_ENTRY.fullmatch(item.name)))
     )
-    adopted = {one[1]: bytes.fromhex(one[2]) for item in items if (one := _NAME_ENTRY.fullmatch(item.name))}
-    found = _directories(items)
+    adopted = {match[1]: bytes.fromhex(match[2]) for item in items if (match := _NAME_ENTRY.fullmatch(item.name))}
+    listed_directories = _directories(items)
     for timeline, _ in records:
-        if timeline.id in changes_entries and timeline.directory not in found:  # The first segment may be new, too.
-            found |= _directories(target.list(f"{FOLDER}{timeline.directory}/"))
-    directories = {name: _settled(target, name, directory) for name, directory in found.items()}
+        # The first segment may be new, too.
+        if timeline.id in changes_entries and timeline.directory not in listed_directories:
+            listed_directories |= _directories(target.list(f"{FOLDER}{timeline.directory}/"))
+    directories = {name: _settled(target, name, directory) for name, directory in listed_directories.items()}
     distrusted = _distrusted(target, backups)
     timelines = tuple(
         replace(
@@ -79,7 +80,7 @@ def load_catalog(archive: Archive) -> Catalog:
             changes_entry=changes_entries.get(stored.timeline.id, 0),
             adopted_name=adopted.get(stored.timeline.id, b"").decode(errors="replace"),
             start_anchor=anchors.get(stored.timeline.id),
-            distrusted={one.name: distrusted[one.name] for one in stored.backups if one.name in distrusted},
+            distrusted={backup.name: distrusted[backup.name] for backup in stored.backups if backup.name in distrusted},
         )
         for stored in assign_backups((timeline for timeline, _ in records), backups, directories)
     )

@@ -114,6 +114,6 @@ class Sessions:
     def _forget(self) -> None:
         """Remove sessions that were not used for long, and the oldest if there are too many."""
         before = time.monotonic() - LIFETIME_S
-        self._sessions = {secret: one for secret, one in self._sessions.items() if one.used > before}
+        self._sessions = {secret: session for secret, session in self._sessions.items() if session.used > before}
         while len(self._sessions) >= SESSIONS_MAX:
             del self._sessions[min(self._sessions, key=lambda secret: self._sessions[secret].used)]

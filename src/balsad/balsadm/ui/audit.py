@@ -21,8 +21,8 @@ async def page(visit: Visit) -> Page:
         raise Problem("ui-audit-root", code=REFUSED, user=visit.visitor.user)
     texts = {name: query.text(name) for name in ("user", "call", "since", "until")}
     wanted = AuditFilter.asked(query.data("key"), **texts, refused=bool(query.text("refused")))
-    found = await visit.audit.search(wanted, SHOWN_MAX + 1)
-    rows = [_cells(visit, row_of(entry, words)) for entry in found[:SHOWN_MAX]]
+    entries = await visit.audit.search(wanted, SHOWN_MAX + 1)
+    rows = [_cells(visit, row_of(entry, words)) for entry in entries[:SHOWN_MAX]]
     columns = ("time", "who", "call", "what", "revision", "result")
     title = words("ui.tab.audit")
     return titled(
@@ -30,7 +30,7 @@ async def page(visit: Visit) -> Page:
         sub(words("ui.audit.how")),
         _form(visit, texts),
         table(words, columns, rows, title) if rows else notice(words("ui.audit.none")),
-        sub(words("ui.audit.more", limit=SHOWN_MAX)) if len(found) > SHOWN_MAX else None,
+        sub(words("ui.audit.more", limit=SHOWN_MAX)) if len(entries) > SHOWN_MAX else None,
     )
 
 
@@ -52,19 +52,19 @@ def _form(visit: Visit, texts: dict[str, str]) -> Markup:
 def _cells(visit: Visit, row: Row) -> list[Child]:
     if row.lost:
         return [row.time, None, None, tag("strong", visit.words("audit.lost", count=row.lost)), None, None]
-    what: list[Child] = [tag("div", _thing(one)) for one in row.what]
+    what: list[Child] = [tag("div", _target(target)) for target in row.what]
     if row.more:
         what.append(tag("div", visit.words("audit.others", count=row.more)))
     result = row.result if row.result == "OK" else tag("span", _text(row.result), class_="badge bad")
     return [_text(row.time), _text(row.who), _text(row.call), what, row.revision, result]
 
 
-def _thing(one: Keys | str) -> Markup:
-    if isinstance(one, str):
-        return _text(one)
-    if one.end is None:
-        return tag("a", key_text(one.key), href=link("/key", key=one.key))
-    return join(key_text(one.key), " .. ", key_text(one.end))
+def _target(target: Keys | str) -> Markup:
+    if isinstance(target, str):
+        return _text(target)
+    if target.end is None:
+        return tag("a", key_text(target.key), href=link("/key", key=target.key))
+    return join(key_text(target.key), " .. ", key_text(target.end))
 
 
 def _text(text: str) -> Markup:

@@ -33,7 +33,7 @@ async def page(visit: Visit) -> Page:
         return titled(words("ui.tab.backups"), notice(words("ui.backups.looking")), renew_s=SOON_S)
     now = datetime.now(UTC)
     columns = ("backup", "age", "state", "revision", "keys", "size", "")
-    rows = [_row(words, one, now, leaves=one.name in kept.leaving) for one in kept.backups[:LISTED]]
+    rows = [_row(words, backup, now, leaves=backup.name in kept.leaving) for backup in kept.backups[:LISTED]]
     leaving = sub(words("ui.backups.leaving", count=len(kept.leaving))) if kept.leaving else None
     return titled(
         words("ui.tab.backups"),
@@ -88,36 +88,36 @@ def _range(words: Texts, span: Span, axis: TimeAxis) -> Markup:
     return tag("rect", tag("title", title), x=f"{left:.2f}%", width=f"{width:.2f}%", height="100%", class_="range")
 
 
-def _row(words: Texts, one: Backup, now: datetime, *, leaves: bool) -> list[Child]:
-    manifest = one.manifest
-    state = tag("span", words(f"ui.backups.is-{one.state}"), class_=f"badge {KINDS[one.state]}")
+def _row(words: Texts, backup: Backup, now: datetime, *, leaves: bool) -> list[Child]:
+    manifest = backup.manifest
+    state = tag("span", words(f"ui.backups.is-{backup.state}"), class_=f"badge {KINDS[backup.state]}")
     return [
-        tag("a", day_and_time(manifest.taken), href=link("/keys", at=f"backup:{one.name}"), title=one.name),
+        tag("a", day_and_time(manifest.taken), href=link("/keys", at=f"backup:{backup.name}"), title=backup.name),
         words.ago(now - manifest.taken),
         join(state, tag("span", words("ui.backups.leaves"), class_="badge") if leaves else None),
         grouped(manifest.revision),
         "" if manifest.keys is None else grouped(manifest.keys),
         humanize_bytes(manifest.stored_bytes),
-        tag("a", words("ui.backups.changed"), href=link("/changes", from_=f"backup:{one.name}")),
+        tag("a", words("ui.backups.changed"), href=link("/changes", from_=f"backup:{backup.name}")),
     ]
 
 
 def _calendar(words: Texts, backups: Sequence[Backup], now: datetime) -> Markup:
     days: defaultdict[date, list[Backup]] = defaultdict(list)
-    for one in backups:
-        days[one.manifest.taken.astimezone().date()].append(one)
+    for backup in backups:
+        days[backup.manifest.taken.astimezone().date()].append(backup)
     today = now.astimezone().date()
     rows = []
     for back in range(DAYS):
         day = today - timedelta(days=back)
-        squares = [_square(words, one) for one in reversed(days.get(day, ()))]
+        squares = [_square(words, backup) for backup in reversed(days.get(day, ()))]
         rows.append(tag("li", tag("time", f"{day:%m-%d}", datetime=f"{day}"), tag("span", squares, class_="squares")))
         if not any(then < day for then in days):
             break
     return tag("ol", rows, class_="calendar", aria_label=words("ui.backups.calendar"))
 
 
-def _square(words: Texts, one: Backup) -> Markup:
-    label = f"{one.manifest.taken.astimezone():%H:%M} {words(f'ui.backups.is-{one.state}')}"
-    there = link("/keys", at=f"backup:{one.name}")
-    return tag("a", tag("span", label, class_="hidden"), href=there, title=label, class_=f"square {KINDS[one.state]}")
+def _square(words: Texts, backup: Backup) -> Markup:
+    label = f"{backup.manifest.taken.astimezone():%H:%M} {words(f'ui.backups.is-{backup.state}')}"
+    href = link("/keys", at=f"backup:{backup.name}")
+    return tag("a", tag("span", label, class_="hidden"), href=href, title=label, class_=f"square {KINDS[backup.state]}")

@@ -84,13 +84,13 @@ async def _between(visit: Visit, prefix: bytes, old: Opened, new: Opened) -> Mar
     words = visit.words
     counts = {"added": 0, "changed": 0, "deleted": 0}
     rows: list[list[Child]] = []
-    async for one in differences(old.state, new.state, prefix):
-        counts[one.kind] += 1
+    async for change in differences(old.state, new.state, prefix):
+        counts[change.kind] += 1
         if len(rows) < SHOWN_MAX:
-            at = new.when if one.new is not None else old.when
-            rows.append([_kind(visit, one.kind), _key(one.key, at)])
+            at = new.when if change.new is not None else old.when
+            rows.append([_kind(visit, change.kind), _key(change.key, at)])
     facts = {"from": grouped(old.state.revision), "to": grouped(new.state.revision)}
-    notes = [notice(note.written(words)) for one in (old, new) for note in one.notes]
+    notes = [notice(note.written(words)) for opened in (old, new) for note in opened.notes]
     more = sum(counts.values()) - len(rows)
     return join(
         sub(words("ui.changes.between", **facts), " ", words("past.differences", **counts)),

@@ -39,15 +39,15 @@ class Chart:
 
 
 CHARTS: Final = (
-    Chart("size", lambda one: float(one.size), "size"),
-    Chart("writes", lambda one: one.writes_per_s, "rate"),
-    Chart("reads", lambda one: one.reads_per_s, "rate"),
-    Chart("sync", lambda one: one.sync_s, "time"),
-    Chart("commit", lambda one: one.commit_s, "time"),
-    Chart("apply", lambda one: one.apply_s, "time"),
-    Chart("peer", lambda one: one.peer_s, "time"),
-    Chart("leader", lambda one: float(one.leader_changes), "count"),
-    Chart("slow", lambda one: float(one.slow), "count"),
+    Chart("size", lambda sample: float(sample.size), "size"),
+    Chart("writes", lambda sample: sample.writes_per_s, "rate"),
+    Chart("reads", lambda sample: sample.reads_per_s, "rate"),
+    Chart("sync", lambda sample: sample.sync_s, "time"),
+    Chart("commit", lambda sample: sample.commit_s, "time"),
+    Chart("apply", lambda sample: sample.apply_s, "time"),
+    Chart("peer", lambda sample: sample.peer_s, "time"),
+    Chart("leader", lambda sample: float(sample.leader_changes), "count"),
+    Chart("slow", lambda sample: float(sample.slow), "count"),
 )
 
 

@@ -127,7 +127,7 @@ class Past:
 
     async def _open(self, when: str, about: bytes) -> Opened:
         async with self._opening:
-            file = next((one for one in reversed(self._files) if one.revision_of(when) is not None), None)
+            file = next((cached for cached in reversed(self._files) if cached.revision_of(when) is not None), None)
             if file is None:
                 opened, stack = await asyncio.to_thread(self._open_now, when, about)
                 if not isinstance(opened.state, FileState):
@@ -156,12 +156,12 @@ class Past:
         if file.timer is not None:
             file.timer.cancel()
         file.timer = asyncio.get_running_loop().call_later(IDLE_S, self._drop, file)
-        self._files = [*(one for one in self._files if one is not file), file]
+        self._files = [*(other for other in self._files if other is not file), file]
         for old in self._files[:-FILES_MAX]:
             self._drop(old)
 
     def _drop(self, file: _File) -> None:
-        self._files = [one for one in self._files if one is not file]
+        self._files = [other for other in self._files if other is not file]
         file.stack.close()
 
     def close(self) -> None:
@@ -169,31 +169,31 @@ class Past:
             self._drop(file)
 
 
-class _Slow(Generic[T]):
+class _SlowResult(Generic[T]):
     """A slow result, computed in a thread and cached for `max_age_s`."""
 
     def __init__(self, make: Callable[[], T], max_age_s: float) -> None:
-        self._make, self._max_age_s = make, max_age_s
-        self._making: asyncio.Future[T] | None = None
-        self._made: asyncio.Future[T] | None = None
-        self._made_at = 0.0
+        self._compute, self._max_age_s = make, max_age_s
+        self._pending: asyncio.Future[T] | None = None
+        self._finished: asyncio.Future[T] | None = None
+        self._finished_at = 0.0
 
     async def get(self) -> T | None:
         """The last result or its error, while a newer one is computed. None if the first one is not ready yet."""
-        age_s = time.monotonic() - self._made_at
-        if self._making is None and (self._made is None or age_s > self._max_age_s):
-            self._making = asyncio.ensure_future(asyncio.to_thread(self._make))
-            self._making.add_done_callback(self._note)
+        age_s = time.monotonic() - self._finished_at
+        if self._pending is None and (self._finished is None or age_s > self._max_age_s):
+            self._pending = asyncio.ensure_future(asyncio.to_thread(self._compute))
+            self._pending.add_done_callback(self._on_done)
         if age_s > OLD_S:
-            self._made = None
-        if self._making is not None and (self._made is None or self._made.exception()):
-            await asyncio.wait([self._making], timeout=PATIENCE_S)
-        return None if self._made is None else self._made.result()
+            self._finished = None
+        if self._pending is not None and (self._finished is None or self._finished.exception()):
+            await asyncio.wait([self._pending], timeout=PATIENCE_S)
+        return None if self._finished is None else self._finished.result()
 
-    def _note(self, made: asyncio.Future[T]) -> None:
-        self._making, self._made, self._made_at = None, made, time.monotonic()
-        if not made.cancelled():
-            made.exception()  # or asyncio logs an error that no page asked for
+    def _on_done(self, future: asyncio.Future[T]) -> None:
+        self._pending, self._finished, self._finished_at = None, future, time.monotonic()
+        if not future.cancelled():
+            future.exception()  # or asyncio logs an error that no page asked for
 
 
 class ClusterDataSource(Past):
@@ -201,13 +201,13 @@ class ClusterDataSource(Past):
 
     def __init__(self, context: Context, client: Client) -> None:
         super().__init__(context, client)
-        self._findings, self._standing = _Slow(self._find, FINDINGS_S), ""
-        self._backups = _Slow(self._list_backups, BACKUPS_S)
-        self._changes: tuple[bytes, _Slow[Sequence[KeyChange]]] | None = None
+        self._findings, self._standing = _SlowResult(self._find, FINDINGS_S), ""
+        self._backups = _SlowResult(self._list_backups, BACKUPS_S)
+        self._changes: tuple[bytes, _SlowResult[Sequence[KeyChange]]] | None = None
 
     async def findings(self, standing: str = "") -> Checked | None:
         if standing and standing != self._standing:
-            self._findings, self._standing = _Slow(self._find, FINDINGS_S), standing
+            self._findings, self._standing = _SlowResult(self._find, FINDINGS_S), standing
         return await self._findings.get()
 
     async def refine_health(self, members: Sequence[MemberStatus]) -> None:
@@ -219,7 +219,7 @@ class ClusterDataSource(Past):
         if kept is None or kept.reach is None:
             return ()
         if self._changes is None or self._changes[0] != prefix:
-            self._changes = prefix, _Slow(lambda: self._read_changes(prefix), BACKUPS_S)
+            self._changes = prefix, _SlowResult(lambda: self._read_changes(prefix), BACKUPS_S)
         return await self._changes[1].get() or ()
 
     def _read_changes(self, prefix: bytes) -> Sequence[KeyChange]:
@@ -287,7 +287,11 @@ class ClusterSamples:
         # Only its HTTP endpoints are read, which needs neither the client nor its loop.
         gatherer = Gatherer(facts, self._client, SmallLoop())
         await asyncio.to_thread(gatherer.metrics, self._tls)
-        return {one.name: reading_of_page(one.metrics) for one in gatherer.facts.members if one.metrics is not None}
+        return {
+            member.name: reading_of_page(member.metrics)
+            for member in gatherer.facts.members
+            if member.metrics is not None
+        }
 
     def _take(self, readings: dict[str, Reading]) -> None:
         now = time.monotonic()

@@ -96,7 +96,7 @@ class Feeds:
             if feed is not None and not feed.task.cancelled():
                 feed.task.result()
             while len(self._feeds) >= FEEDS_MAX:
-                self._end(min(self._feeds.values(), key=lambda one: one.used))
+                self._end(min(self._feeds.values(), key=lambda feed: feed.used))
             feed = self._feeds[prefix] = Feed(self._client, prefix, revision)
             asyncio.get_running_loop().call_later(IDLE_S + 1, self._forget)
         feed.used = time.monotonic()
@@ -112,7 +112,7 @@ class Feeds:
 
     def _forget(self) -> None:
         before = time.monotonic() - IDLE_S
-        for feed in [one for one in self._feeds.values() if one.used < before]:
+        for feed in [feed for feed in self._feeds.values() if feed.used < before]:
             self._end(feed)
         if self._feeds:
             asyncio.get_running_loop().call_later(IDLE_S + 1, self._forget)

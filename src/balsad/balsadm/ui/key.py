@@ -62,7 +62,7 @@ async def _read(visit: Visit, key: bytes, when: str) -> Page:
     versions = await _history(visit, key, opened.state, kv, limit + 1)
     more = await _stored_link(visit, key, opened)
     if more is not None and visit.query.text("stored") and visit.source is not None:
-        newest = max((one.revision for one in versions), default=opened.state.revision)
+        newest = max((version.revision for version in versions), default=opened.state.revision)
         versions, more = await visit.source.stored_versions(key, versions, newest, limit + 1), None
     # Large values and many differences take a while: they must not block the event loop.
     return await asyncio.to_thread(_page, visit, key, kv, opened, versions, limit, join(form, more))
@@ -85,10 +85,12 @@ async def _history(visit: Visit, key: bytes, state: State, kv: KeyValue | None, 
     """All versions up to the present; those of a deleted key are found from the revision at which it was there."""
     if not isinstance(state, LiveState):
         return await state.history(key, limit)
-    found = await (await LiveState.at(visit.client, key)).history(key, limit)
-    if kv is None or any(one.revision == kv.mod_revision for one in found) or len(found) >= limit:
-        return found
-    return [*(one for one in found if one.revision > state.revision), *await state.history(key, limit)][:limit]
+    versions = await (await LiveState.at(visit.client, key)).history(key, limit)
+    if kv is None or any(version.revision == kv.mod_revision for version in versions) or len(versions) >= limit:
+        return versions
+    return [*(version for version in versions if version.revision > state.revision), *await state.history(key, limit)][
+        :limit
+    ]
 
 
 def _page(
@@ -142,9 +144,9 @@ def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
     asked = visit.query.text("as")
     form = asked if asked in possible else possible[0]
     options = [
-        (words(f"ui.form.{one}"), link("/key", key=key, at=when, as_=one), one == form)
-        for one in FORMS
-        if one in possible
+        (words(f"ui.form.{name}"), link("/key", key=key, at=when, as_=name), name == form)
+        for name in FORMS
+        if name in possible
     ]
     text, is_whole = block(kv.value, form)
     change = reformatting(kv.value, form)
@@ -171,46 +173,46 @@ def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
 # ---- versions
 
 
-def _versions(visit: Visit, key: bytes, found: Sequence[Version], limit: int, opened: Opened, here: int) -> Markup:
+def _versions(visit: Visit, key: bytes, versions: Sequence[Version], limit: int, opened: Opened, here: int) -> Markup:
     words = visit.words
-    if not found:
+    if not versions:
         return notice(words("ui.key.no-versions"))
-    olders = [*found[1:], None]
+    olders = [*versions[1:], None]
     # The current version needs no restore link.
-    newest = None if ":" in opened.when else found[0]
+    newest = None if ":" in opened.when else versions[0]
     rows = [
         _version(
             visit,
             key,
-            one,
+            version,
             older,
-            at=opened.at(one.revision),
-            is_here=one.revision == here,
-            may_go_back=visit.may_change and (one is not newest),
+            at=opened.at(version.revision),
+            is_here=version.revision == here,
+            may_go_back=visit.may_change and (version is not newest),
         )
-        for one, older in zip(found[:limit], olders, strict=False)
+        for version, older in zip(versions[:limit], olders, strict=False)
     ]
     more = link("/key", key=key, at=opened.when, versions=limit * 5)
     return join(
         tag("ol", rows, class_="versions"),
-        tag("p", tag("a", words("ui.key.more-versions"), href=more)) if len(found) > limit < VERSIONS_MAX else None,
+        tag("p", tag("a", words("ui.key.more-versions"), href=more)) if len(versions) > limit < VERSIONS_MAX else None,
     )
 
 
 def _version(
-    visit: Visit, key: bytes, one: Version, older: Version | None, *, at: str, is_here: bool, may_go_back: bool
+    visit: Visit, key: bytes, version: Version, older: Version | None, *, at: str, is_here: bool, may_go_back: bool
 ) -> Markup:
     words = visit.words
-    name = tag("span", words("ui.revision", revision=grouped(one.revision)))
-    when = day_and_time(datetime.fromtimestamp(one.time_ms / 1000, UTC)) if one.time_ms else None
-    if one.kv is None:
+    name = tag("span", words("ui.revision", revision=grouped(version.revision)))
+    when = day_and_time(datetime.fromtimestamp(version.time_ms / 1000, UTC)) if version.time_ms else None
+    if version.kv is None:
         return tag("li", name, when, tag("span", words("past.is-deleted"), class_="badge bad"))
     return tag(
         "li",
         tag("a", name, href=link("/key", key=key, at=at), aria_current="true" if is_here else None),
         when,
-        tag("span", humanize_bytes(len(one.kv.value)), class_="sub"),
-        _changed(visit, one.kv, older),
+        tag("span", humanize_bytes(len(version.kv.value)), class_="sub"),
+        _changed(visit, version.kv, older),
         tag("a", words("ui.put-back"), href=link("/rollback", key=key, to=at), class_="button")
         if may_go_back
         else None,
@@ -223,8 +225,8 @@ def _changed(visit: Visit, kv: KeyValue, older: Version | None) -> Child:
         return tag("span", words("past.is-added"), class_="sub") if kv.version == 1 else None
     if older.kv.value == kv.value:
         return tag("span", words("ui.key.same"), class_="sub")
-    found = difference(older.kv.value, kv.value)
-    text = tag("p", words("ui.key.long-difference")) if found is None else found
+    diff = difference(older.kv.value, kv.value)
+    text = tag("p", words("ui.key.long-difference")) if diff is None else diff
     return tag("details", tag("summary", words("ui.key.changed")), text)
 
 

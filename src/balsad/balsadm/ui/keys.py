@@ -31,12 +31,12 @@ async def page(visit: Visit) -> Page:
         opened, refused = await visit.open(when, prefix) if when not in ("", "now") else (None, "")
         if refused:
             return await _framed(visit, prefix, when, None, refused=refused)
-        return await _found(visit, prefix, opened)
+        return await _browse(visit, prefix, opened)
     except PermissionDeniedError as error:
         return await _framed(visit, prefix, when, await permitted(visit, error, "/keys"))
 
 
-async def _found(visit: Visit, prefix: bytes, opened: Opened | None) -> Page:
+async def _browse(visit: Visit, prefix: bytes, opened: Opened | None) -> Page:
     state = opened.state if opened else None
     since = visit.query.number("since")
     wanted = visit.query.data("find")
@@ -118,8 +118,8 @@ async def _sizes(listing: Listing, names: Sequence[bytes]) -> dict[bytes, int]:
         return sizes
     at, count, left = 0, SIZES_FIRST, SIZED_BYTES_MAX
     while at < len(names) and left > 0:
-        found = await listing.state.load(names[at : at + count])
-        sizes.update((name, len(kv.value)) for name, kv in found.items())
+        kvs = await listing.state.load(names[at : at + count])
+        sizes.update((name, len(kv.value)) for name, kv in kvs.items())
         at += count
         left = SIZED_BYTES_MAX - sum(sizes.values())
         # As many as are likely to fit into what is left.
@@ -146,15 +146,15 @@ def _again(visit: Visit, listing: Listing) -> Child:
 
 
 def _progress(visit: Visit, listing: Listing, prefix: bytes) -> Child:
-    """The progress of a long list, with links to other places."""
+    """The progress of a long listing; with many keys, also a link to the latest backup."""
     words = visit.words
     if listing.covers(prefix):
         return None
     facts = {"read": grouped(len(listing.keys)), "total": grouped(listing.total)}
     parts: list[Child] = [notice(words("ui.keys.reading", **facts))]
     if listing.total > MANY_KEYS and visit.source is not None and isinstance(listing.state, LiveState):
-        there = link("/keys", prefix=prefix, at="backup:latest")
-        parts.append(sub(words("ui.keys.many"), " ", tag("a", words("ui.keys.in-backup"), href=there)))
+        href = link("/keys", prefix=prefix, at="backup:latest")
+        parts.append(sub(words("ui.keys.many"), " ", tag("a", words("ui.keys.in-backup"), href=href)))
     return parts
 
 
@@ -190,12 +190,12 @@ def _search_link(visit: Visit, prefix: bytes, when: str) -> Child:
 
 async def _search(visit: Visit, listing: Listing, wanted: bytes, opened: Opened | None) -> Markup:
     words, when = visit.words, opened.when if opened else ""
-    found = await asyncio.to_thread(listing.search, wanted, FOUND_MAX)
-    sizes = await _sizes(listing, [entry.name for entry in found.entries])
-    rows = [_row(b"", entry, when, sizes) for entry in found.entries]
-    more = found.count - len(rows)
+    matches = await asyncio.to_thread(listing.search, wanted, FOUND_MAX)
+    sizes = await _sizes(listing, [entry.name for entry in matches.entries])
+    rows = [_row(b"", entry, when, sizes) for entry in matches.entries]
+    more = matches.count - len(rows)
     return join(
-        sub(words("ui.keys.found", text=plain(wanted), count=grouped(found.count))),
+        sub(words("ui.keys.found", text=plain(wanted), count=grouped(matches.count))),
         _progress(visit, listing, b""),
         _table(visit, rows) if rows else None,
         sub(words("ui.changes.more", count=grouped(more))) if more > 0 else None,

@@ -96,13 +96,13 @@ def heading(words: Texts, column: str) -> str:
 
 
 def table(words: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]], label: str) -> Markup:
-    """A table with a head; `columns` are the ids of their names."""
+    """A table with a header row; `columns` are the text IDs of the headings."""
     kinds = [_COLUMNS.get(column) for column in columns]
     names = [heading(words, column) for column in columns]
     # On a phone, a row with a key is stacked: the key on a line of its own, and labeled cells below it.
     is_stacked = "key" in columns
     labels = [name if is_stacked and kind == "n" else None for name, kind in zip(names, kinds, strict=True)]
-    made = [
+    body_rows = [
         tag(
             "tr",
             [
@@ -114,7 +114,7 @@ def table(words: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]],
     ]
     head = tag("tr", [tag("th", name, scope="col", class_=kind) for name, kind in zip(names, kinds, strict=True)])
     # A table that is wider than a phone scrolls within its own frame, also by keyboard.
-    whole_table = tag("table", tag("thead", head), tag("tbody", made), class_="stacked" if is_stacked else None)
+    whole_table = tag("table", tag("thead", head), tag("tbody", body_rows), class_="stacked" if is_stacked else None)
     return tag("div", whole_table, class_="wide", role="region", aria_label=label, tabindex="0")
 
 
@@ -205,9 +205,11 @@ def past(visit: Visit, opened: Opened | None, path: str, **places: bytes) -> Chi
 def findings(words: Texts, checked: Checked, shown: int | None = None) -> Child:
     """The findings, worst first, and the sources that could not be read."""
     order = {"error": 0, "warning": 1}
-    listed = sorted(checked.findings, key=lambda one: order.get(str(one["severity"]), 2))[:shown]
+    listed = sorted(checked.findings, key=lambda fields: order.get(str(fields["severity"]), 2))[:shown]
     return join(
-        tag("ul", [finding(words, one, checked.symptoms) for one in listed], class_="findings") if listed else None,
+        tag("ul", [finding(words, fields, checked.symptoms) for fields in listed], class_="findings")
+        if listed
+        else None,
         [
             sub(words("doctor.unread", source=words(f"source.{source}"), about=about, reason=why))
             for source, about, why in checked.unread

@@ -109,14 +109,14 @@ class Listing:
 
     async def _read(self, client: Client, rate: ReadRate) -> None:
         if not isinstance(self.state, LiveState):
-            found = await self.state.keys(self.prefix)
-            self.keys, self.revisions = list(found), array("q", found.values())
+            revisions = await self.state.keys(self.prefix)
+            self.keys, self.revisions = list(revisions), array("q", revisions.values())
             self.total = len(self.keys)
             return
         start, end = self.prefix or b"\0", prefix_end(self.prefix) if self.prefix else b"\0"
         size = min(FIRST_KEYS, rate.page_keys)
         while True:
-            asked = time.monotonic()
+            started = time.monotonic()
             page = await client.kv.get(
                 start, end, limit=size, revision=self.state.revision, keys_only=True, timeout=CALL_S
             )
@@ -128,7 +128,7 @@ class Listing:
             start = page.kvs[-1].key + b"\0"
             size = min(GROWTH * size, rate.page_keys)
             if rate.rest:
-                await asyncio.sleep(rate.rest * (time.monotonic() - asked))
+                await asyncio.sleep(rate.rest * (time.monotonic() - started))
 
     # ---- one level of the tree
 
@@ -154,8 +154,8 @@ class Listing:
         """The keys whose names contain a word, ignoring case."""
         wanted = word.lower()
         keys, revisions = self.keys, self.revisions  # they may still grow
-        found = [at for at in range(len(revisions)) if wanted in keys[at].lower()]
-        return Matches([Entry(keys[at], 0, revisions[at]) for at in found[:limit]], len(found))
+        indexes = [at for at in range(len(revisions)) if wanted in keys[at].lower()]
+        return Matches([Entry(keys[at], 0, revisions[at]) for at in indexes[:limit]], len(indexes))
 
     def count(self, prefix: bytes) -> int:
         first = bisect_left(self.keys, prefix)
@@ -210,10 +210,10 @@ class Listings:
         Raises RequestError, Problem.
         """
         self._forget()
-        fitting = [one for one in self._lists if self._fits(one, state, since)]
-        listing = next((one for one in fitting if one.covers(prefix)), None)
+        fitting = [listing for listing in self._lists if self._fits(listing, state, since)]
+        listing = next((listing for listing in fitting if listing.covers(prefix)), None)
         if listing is None:
-            same = (one for one in fitting if one.prefix == prefix)
+            same = (listing for listing in fitting if listing.prefix == prefix)
             listing = next(same, None) or await self._begin(prefix, state)
         listing.used = time.monotonic()
         assert listing.reading is not None
@@ -229,9 +229,9 @@ class Listings:
 
     def clear(self) -> None:
         """Remove all lists, after a change or at the end of a session."""
-        for one in self._lists:
-            if one.reading is not None:
-                one.reading.cancel()
+        for listing in self._lists:
+            if listing.reading is not None:
+                listing.reading.cancel()
         self._lists.clear()
 
     async def _begin(self, prefix: bytes, state: State | None) -> Listing:
@@ -251,9 +251,9 @@ class Listings:
     def _forget(self) -> None:
         """Remove lists that were not used for a while: a million keys take 100 MB."""
         before = time.monotonic() - IDLE_S
-        for one in [one for one in self._lists if one.used < before]:
-            self._lists.remove(one)
-            if one.reading is not None:
-                one.reading.cancel()
+        for listing in [listing for listing in self._lists if listing.used < before]:
+            self._lists.remove(listing)
+            if listing.reading is not None:
+                listing.reading.cancel()
         if self._lists:
             asyncio.get_running_loop().call_later(IDLE_S + 1, self._forget)

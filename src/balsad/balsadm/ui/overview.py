@@ -27,20 +27,20 @@ KINDS: Final = {"well": "good", "degraded": "warn", "edge": "warn", "alone": "go
 async def page(visit: Visit) -> Page:
     words = visit.words
     try:
-        seen = sorted(await probe_cluster(visit.client, CALL_S), key=lambda one: one.name)
+        seen = sorted(await probe_cluster(visit.client, CALL_S), key=lambda member: member.name)
     except RequestError as error:
         return await _silent(visit, error)
     visit.visitor.seen, visit.visitor.seen_at = tuple(seen), clock(datetime.now(UTC))
     if visit.source is not None:
         await visit.source.refine_health(seen)
-    found = cluster_status(seen)
-    checked = None if visit.source is None else await visit.source.findings(f"{found.state} {found.alive}")
-    facts = {"alive": found.alive, "count": found.count, "may_fail": found.may_fail, "leader": found.leader}
+    status = cluster_status(seen)
+    checked = None if visit.source is None else await visit.source.findings(f"{status.state} {status.alive}")
+    facts = {"alive": status.alive, "count": status.count, "may_fail": status.may_fail, "leader": status.leader}
     body = join(
-        _title(KINDS.get(found.state, "bad"), words(f"ui.state.{found.state}", **facts)),
-        sub(words(f"ui.state-more.{found.state}", **facts)),
+        _title(KINDS.get(status.state, "bad"), words(f"ui.state.{status.state}", **facts)),
+        sub(words(f"ui.state-more.{status.state}", **facts)),
         _findings(visit, checked),
-        tag("div", await _cards(visit, seen, checked, has_leader=bool(found.leader)), class_="cards"),
+        tag("div", await _cards(visit, seen, checked, has_leader=bool(status.leader)), class_="cards"),
         _members(visit, seen),
     )
     is_whole = visit.source is None or checked is not None
@@ -70,8 +70,8 @@ async def _silent(visit: Visit, error: RequestError) -> Page:
 def _silent_members(visit: Visit) -> Markup:
     words = visit.words
     rows: list[Sequence[Child]] = [
-        [tag("strong", one.name), tag("span", words("role.no-answer"), class_="bad"), one.endpoint]
-        for one in visit.visitor.seen
+        [tag("strong", member.name), tag("span", words("role.no-answer"), class_="bad"), member.endpoint]
+        for member in visit.visitor.seen
     ] or [["", tag("span", words("role.no-answer"), class_="bad"), endpoint] for endpoint in visit.client.endpoints]
     return _titled(words, ("member", "role", "endpoint"), rows)
 
@@ -105,7 +105,7 @@ def _findings(visit: Visit, checked: Checked | None) -> Child:
 async def _cards(visit: Visit, seen: list[MemberStatus], checked: Checked | None, *, has_leader: bool) -> list[Markup]:
     words = visit.words
     cards = [] if visit.source is None else [await _backup_card(visit, checked)]
-    responding = [one for one in seen if one.status is not None and one.is_alive]
+    responding = [member for member in seen if member.status is not None and member.is_alive]
     if responding:
         cards.append(_space_card(visit, responding))
         # Only a leader knows of alarms.
@@ -114,7 +114,7 @@ async def _cards(visit: Visit, seen: list[MemberStatus], checked: Checked | None
         cards.append(
             card(
                 words("ui.card.revision"),
-                grouped(max(one.revision for one in responding)),
+                grouped(max(member.revision for member in responding)),
                 (tag("span", note, class_="bad") if raised else note) if has_leader else None,
             )
         )
@@ -128,13 +128,13 @@ def _space_card(visit: Visit, responding: Sequence[MemberStatus]) -> Markup:
     """
     words = visit.words
 
-    def space(one: MemberStatus) -> tuple[int, int]:
-        assert one.status is not None
-        ring = visit.samples.get(one.name)
-        return one.status.dbSize, one.status.dbSizeQuota or (ring[-1].quota if ring else 0)
+    def space(member: MemberStatus) -> tuple[int, int]:
+        assert member.status is not None
+        ring = visit.samples.get(member.name)
+        return member.status.dbSize, member.status.dbSizeQuota or (ring[-1].quota if ring else 0)
 
     size, quota = max(
-        (space(one) for one in responding), key=lambda found: (found[0] / (found[1] or 1 << 62), found[0])
+        (space(member) for member in responding), key=lambda usage: (usage[0] / (usage[1] or 1 << 62), usage[0])
     )
     if not quota:
         return card(words("ui.card.file"), humanize_bytes(size))
@@ -161,7 +161,7 @@ async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
         return card(title, "?", words(f"problem.{problem.id}", **problem.facts))
     if kept is None:
         return card(title, "…")
-    verified = next((one for one in kept.backups if one.state == "proven"), None)
+    verified = next((backup for backup in kept.backups if backup.state == "proven"), None)
     if verified is None and (checked is None or any(source == "backups" for source, _, _ in checked.unread)):
         return card(title, "?" if checked else "…", tag("code", "balsadm cluster add NAME") if checked else None)
     if verified is None:
@@ -175,7 +175,7 @@ async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
 
 def _members(visit: Visit, seen: Sequence[MemberStatus]) -> Markup:
     columns = ("member", "health", "role", "version", "db-size", "in-use", "endpoint")
-    return _titled(visit.words, columns, [_row(visit, one) for one in seen])
+    return _titled(visit.words, columns, [_row(visit, member) for member in seen])
 
 
 def _health_kind(member: MemberStatus) -> str:
@@ -184,22 +184,25 @@ def _health_kind(member: MemberStatus) -> str:
     return "warn" if member.health in (Health.LAGGING, Health.UNREACHABLE, Health.UNSTARTED) else "bad"
 
 
-def _row(visit: Visit, one: MemberStatus) -> list[Child]:
-    words, status = visit.words, one.status
+def _row(visit: Visit, member: MemberStatus) -> list[Child]:
+    words, status = visit.words, member.status
     health = tag(
-        "span", words(f"health.{one.health.value}"), class_=f"badge {_health_kind(one)}", title=one.error or None
+        "span",
+        words(f"health.{member.health.value}"),
+        class_=f"badge {_health_kind(member)}",
+        title=member.error or None,
     )
     if status is None:
-        return [tag("strong", one.name), health, "", "", "", "", one.endpoint]
-    role = words(f"role.{one.role}")
+        return [tag("strong", member.name), health, "", "", "", "", member.endpoint]
+    role = words(f"role.{member.role}")
     return [
-        tag("strong", one.name),
+        tag("strong", member.name),
         health,
-        tag("strong", role) if one.role == "leader" else role,
+        tag("strong", role) if member.role == "leader" else role,
         status.version,
         humanize_bytes(status.dbSize),
         humanize_bytes(status.dbSizeInUse),
-        one.endpoint,
+        member.endpoint,
     ]
 
 

@@ -27,14 +27,14 @@ async def permitted(visit: Visit, error: PermissionDeniedError, path: str) -> Ma
 
 
 async def _ranges(visit: Visit, user: str) -> list[tuple[bytes, bytes]]:
-    """First key and end of each range; users may ask for themselves and for their roles."""
+    """The start and end of each readable range. etcd lets users query their own account and roles."""
     auth = visit.client.auth
-    found = []
+    ranges = []
     for role in (await auth.user_get(user, timeout=CALL_S)).roles:
-        for one in (await auth.role_get(role, timeout=CALL_S)).perm:
-            if one.permType != Permission.WRITE:
-                found.append((one.key, one.range_end))
-    return found
+        for permission in (await auth.role_get(role, timeout=CALL_S)).perm:
+            if permission.permType != Permission.WRITE:
+                ranges.append((permission.key, permission.range_end))
+    return ranges
 
 
 def _link(key: bytes, end: bytes, path: str) -> Markup:
@@ -45,4 +45,4 @@ def _link(key: bytes, end: bytes, path: str) -> Markup:
 
 
 def _common(key: bytes, end: bytes) -> int:
-    return next((at for at, (one, other) in enumerate(zip(key, end, strict=False)) if one != other), 0)
+    return next((at for at, (byte, other) in enumerate(zip(key, end, strict=False)) if byte != other), 0)

@@ -39,18 +39,18 @@ async def _plan(visit: Visit) -> Page:
     opened = await visit.visitor.open(when, name, visit.source)
     now = await LiveState.at(visit.client, name)
     notes, to = list(opened.notes), opened.state.revision
-    found = differences(opened.state, now, [key] if key else prefix)
+    changes = differences(opened.state, now, [key] if key else prefix)
     if key and (earlier := await _before_deletion(opened.state, key)) is not None:
         notes.append(earlier.note)
         if earlier.version is not None and earlier.version.kv is not None:
             to = earlier.version.revision
-            found = _one(Difference(key, earlier.version.kv, (await now.load([key])).get(key)))
+            changes = _single(Difference(key, earlier.version.kv, (await now.load([key])).get(key)))
     present: dict[bytes, bytes] = {}
     plan = await plan_rollback(
-        _recording_values(found, present), without_lease=False, leases=await live_leases(visit.client)
+        _recording_values(changes, present), without_lease=False, leases=await live_leases(visit.client)
     )
-    if not key and (going := await asyncio.to_thread(_going, plan)):
-        notes.append(Note("finding.goes-again", {"count": going}))
+    if not key and (terminating_count := await asyncio.to_thread(_count_terminating, plan)):
+        notes.append(Note("finding.goes-again", {"count": terminating_count}))
     return await asyncio.to_thread(show, visit, Shown(plan, name, not key, now.revision, to, notes, present))
 
 
@@ -74,22 +74,24 @@ async def _before_deletion(state: State, key: bytes) -> _Earlier | None:
     return _Earlier(version, Note("ui.rollback.before-deletion", facts))
 
 
-async def _one(found: Difference) -> AsyncIterator[Difference]:
-    yield found
+async def _single(change: Difference) -> AsyncIterator[Difference]:
+    yield change
 
 
-def _going(plan: Plan) -> int:
+def _count_terminating(plan: Plan) -> int:
     return sum(isinstance(step.request, PutRequest) and is_being_deleted(step.request.value) for step in plan.puts)
 
 
-async def _recording_values(found: AsyncIterator[Difference], present: dict[bytes, bytes]) -> AsyncIterator[Difference]:
-    """The remark, with the values that would be replaced."""
+async def _recording_values(
+    changes: AsyncIterator[Difference], present: dict[bytes, bytes]
+) -> AsyncIterator[Difference]:
+    """Yield the differences, and record in `present` the values that would be replaced."""
     size = 0
-    async for one in found:
-        if one.new is not None and one.old is not None and size < PRESENT_BYTES_MAX:
-            present[one.key] = one.new.value
-            size += len(one.new.value)
-        yield one
+    async for change in changes:
+        if change.new is not None and change.old is not None and size < PRESENT_BYTES_MAX:
+            present[change.key] = change.new.value
+            size += len(change.new.value)
+        yield change
 
 
 # ---- the page
@@ -112,7 +114,7 @@ def show(visit: Visit, shown: Shown, refused: str = "") -> Page:
         sub(words("restore.difference", prefix=plain(shown.name) or "-", **counts)) if shown.to else None,
         [notice(note.written(words), "warn") for note in shown.notes],
         notice(words("finding.leased-keys", count=len(plan.leased)), "warn") if plan.leased else None,
-        _agree(visit, shown, refused) if steps else notice(words("restore.nothing")),
+        _confirmation_form(visit, shown, refused) if steps else notice(words("restore.nothing")),
         table(words, ("key", "what"), rows, words("ui.plan")) if rows else None,
         sub(words("restore.more", count=grouped(more))) if more > 0 else None,
     )
@@ -122,28 +124,28 @@ def _row(visit: Visit, shown: Shown, step: Step, kind: str, *, is_compared: bool
     words = visit.words
     what: Child = words(f"restore.is-{kind}" if shown.to else "ui.edit.new")
     if kind == "changed" and is_compared and step.key in shown.present and isinstance(step.request, PutRequest):
-        found = difference(shown.present[step.key], step.request.value)
+        diff = difference(shown.present[step.key], step.request.value)
         is_open = len(shown.plan.steps) == 1
-        if found is not None:
-            what = tag("details", tag("summary", what), found, open=is_open)
+        if diff is not None:
+            what = tag("details", tag("summary", what), diff, open=is_open)
     return [key_text(step.key), what]
 
 
-def _agree(visit: Visit, shown: Shown, refused: str) -> Markup:
+def _confirmation_form(visit: Visit, shown: Shown, refused: str) -> Markup:
     words, plan = visit.words, shown.plan
     plan_id = visit.form.text("plan") if refused else visit.visitor.plans.keep(shown)
     puts, deletes = len(plan.puts), len(plan.deletes)
-    does = "both" if puts and deletes else "delete" if deletes else "write"
+    action = "both" if puts and deletes else "delete" if deletes else "write"
     if puts + deletes == 1:
-        does += "-one"
+        action += "-one"
     parts = sum(1 for _ in batches(plan.steps, TXN_OPS))
-    does = words(f"ui.do.{does}", puts=grouped(puts), deletes=grouped(deletes))
+    action = words(f"ui.do.{action}", puts=grouped(puts), deletes=grouped(deletes))
     return join(
         tag(
             "form",
             hidden("plan", plan_id),
             field(words("plan.type-name", name=visit.title), "name", "", refused=refused, class_="grow"),
-            tag("button", does, class_="danger" if deletes else "strong"),
+            tag("button", action, class_="danger" if deletes else "strong"),
             method="post",
             action="/rollback",
             class_="tools",

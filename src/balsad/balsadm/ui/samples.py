@@ -123,7 +123,7 @@ def reading_of_page(page: MetricsPage) -> Reading:
     """The counters of a member as its `/metrics` has them; names are etcd's."""
 
     def value(*names: str) -> float:
-        return next((found for name in names if (found := page.value(name)) is not None), 0.0)
+        return next((number for name in names if (number := page.value(name)) is not None), 0.0)
 
     return Reading(
         reads=value("etcd_mvcc_range_total", "etcd_debugging_mvcc_range_total"),

@@ -142,12 +142,12 @@ class Site:
         is_in = visitor is not None
         body = whole(
             *(page, words, self.title if is_in else "balsadm", request.path),
-            () if visitor is None else self._tabs_of(visitor),
+            () if visitor is None else self._visible_tabs(visitor),
             visitor.user if visitor is not None else "",
         )
         responder.respond(page.status, {**HEADERS, **page.headers}, body)
 
-    def _tabs_of(self, visitor: Visitor) -> Sequence[str]:
+    def _visible_tabs(self, visitor: Visitor) -> Sequence[str]:
         if self._audit is None or self._audit.may_read(visitor.user):
             return self._tabs
         return [tab for tab in self._tabs if tab != "audit"]
@@ -157,15 +157,15 @@ class Site:
         if query.text("token") and self._operator is not None:
             if self.token.take(query.text("token")):
                 self.on_token_used()
-                return self._hop(words, self._sessions.open(self._operator, secure=request.secure))
+                return self._go_to_start(words, self._sessions.open(self._operator, secure=request.secure))
             if visitor is None:
                 return _refusal(words, "ui.used-token")
         if request.path == "/leave" and request.method == "POST":
             if visitor is not None:
                 visitor.leave()
-            return self._hop(words, self._sessions.close(request))
+            return self._go_to_start(words, self._sessions.close(request))
         if visitor is None:
-            return await self._welcome(request, words)
+            return await self._authenticate(request, words)
         module = PAGES.get(request.path)
         if module is None or (module in _ONLY_WITH_TAB and module not in self._tabs):
             return titled(words("ui.no-page"), status=404)
@@ -182,7 +182,7 @@ class Site:
         page: Page = await getattr(import_module(f"balsad.balsadm.ui.{name}"), function or "page")(visit)
         return page
 
-    async def _welcome(self, request: HttpRequest, words: Texts) -> Page:
+    async def _authenticate(self, request: HttpRequest, words: Texts) -> Page:
         """Respond to a visitor without a session: with a login form, if there are users."""
         if self._log_in is None:
             return _refusal(words, "ui.no-token")
@@ -190,10 +190,10 @@ class Site:
         name, password = form.text("user"), form.data("password").decode(errors="replace")
         visitor = await self._log_in(name, password)
         if visitor is not None:
-            return self._hop(words, self._sessions.open(visitor, secure=request.secure))
+            return self._go_to_start(words, self._sessions.open(visitor, secure=request.secure))
         return _login(words, name)
 
-    def _hop(self, words: Texts, cookie: str) -> Page:
+    def _go_to_start(self, words: Texts, cookie: str) -> Page:
         """Go to the first page, not by a redirect: after a click on another site that would lack the cookie."""
         body = join(
             tag("meta", http_equiv="refresh", content="0;url=/"), tag("p", tag("a", words("ui.go-on"), href="/"))

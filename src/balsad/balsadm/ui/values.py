@@ -21,15 +21,15 @@ _JSON_TOKEN: Final = re.compile(rb'"(?:[^"\\]|\\.)*+"|\{\s*\}|\[\s*\]|[{}\[\],:]
 def forms_of(value: bytes) -> list[str]:
     """The forms in which a value can be shown, best first."""
     stored = find_stored(value)
-    found = ["yaml"] if stored is not None and stored.how in (How.PROTOBUF, How.JSON) else []
-    if "yaml" in found or _is_json(value):
-        found.append("json")
+    forms = ["yaml"] if stored is not None and stored.how in (How.PROTOBUF, How.JSON) else []
+    if "yaml" in forms or _is_json(value):
+        forms.append("json")
     try:
         value.decode()
-        found.append("text")
+        forms.append("text")
     except UnicodeDecodeError:
         pass
-    return [*found, "hex"] if found else ["hex", "text"]
+    return [*forms, "hex"] if forms else ["hex", "text"]
 
 
 def _is_json(value: bytes) -> bool:
@@ -104,7 +104,7 @@ def block(value: bytes, form: str) -> tuple[Markup, bool]:
 
 def difference(old: bytes, new: bytes) -> Markup | None:
     """The lines that differ, with some context; None if the values are too long to compare."""
-    form = next((one for one in forms_of(new) if one in forms_of(old)), "hex")
+    form = next((candidate for candidate in forms_of(new) if candidate in forms_of(old)), "hex")
     texts = written(old, form), written(new, form)
     if texts[0] == texts[1]:
         texts = old, new  # The values differ only in what this format hides, such as whitespace.
