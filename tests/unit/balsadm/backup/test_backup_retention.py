@@ -43,7 +43,7 @@ def test_newest_backup_of_each_hour_and_day_is_retained() -> None:
     assert kept(backups, Keep(daily=2), NOW) == {"12-16 23:50", "12-17 10:30"}
     assert kept(backups, Keep(daily=9), NOW) == {"12-15 23:10", "12-16 23:50", "12-17 10:30"}
     assert kept(backups, Keep(within=timedelta(hours=26.5)), NOW) == {"12-17 09:55", "12-17 10:30"}
-    assert kept(backups, Keep(), NOW) == {one.name for one in backups}
+    assert kept(backups, Keep(), NOW) == {backup.name for backup in backups}
 
 
 def test_newest_verified_backup_is_retained_despite_newer_unverified_ones() -> None:
@@ -62,7 +62,7 @@ def test_a_restored_or_emptied_cluster_does_not_displace_earlier_backups() -> No
     before, restored = taken("12-17 10:00", 5000), taken("12-17 11:00", 1_000_004_900, cluster_id="b")
     empty = taken("12-17 12:00", 3)
 
-    assert kept([empty, before, restored], Keep(hourly=1), NOW) == {one.name for one in (empty, before, restored)}
+    assert kept([empty, before, restored], Keep(hourly=1), NOW) == {backup.name for backup in (empty, before, restored)}
 
 
 def test_two_clusters_of_one_name_do_not_remove_each_others_backups() -> None:

@@ -47,16 +47,16 @@ def target(tmp_path: Path) -> DirectoryTarget:
 
 
 def test_a_backup_is_verified_and_restores(etcd: Member, target: DirectoryTarget, tmp_path: Path) -> None:
-    made = back_up([etcd.endpoint], target, tmp_path / "spool", read_all=True)
-    (found,) = Archive(target).backups()
+    outcome = back_up([etcd.endpoint], target, tmp_path / "spool", read_all=True)
+    (backup,) = Archive(target).backups()
 
-    assert (found.state, made.failures) == ("proven", [])
-    assert made.verdict is not None and made.live is not None
-    assert (made.verdict.keys, made.verdict.contents) == (40, {"/registry/pods/": 40})
-    assert made.verdict.equals(made.live)
-    assert len(found.manifest.parts) == made.sent > 5
+    assert (backup.state, outcome.failures) == ("proven", [])
+    assert outcome.verdict is not None and outcome.live is not None
+    assert (outcome.verdict.keys, outcome.verdict.contents) == (40, {"/registry/pods/": 40})
+    assert outcome.verdict.equals(outcome.live)
+    assert len(backup.manifest.parts) == outcome.sent > 5
 
-    fetch(Archive(target), found, [], str(tmp_path / "snapshot.db"))
+    fetch(Archive(target), backup, [], str(tmp_path / "snapshot.db"))
     snapshot_restore(
         RestoreOptions(
             snapshot_path=str(tmp_path / "snapshot.db"),
@@ -70,22 +70,22 @@ def test_a_backup_is_verified_and_restores(etcd: Member, target: DirectoryTarget
 def test_any_flipped_byte_or_missing_part_is_reported(etcd: Member, target: DirectoryTarget, tmp_path: Path) -> None:
     back_up([etcd.endpoint], target, tmp_path / "spool", prove=False)
     archive = Archive(target)
-    (found,) = archive.backups()
-    for number in range(1, len(found.manifest.parts) + 1):
-        name = f"{found.name}/part-{number:04}"
+    (backup,) = archive.backups()
+    for number in range(1, len(backup.manifest.parts) + 1):
+        name = f"{backup.name}/part-{number:04}"
         path = Path(target.path, name)
         data = path.read_bytes()
-        for place in (0, len(data) // 2, len(data) - 1):
-            path.write_bytes(data[:place] + bytes((data[place] ^ 1,)) + data[place + 1 :])
+        for offset in (0, len(data) // 2, len(data) - 1):
+            path.write_bytes(data[:offset] + bytes((data[offset] ^ 1,)) + data[offset + 1 :])
             with pytest.raises(Problem) as altered:
-                archive.read(found, [], None)
+                archive.read(backup, [], None)
             assert (altered.value.id, altered.value.facts["part"]) == ("part-altered", name)
         path.unlink()
         with pytest.raises(Problem) as missing:
-            archive.read(found, [], None)
+            archive.read(backup, [], None)
         assert (missing.value.id, missing.value.facts["part"]) == ("part-missing", name)
         path.write_bytes(data)
-    archive.read(found, [], None)
+    archive.read(backup, [], None)
 
 
 @pytest.mark.slow
@@ -94,42 +94,42 @@ def test_a_flipped_bit_in_the_manifest_or_the_contents_is_found_too(
     etcd: Member, target: DirectoryTarget, tmp_path: Path
 ) -> None:
     back_up([etcd.endpoint], target, tmp_path / "spool")
-    (found,) = Archive(target).backups()
-    manifest, contents = (Path(target.path, found.name, name) for name in ("manifest.json", "contents"))
+    (backup,) = Archive(target).backups()
+    manifest, contents = (Path(target.path, backup.name, name) for name in ("manifest.json", "contents"))
     data = manifest.read_bytes()
     # Every character once, each by a bit that may leave it valid JSON.
-    for place in range(len(data) - 1):
-        manifest.write_bytes(data[:place] + bytes((data[place] ^ 1,)) + data[place + 1 :])
+    for offset in range(len(data) - 1):
+        manifest.write_bytes(data[:offset] + bytes((data[offset] ^ 1,)) + data[offset + 1 :])
         archive = Archive(target)
         assert archive.backups() == []
-        assert archive.damaged == [found.name] or archive.notes, data[place - 10 : place + 1]
+        assert archive.damaged == [backup.name] or archive.notes, data[offset - 10 : offset + 1]
     manifest.write_bytes(data)
-    Archive(target).check_contents(found)
+    Archive(target).check_contents(backup)
     contents.write_bytes(contents.read_bytes()[:-1] + b"\0")
     with pytest.raises(Problem, match="part-altered"):
-        Archive(target).check_contents(found)
+        Archive(target).check_contents(backup)
 
 
 def test_an_encrypted_backup_needs_its_key(etcd: Member, target: DirectoryTarget, tmp_path: Path) -> None:
     identity, other = pyrage.x25519.Identity.generate(), pyrage.x25519.Identity.generate()
     recipient = str(identity.to_public())
-    made = back_up([etcd.endpoint], target, tmp_path / "spool", recipients=[recipient])
+    outcome = back_up([etcd.endpoint], target, tmp_path / "spool", recipients=[recipient])
     archive = Archive(target)
-    (found,) = archive.backups()
+    (backup,) = archive.backups()
 
-    assert (found.state, found.manifest.proof) == ("proven", "before packing")
+    assert (backup.state, backup.manifest.proof) == ("proven", "before packing")
     assert b"registry" not in b"".join(Path(target.path, item.name).read_bytes() for item in target.list())
-    archive.read(found, [], None)  # without the key it can still be told that nothing changed
+    archive.read(backup, [], None)  # without the key it can still be told that nothing changed
     with pytest.raises(Problem, match="no-identity"):
-        fetch(archive, found, [], str(tmp_path / "db"))
+        fetch(archive, backup, [], str(tmp_path / "db"))
     with pytest.raises(Problem, match="part-unreadable") as caught:
-        fetch(archive, found, [other], str(tmp_path / "db"))
+        fetch(archive, backup, [other], str(tmp_path / "db"))
     assert (caught.value.code, caught.value.facts["recipients"]) == (USAGE, recipient)
     assert not (tmp_path / "db").exists()
     verdict, failures = drill_backup(
-        archive, found, [identity], str(tmp_path), expect={}, read_all=False, now=Clock()() + timedelta(hours=1)
+        archive, backup, [identity], str(tmp_path), expect={}, read_all=False, now=Clock()() + timedelta(hours=1)
     )
-    assert (verdict, failures) == (made.verdict, [])
+    assert (verdict, failures) == (outcome.verdict, [])
 
 
 class BreaksOff(DirectoryTarget):
@@ -160,10 +160,10 @@ def test_the_run_after_an_interrupted_one_produces_a_verified_backup(
 
     back_up([etcd.endpoint], breaks, tmp_path / "spool", recipients=recipients, once_per_s=3600, **options)
 
-    (found,) = Archive(target).backups()
-    assert found.state == "proven"
-    Archive(target).check_contents(found)
-    Archive(target).read(found, [], None)
+    (backup,) = Archive(target).backups()
+    assert backup.state == "proven"
+    Archive(target).check_contents(backup)
+    Archive(target).read(backup, [], None)
     assert not (tmp_path / "spool" / "snapshot.db").exists()
 
 
@@ -179,12 +179,12 @@ def test_a_compaction_during_a_backup_does_not_fail_its_later_restore_test(
             def snapshot_taken(self, draft: object) -> None:
                 etcd.call(lambda client: client.kv.compact(last - 5, physical=True))
 
-        made = back_up([etcd.endpoint], target, tmp_path / "spool", progress=Compacting())
-    (found,) = Archive(target).backups()
-    assert made.verdict is not None and made.verdict.compacted == last - 5
+        outcome = back_up([etcd.endpoint], target, tmp_path / "spool", progress=Compacting())
+    (backup,) = Archive(target).backups()
+    assert outcome.verdict is not None and outcome.verdict.compacted == last - 5
 
     later = Clock()() + timedelta(hours=1)
-    _, failures = drill_backup(Archive(target), found, [], str(tmp_path), expect={}, read_all=False, now=later)
+    _, failures = drill_backup(Archive(target), backup, [], str(tmp_path), expect={}, read_all=False, now=later)
 
     assert failures == []
 
@@ -199,17 +199,17 @@ def test_a_backup_of_a_cluster_with_users_is_verified(target: DirectoryTarget, t
     with Member("--bcrypt-cost=4") as etcd:
         fill(etcd, 1)
         etcd.call(turn_on)
-        made = back_up([etcd.endpoint], target, tmp_path / "spool", user="root", password="pw")
+        outcome = back_up([etcd.endpoint], target, tmp_path / "spool", user="root", password="pw")
 
-    assert (made.failures, Archive(target).backups()[0].state) == ([], "proven")
+    assert (outcome.failures, Archive(target).backups()[0].state) == ([], "proven")
 
 
 def test_verification_fails_with_fewer_keys_than_expected(
     etcd: Member, target: DirectoryTarget, tmp_path: Path
 ) -> None:
-    made = back_up([etcd.endpoint], target, tmp_path / "spool", expect={"/registry/pods/": 41, "/registry/": 40})
+    outcome = back_up([etcd.endpoint], target, tmp_path / "spool", expect={"/registry/pods/": 41, "/registry/": 40})
 
-    assert made.failures == [("keys-missing", {"prefix": "/registry/pods/", "count": 40, "wanted": 41})]
+    assert outcome.failures == [("keys-missing", {"prefix": "/registry/pods/", "count": 40, "wanted": 41})]
     assert Archive(target).backups()[0].state == "failed"
 
 
@@ -237,8 +237,8 @@ def test_scheduled_runs_make_one_backup_per_period_and_manual_runs_are_unlimited
     clock = Clock()
 
     def run(**changes: int) -> str | None:
-        made = back_up([etcd.endpoint], target, tmp_path / "spool", clock, prove=False, **changes)
-        return None if made.manifest is None else made.manifest.name
+        outcome = back_up([etcd.endpoint], target, tmp_path / "spool", clock, prove=False, **changes)
+        return None if outcome.manifest is None else outcome.manifest.name
 
     assert run(once_per_s=3600) == "20261218T150004Z"
     assert run(once_per_s=3600) is None
@@ -255,11 +255,11 @@ def test_newest_backup_is_chosen_by_revision_not_by_clock(
     ahead = back_up([etcd.endpoint], target, tmp_path / "ahead", clock, keep=Keep(hourly=1))
     clock.forward(hours=-3)
     etcd.put("later", "1")
-    made = back_up([etcd.endpoint], target, tmp_path / "spool", clock, keep=Keep(hourly=1))
+    outcome = back_up([etcd.endpoint], target, tmp_path / "spool", clock, keep=Keep(hourly=1))
 
-    assert ahead.manifest is not None and made.manifest is not None
+    assert ahead.manifest is not None and outcome.manifest is not None
     history = load_catalog(Archive(target)).select(ClusterIdentity("prod"))
-    assert resolve(history, Request()).chain.base.name == made.manifest.name < ahead.manifest.name
+    assert resolve(history, Request()).chain.base.name == outcome.manifest.name < ahead.manifest.name
 
 
 def test_a_dead_runner_with_a_fast_clock_does_not_block_other_runners(
@@ -269,9 +269,9 @@ def test_a_dead_runner_with_a_fast_clock_does_not_block_other_runners(
     clock.forward(hours=3)
     claim(target, "1ffab5c9fbd3e060", "dead", clock, 3600)
     clock.forward(hours=-3)
-    made = back_up([etcd.endpoint], target, tmp_path / "spool", clock, prove=False, once_per_s=3600)
+    outcome = back_up([etcd.endpoint], target, tmp_path / "spool", clock, prove=False, once_per_s=3600)
 
-    assert made.manifest is not None
+    assert outcome.manifest is not None
 
 
 def test_a_fast_clock_does_not_suppress_later_scheduled_backups(
@@ -281,8 +281,8 @@ def test_a_fast_clock_does_not_suppress_later_scheduled_backups(
 
     def run(name: str) -> bool:
         etcd.put("later", name)
-        made = back_up([etcd.endpoint], target, tmp_path / name, clock, prove=False, once_per_s=3600)
-        return made.manifest is not None
+        outcome = back_up([etcd.endpoint], target, tmp_path / name, clock, prove=False, once_per_s=3600)
+        return outcome.manifest is not None
 
     clock.forward(hours=1)
     assert run("ahead")
@@ -300,8 +300,8 @@ def test_a_daily_timer_makes_a_backup_in_the_night_when_the_clocks_change(
     clock = Clock()
     for at in ("2026-03-28T00:00", "2026-03-29T00:00", "2026-03-29T23:00", "2026-03-30T23:00"):
         clock.now = datetime.fromisoformat(f"{at}Z")
-        made = back_up([etcd.endpoint], target, tmp_path / "spool", clock, prove=False, once_per_s=86400)
-        assert made.manifest is not None, at
+        outcome = back_up([etcd.endpoint], target, tmp_path / "spool", clock, prove=False, once_per_s=86400)
+        assert outcome.manifest is not None, at
         clock.forward(seconds=9)
         other = back_up([etcd.endpoint], target, tmp_path / "other", clock, prove=False, once_per_s=86400)
         assert other.made_by is not None and other.made_by.is_done, at
@@ -315,27 +315,27 @@ def test_expired_backups_are_pruned_and_leftovers_a_day_later(
     target.put_new("20261218T140000Z/part-0001", b"of a run that may go on")
     others = ["notes.txt", "20261101T000000Z/snapshot.db"]
     for _ in range(3):
-        made = back_up([etcd.endpoint], target, tmp_path / "spool", clock, prove=False, keep=Keep(hourly=2))
-        assert made.manifest is not None
-        target.put_new(f"{made.manifest.name}/changes-20261218T190000Z.json", b"of the follower's proof")
-        others.append(f"{made.manifest.name}/a note")
+        outcome = back_up([etcd.endpoint], target, tmp_path / "spool", clock, prove=False, keep=Keep(hourly=2))
+        assert outcome.manifest is not None
+        target.put_new(f"{outcome.manifest.name}/changes-20261218T190000Z.json", b"of the follower's proof")
+        others.append(f"{outcome.manifest.name}/a note")
         for name in others:
             target.put_new(name, b"of somebody else")
         clock.forward(hours=1)
 
-    assert made.removed == ["20261218T150004Z"]
+    assert outcome.removed == ["20261218T150004Z"]
     files = {item.name for item in target.list() if not item.name.startswith("claims/")}
     assert files >= set(others)
-    folders = {name.partition("/")[0] for name in files - set(others)}
-    assert folders - {"timelines"} == {"20261218T140000Z", "20261218T160004Z", "20261218T170004Z"}
+    directories = {name.partition("/")[0] for name in files - set(others)}
+    assert directories - {"timelines"} == {"20261218T140000Z", "20261218T160004Z", "20261218T170004Z"}
 
 
 def test_a_backup_is_read_with_age_and_zstd_alone(etcd: Member, target: DirectoryTarget, tmp_path: Path) -> None:
     back_up([etcd.endpoint], target, tmp_path / "spool", prove=False)
-    (found,) = Archive(target).backups()
-    fetch(Archive(target), found, [], str(tmp_path / "ours"))
+    (backup,) = Archive(target).backups()
+    fetch(Archive(target), backup, [], str(tmp_path / "ours"))
     done = subprocess.run(
-        f"cat {target.path}/{found.name}/part-* | zstd -d > {tmp_path}/theirs", shell=True, capture_output=True
+        f"cat {target.path}/{backup.name}/part-* | zstd -d > {tmp_path}/theirs", shell=True, capture_output=True
     )
     if done.returncode == 127 or b"not found" in done.stderr:
         pytest.skip("zstd is not installed")
@@ -349,10 +349,10 @@ def test_a_partitioned_member_is_reported_as_behind(target: DirectoryTarget, tmp
         cluster.cut_off(alone)
         others = [member for member in cluster if member is not alone]
         cluster.leader(among=others).put("late", "1")
-        made = back_up(cluster.endpoints, target, tmp_path / "spool", member=alone.name)
+        outcome = back_up(cluster.endpoints, target, tmp_path / "spool", member=alone.name)
         chosen = back_up(cluster.endpoints, target, tmp_path / "spool")
 
-    assert ("member-behind", {"member": alone.name, "behind": 1}) in made.failures
+    assert ("member-behind", {"member": alone.name, "behind": 1}) in outcome.failures
     assert chosen.failures == []
     assert chosen.manifest is not None and chosen.manifest.member.name != alone.name
 
@@ -367,9 +367,9 @@ def test_a_member_that_lacks_a_key_is_reported(target: DirectoryTarget, tmp_path
         backend.delete(schema.KEY, row)
         backend.close()
         odd.start()
-        made = back_up(cluster.endpoints, target, tmp_path / "spool", member=odd.name)
+        outcome = back_up(cluster.endpoints, target, tmp_path / "spool", member=odd.name)
 
-    (failure,) = made.failures
+    (failure,) = outcome.failures
     assert failure[0] == "hash-differs"
     assert failure[1]["member"] == odd.name != failure[1]["other"]
     assert Archive(target).backups()[0].state == "failed"
@@ -387,12 +387,12 @@ def test_a_foreign_manifest_is_skipped_with_a_note(target: DirectoryTarget) -> N
 def test_clusters_that_share_a_target_are_isolated(etcd: Member, target: DirectoryTarget, tmp_path: Path) -> None:
     names = {}
     for cluster, number in (("prod", "1"), ("stage", "2"), ("", "3")):
-        made = back_up(
+        outcome = back_up(
             [etcd.endpoint], target, tmp_path / number, prove=False, once_per_s=3600, keep=Keep(hourly=1),
             cluster=cluster, cluster_id=number,
         )  # fmt: skip
-        assert made.manifest is not None and made.removed == []
-        names[cluster or number] = made.manifest.name
+        assert outcome.manifest is not None and outcome.removed == []
+        names[cluster or number] = outcome.manifest.name
     catalog = load_catalog(Archive(target))
 
     assert sorted(names.values()) == ["20261218T150004Z", "20261218T150004Z-2", "20261218T150004Z-3"]

@@ -46,14 +46,14 @@ def test_a_backup_is_verified_and_old_ones_are_pruned(habits: Habits, etcd: Memb
         target = open_target(url, settings, {})
         names = []
         for _ in range(2):
-            made = back_up([etcd.endpoint], target, tmp_path / "spool", clock, keep=Keep(hourly=1))
-            assert made.manifest is not None
-            assert (made.failures, made.not_removed) == ([], None)
-            names.append(made.manifest.name)
+            outcome = back_up([etcd.endpoint], target, tmp_path / "spool", clock, keep=Keep(hourly=1))
+            assert outcome.manifest is not None
+            assert (outcome.failures, outcome.not_removed) == ([], None)
+            names.append(outcome.manifest.name)
             clock.forward(hours=1)
-        (found,) = Archive(target).backups()
+        (backup,) = Archive(target).backups()
 
-    assert (found.name, found.state, made.removed) == (names[1], "proven", names[:1])
+    assert (backup.name, backup.state, outcome.removed) == (names[1], "proven", names[:1])
 
 
 def test_missing_delete_permission_is_reported_and_backups_continue(etcd: Member, tmp_path: Path) -> None:
@@ -61,12 +61,12 @@ def test_missing_delete_permission_is_reported_and_backups_continue(etcd: Member
     with object_store(Habits(may_delete=False)) as (url, settings):
         target = open_target(url, settings, {})
         for _ in range(2):
-            made = back_up([etcd.endpoint], target, tmp_path / "spool", clock, keep=Keep(hourly=1))
+            outcome = back_up([etcd.endpoint], target, tmp_path / "spool", clock, keep=Keep(hourly=1))
             clock.forward(hours=1)
-        states = [one.state for one in Archive(target).backups()]
+        states = [backup.state for backup in Archive(target).backups()]
 
-    assert (made.failures, made.removed, made.kept, states) == ([], [], 2, ["proven", "proven"])
-    assert made.not_removed is not None and "Access Denied" in str(made.not_removed.facts["reason"])
+    assert (outcome.failures, outcome.removed, outcome.kept, states) == ([], [], 2, ["proven", "proven"])
+    assert outcome.not_removed is not None and "Access Denied" in str(outcome.not_removed.facts["reason"])
 
 
 def test_a_backup_fails_if_the_store_drops_its_manifest(etcd: Member, tmp_path: Path) -> None:
@@ -86,9 +86,9 @@ def test_a_backup_missing_at_the_end_of_the_run_is_reported(etcd: Member, tmp_pa
                 habits.objects.clear()
                 return 0
 
-        made = back_up([etcd.endpoint], target, tmp_path / "spool", archive=Emptied(target))
+        outcome = back_up([etcd.endpoint], target, tmp_path / "spool", archive=Emptied(target))
 
-    assert [failure for failure, _ in made.failures] == ["backup-gone"]
+    assert [failure for failure, _ in outcome.failures] == ["backup-gone"]
 
 
 @pytest.mark.parametrize("conditions", ["ignored", "refused"])
@@ -147,11 +147,11 @@ def test_an_sftp_server_without_hard_links_that_cuts_the_connection(etcd: Member
 
     with sftp_server(tmp_path, has_links=False, calls_max=5) as (url, settings):
         target = open_target(url, settings, {})
-        made = back_up([etcd.endpoint], target, tmp_path / "spool")
+        outcome = back_up([etcd.endpoint], target, tmp_path / "spool")
         assert not target.put_new(f"{Archive(target).backups()[0].name}/manifest.json", b"another")
-        states = [one.state for one in Archive(target).backups()]
+        states = [backup.state for backup in Archive(target).backups()]
 
-    assert (made.failures, states) == ([], ["proven"])
+    assert (outcome.failures, states) == ([], ["proven"])
 
 
 def test_sftp_uses_the_system_known_hosts_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -110,20 +110,20 @@ def test_a_run_killed_at_any_part_resumes(place: Place, tmp_path: Path) -> None:
     target = open_target(url, settings, {})
     with Member() as etcd:
         fill(etcd, 10)
-        there = []
+        file_counts = []
         while True:
             # Once before a part is there, then each time just after one is.
-            when = "after" if there else "before"
-            asked = json.dumps([url, settings, etcd.endpoint, str(tmp_path / "spool"), when])
-            done = subprocess.run([sys.executable, "-c", KILLED, asked], cwd=ROOT, capture_output=True, timeout=120)
+            when = "after" if file_counts else "before"
+            arguments = json.dumps([url, settings, etcd.endpoint, str(tmp_path / "spool"), when])
+            done = subprocess.run([sys.executable, "-c", KILLED, arguments], cwd=ROOT, capture_output=True, timeout=120)
             if done.returncode != -9:
                 break
-            there.append(len(target.list("2026")))
-            assert len(there) < 10, "the backup starts over instead of resuming"
+            file_counts.append(len(target.list("2026")))
+            assert len(file_counts) < 10, "the backup starts over instead of resuming"
         assert done.returncode == 0, done.stderr.decode()
-        (found,) = Archive(target).backups()
-        assert there == list(range(len(found.manifest.parts) + 1))
-        Archive(target).read(found, [], None)
+        (backup,) = Archive(target).backups()
+        assert file_counts == list(range(len(backup.manifest.parts) + 1))
+        Archive(target).read(backup, [], None)
     target.delete([item.name for item in target.list()])
 
 

@@ -119,8 +119,8 @@ def test_certificate_defects_are_detected(changed: dict, expected: list, tmp_pat
     key_file(tmp_path / "key.pem", fields["key"])
     fields |= changed
     inventory = inventory_of(tmp_path, fields.pop("ca"), pki.leaf("etcd", **fields))
-    found = file_defects(inventory, inventory.files[0], datetime.now(UTC))
-    assert [(finding.id, finding.severity) for finding in found] == expected
+    findings = file_defects(inventory, inventory.files[0], datetime.now(UTC))
+    assert [(finding.id, finding.severity) for finding in findings] == expected
 
 
 @pytest.mark.parametrize("key_type", KEY_TYPES)

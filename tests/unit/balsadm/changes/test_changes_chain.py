@@ -81,7 +81,7 @@ def test_old_segments_are_pruned_but_never_those_after_the_newest_full_backup() 
 
 def test_sixty_small_adjacent_segments_are_merged_and_large_ones_are_kept() -> None:
     merging = Merging()
-    runs = [merging.add(seg(one, one), 0) for one in range(1, RUN + 1)]
+    runs = [merging.add(seg(revision, revision), 0) for revision in range(1, RUN + 1)]
     assert [len(run) for run in runs] == [0] * (RUN - 1) + [RUN]
     assert merging.add(seg(100, 100, size=BYTES_MAX), 0) == []
     assert not merging.needs(seg(100, 100, size=BYTES_MAX))

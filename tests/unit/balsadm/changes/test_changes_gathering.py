@@ -41,7 +41,10 @@ def events(*changes: Event) -> bytes:
 
 
 def found(data: bytes) -> list[tuple[int, str, bool]]:
-    return [(one.revision, data[one.key_start : one.key_end].decode(), one.is_deletion) for one in changes(data)]
+    return [
+        (change.revision, data[change.key_start : change.key_end].decode(), change.is_deletion)
+        for change in changes(data)
+    ]
 
 
 def test_a_segment_has_all_changes_with_times_and_leases_and_protobuf_reads_it() -> None:
@@ -131,7 +134,7 @@ def test_consecutive_segments_concatenate_into_a_valid_segment() -> None:
         assert done is not None
         parts.append(done[1])
     assert found(b"".join(parts)) == [(1, "k", False), (2, "k", False), (3, "k", False)]
-    assert [one.revision for one in moments(b"".join(parts))] == [1, 2, 3]
+    assert [moment.revision for moment in moments(b"".join(parts))] == [1, 2, 3]
 
 
 def test_a_newer_format_is_refused_and_a_new_field_is_skipped() -> None:

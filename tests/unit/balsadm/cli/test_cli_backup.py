@@ -33,20 +33,20 @@ def config(etcd: Member, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pat
 
 
 def test_the_first_run_creates_the_directory_and_records_target_and_retention(config: Path, tmp_path: Path) -> None:
-    place = tmp_path / "backup" / "etcd"
-    made = balsadm("backup", "run", "--target", place)
+    directory = tmp_path / "backup" / "etcd"
+    result = balsadm("backup", "run", "--target", directory)
 
-    assert made.code == 0, made.error
-    assert f"Created the directory {place} on the file system " in made.error
-    assert "then one per day for 14 days and one per week for 8 weeks" in made.out
+    assert result.code == 0, result.error
+    assert f"Created the directory {directory} on the file system " in result.error
+    assert "then one per day for 14 days and one per week for 8 weeks" in result.out
     keep = {"within": "1d", "daily": 14, "weekly": 8}
-    assert tomllib.loads(config.read_text())["clusters"]["prod"]["backup"] == {"target": str(place), "keep": keep}
+    assert tomllib.loads(config.read_text())["clusters"]["prod"]["backup"] == {"target": str(directory), "keep": keep}
 
 
 def test_a_one_off_target_does_not_replace_the_recorded_one(config: Path, tmp_path: Path) -> None:
     for name in ("one", "two"):
-        made = balsadm("backup", "run", "--no-proof", "--target", tmp_path / name)
-    assert f"Scheduled backups of prod still go to {tmp_path}/one." in made.out
+        result = balsadm("backup", "run", "--no-proof", "--target", tmp_path / name)
+    assert f"Scheduled backups of prod still go to {tmp_path}/one." in result.out
     assert tomllib.loads(config.read_text())["clusters"]["prod"]["backup"]["target"] == f"{tmp_path}/one"
 
 
@@ -54,9 +54,9 @@ def test_a_target_with_existing_backups_gets_no_default_retention(config: Path, 
     alone = config.read_text()
     balsadm("backup", "run", "--no-proof", "--target", tmp_path / "one")
     config.write_text(alone)
-    made = balsadm("backup", "run", "--no-proof", "--target", tmp_path / "one")
+    result = balsadm("backup", "run", "--no-proof", "--target", tmp_path / "one")
 
-    assert made.code == 0
+    assert result.code == 0
     assert tomllib.loads(config.read_text())["clusters"]["prod"]["backup"] == {"target": f"{tmp_path}/one"}
 
 
@@ -71,15 +71,15 @@ def test_new_settings_are_merged_with_existing_ones(config: Path, tmp_path: Path
 
 
 def test_an_emptied_backup_directory_is_treated_as_an_unmounted_disk(tmp_path: Path) -> None:
-    place = tmp_path / "disk"
-    assert balsadm("backup", "run", "--no-proof", "--target", place).code == 0
-    shutil.rmtree(place)
+    directory = tmp_path / "disk"
+    assert balsadm("backup", "run", "--no-proof", "--target", directory).code == 0
+    shutil.rmtree(directory)
     gone = balsadm("-w", "json", "backup", "run", "--no-proof")
-    place.mkdir()
+    directory.mkdir()
     empty = balsadm("-w", "json", "backup", "run", "--no-proof")
 
-    assert [answer.json["findings"][0]["id"] for answer in (gone, empty)] == ["no-folder", "target-empty"]
-    assert list(place.iterdir()) == []
+    assert [result.json["findings"][0]["id"] for result in (gone, empty)] == ["no-folder", "target-empty"]
+    assert list(directory.iterdir()) == []
     assert balsadm("backup", "check").code == 0
     assert balsadm("backup", "run", "--no-proof").code == 0
 
@@ -96,7 +96,7 @@ def test_check_reports_missing_store_capabilities(config: Path) -> None:
         with object_store(habits) as (url, settings):
             lines = "".join(f'{name} = "{value}"\n' for name, value in {**settings, "target": url}.items())
             config.write_text(f"{text}[clusters.prod.backup]\n{lines}")
-            answer = balsadm("-w", "json", "backup", "check")
-        assert answer.code == 0
-        assert answer.json["result"] == {"target": url, "removes": removes, "exclusive": exclusive}
-        assert len(answer.json["findings"]) == (not removes) + (not exclusive)
+            result = balsadm("-w", "json", "backup", "check")
+        assert result.code == 0
+        assert result.json["result"] == {"target": url, "removes": removes, "exclusive": exclusive}
+        assert len(result.json["findings"]) == (not removes) + (not exclusive)

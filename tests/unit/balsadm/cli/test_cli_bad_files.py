@@ -54,9 +54,9 @@ def test_a_corrupt_page_is_reported(snapshot: Path, verb: str) -> None:
     pages = snapshot.read_bytes()[:-32]
     parts = (pages[at : at + PAGE] for at in range(0, len(pages), PAGE))
     snapshot.write_bytes(b"".join(bytes(PAGE) if b"value 00" in page else page for page in parts))
-    answer = balsadm(verb, "/app/00", "--at", f"file:{snapshot}")
+    result = balsadm(verb, "/app/00", "--at", f"file:{snapshot}")
 
-    assert (answer.code, " is broken: " in answer.error) == (2, True)
+    assert (result.code, " is broken: " in result.error) == (2, True)
 
 
 def test_an_empty_snapshot_is_reported_as_empty(snapshot: Path) -> None:
@@ -79,10 +79,10 @@ def test_file_system_directories_in_a_target_are_ignored(tmp_path: Path) -> None
 
 def test_a_partial_upload_of_a_killed_run_is_removed_with_its_backup(tmp_path: Path) -> None:
     target = DirectoryTarget(str(tmp_path))
-    for folder, time in (("old", (0, 0)), ("written", None)):
-        target.put_new(f"{folder}/part-0001", b"whole")
-        (tmp_path / folder / ".aside-1").write_bytes(b"half")
-        os.utime(tmp_path / folder / ".aside-1", time)
+    for directory, time in (("old", (0, 0)), ("written", None)):
+        target.put_new(f"{directory}/part-0001", b"whole")
+        (tmp_path / directory / ".aside-1").write_bytes(b"half")
+        os.utime(tmp_path / directory / ".aside-1", time)
     target.delete(["old/part-0001", "written/part-0001"])
 
     assert [path.name for path in tmp_path.iterdir()] == ["written"]
@@ -90,10 +90,10 @@ def test_a_partial_upload_of_a_killed_run_is_removed_with_its_backup(tmp_path: P
 
 @pytest.mark.slow
 def test_a_full_disk_is_not_taken_for_a_bad_snapshot(snapshot: Path, tmp_path: Path) -> None:
-    folder = tmp_path / "small"
-    folder.mkdir()
+    directory = tmp_path / "small"
+    directory.mkdir()
     size = snapshot.stat().st_size * 3 // 2
-    script = f'mount -t tmpfs -o size={size} tmpfs {folder} && BALSAD_STATE_DIR={folder} exec "$@"'
+    script = f'mount -t tmpfs -o size={size} tmpfs {directory} && BALSAD_STATE_DIR={directory} exec "$@"'
     program = [sys.executable, "-P", "-c", "from balsad.balsadm.cli import main; main()"]
     command = [*program, "backup", "run", "--target", tmp_path / "target"]
     if why_not():

@@ -54,9 +54,9 @@ def test_a_default_cluster_is_distinguished_from_an_explicitly_selected_one(tmp_
 
 
 def test_a_named_cluster_takes_nothing_from_the_environment(tmp_path: Path) -> None:
-    found = connect(tmp_path, ["-C", "prod"], ETCDCTL_CERT="/other", ETCDCTL_KEY="/other", ETCDCTL_USER="root:x")
+    connection = connect(tmp_path, ["-C", "prod"], ETCDCTL_CERT="/other", ETCDCTL_KEY="/other", ETCDCTL_USER="root:x")
 
-    assert (found.cert, found.key, found.user, found.cacert) == ("", "", "", "/ca")
+    assert (connection.cert, connection.key, connection.user, connection.cacert) == ("", "", "", "/ca")
 
 
 def test_endpoints_of_a_known_cluster_select_that_cluster(tmp_path: Path) -> None:
@@ -97,9 +97,12 @@ def test_adding_and_choosing_keep_comments_and_other_clusters(tmp_path: Path) ->
     cluster_file.add(str(path), "a b", {"endpoints": ['b"\n:1']}, make_default=False)
     cluster_file.set_default(str(path), "a b")
 
-    found = cluster_file.load({"BALSAD_CONFIG": str(path)})
-    assert found.default == "a b"
-    assert {name: one.endpoints for name, one in found.clusters.items()} == {"prod": ["a:1"], "a b": ['b"\n:1']}
+    loaded = cluster_file.load({"BALSAD_CONFIG": str(path)})
+    assert loaded.default == "a b"
+    assert {name: cluster.endpoints for name, cluster in loaded.clusters.items()} == {
+        "prod": ["a:1"],
+        "a b": ['b"\n:1'],
+    }
     assert "# ours" in path.read_text()
 
 
@@ -196,12 +199,12 @@ key = "hidden"
 
 
 def process(root: Path, pid: int, args: list[str], environ: dict[str, str]) -> None:
-    folder = root / "proc" / str(pid)
-    folder.mkdir(parents=True)
-    (folder / "cmdline").write_bytes(b"".join(arg.encode() + b"\0" for arg in args))
-    (folder / "environ").write_bytes(b"".join(f"{name}={value}\0".encode() for name, value in environ.items()))
-    (folder / "cgroup").write_text("0::/system.slice/etcd.service\n")
-    (folder / "cwd").symlink_to("/var/lib")
+    directory = root / "proc" / str(pid)
+    directory.mkdir(parents=True)
+    (directory / "cmdline").write_bytes(b"".join(arg.encode() + b"\0" for arg in args))
+    (directory / "environ").write_bytes(b"".join(f"{name}={value}\0".encode() for name, value in environ.items()))
+    (directory / "cgroup").write_text("0::/system.slice/etcd.service\n")
+    (directory / "cwd").symlink_to("/var/lib")
 
 
 def test_a_running_etcd_is_found_by_flags_environment_and_config_file(tmp_path: Path) -> None:
@@ -221,15 +224,15 @@ def test_a_running_etcd_is_found_by_flags_environment_and_config_file(tmp_path: 
     process(tmp_path, 10, ["etcd", "gateway", "start"], {})
     process(tmp_path, 11, ["/usr/bin/vim", "etcd"], {})
 
-    found = find_local(str(tmp_path))
+    servers = find_local(str(tmp_path))
 
-    assert [(one.name, one.endpoints, one.data_dir) for one in found] == [
+    assert [(server.name, server.endpoints, server.data_dir) for server in servers] == [
         ("m1", ("http://10.0.0.1:2379",), "/var/lib/m1.etcd"),
         ("m2", ("http://localhost:2379",), "/var/lib/data"),
         ("m3", ("https://10.0.0.3:2379",), "/var/lib/m3.etcd"),
     ]
-    assert (found[2].cacert, found[2].cert, found[2].key) == ("/var/lib/ca.pem", "/c", "/k")
-    assert found[0].unit == "etcd.service"
+    assert (servers[2].cacert, servers[2].cert, servers[2].key) == ("/var/lib/ca.pem", "/c", "/k")
+    assert servers[0].unit == "etcd.service"
 
 
 def test_kubeadm_s_etcd_is_found_with_the_certificate_for_health_checks(tmp_path: Path) -> None:
@@ -244,10 +247,10 @@ def test_kubeadm_s_etcd_is_found_with_the_certificate_for_health_checks(tmp_path
     for name in ("ca.crt", "healthcheck-client.crt", "healthcheck-client.key"):
         (certificates / name).touch()
 
-    (found,) = find_local(str(tmp_path))
+    (server,) = find_local(str(tmp_path))
 
-    assert (found.name, found.endpoints, found.data_dir) == ("cp1", ("https://10.0.0.1:2379",), "/var/lib/etcd")
-    assert found.cert == str(certificates / "healthcheck-client.crt")
+    assert (server.name, server.endpoints, server.data_dir) == ("cp1", ("https://10.0.0.1:2379",), "/var/lib/etcd")
+    assert server.cert == str(certificates / "healthcheck-client.crt")
 
 
 def test_the_data_dir_of_a_pod_maps_to_its_host_path(tmp_path: Path) -> None:
@@ -269,9 +272,9 @@ spec:
 """
     )
 
-    (found,) = find_local(str(tmp_path))
+    (server,) = find_local(str(tmp_path))
 
-    assert (found.name, found.data_dir, found.wal_dir) == ("cp1", "/data/etcd/data", "/fast/etcd")
+    assert (server.name, server.data_dir, server.wal_dir) == ("cp1", "/data/etcd/data", "/fast/etcd")
 
 
 def test_a_stopped_etcd_is_found_by_its_unit_and_the_files_that_it_names(tmp_path: Path) -> None:
@@ -286,9 +289,9 @@ def test_a_stopped_etcd_is_found_by_its_unit_and_the_files_that_it_names(tmp_pat
     (more / "own.conf").write_text('[Service]\nEnvironment="ETCD_NAME=m1"\n')
     (tmp_path / "etc" / "etcd.env").write_text("# ETCD_DATA_DIR=/no\nETCD_DATA_DIR='/data/etcd 1'\n")
 
-    (found,) = find_all(str(tmp_path))
+    (server,) = find_all(str(tmp_path))
 
-    assert (found.name, found.data_dir, found.wal_dir, found.source) == (
+    assert (server.name, server.data_dir, server.wal_dir, server.source) == (
         "m1",
         "/data/etcd 1",
         "/fast/wal",
@@ -302,10 +305,10 @@ def test_settings_are_not_taken_from_another_member_on_the_same_host(tmp_path: P
         process(
             tmp_path, pid, ["etcd", f"--name={name}", f"--initial-advertise-peer-urls=http://10.0.0.{pid}:2380"], {}
         )
-    found = find_all(str(tmp_path))
+    servers = find_all(str(tmp_path))
 
-    assert of_member(found, "m1", ["http://10.0.0.8:2380"]) is found[1]
-    assert of_member(found, "m1", ["http://10.0.0.9:2380"]) is None
+    assert of_member(servers, "m1", ["http://10.0.0.8:2380"]) is servers[1]
+    assert of_member(servers, "m1", ["http://10.0.0.9:2380"]) is None
 
     (tmp_path / "etc" / "default").mkdir(parents=True)
     settings = tmp_path / "etc" / "default" / "etcd"

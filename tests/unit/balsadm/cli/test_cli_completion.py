@@ -23,9 +23,9 @@ def known_cluster(etcd, tmp_path, monkeypatch):
 
 
 def offered(*words):
-    answer = balsadm("__completeNoDesc", *words)
-    assert (answer.code, answer.error) == (0, "")
-    return answer.out.splitlines()[:-1]
+    result = balsadm("__completeNoDesc", *words)
+    assert (result.code, result.error) == (0, "")
+    return result.out.splitlines()[:-1]
 
 
 def test_keys_are_offered_up_to_the_next_slash_and_only_if_safe_to_insert():

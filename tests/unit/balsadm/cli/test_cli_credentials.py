@@ -45,19 +45,19 @@ def test_a_rejected_user_is_reported(
     with_users: str, user: list[str], said: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
-    answer = balsadm("get", "key", f"--endpoints={with_users}", *user)
+    result = balsadm("get", "key", f"--endpoints={with_users}", *user)
 
-    assert answer.error.startswith(said)
-    assert (answer.code, answer.out, answer.error.count("\n")) == (2, "", 1)
+    assert result.error.startswith(said)
+    assert (result.code, result.out, result.error.count("\n")) == (2, "", 1)
 
 
 def test_a_missing_certificate_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     path = tmp_path / "etcd.pem"
-    answer = balsadm("status", "--endpoints=https://127.0.0.1:0", f"--cert={path}", f"--key={path}")
+    result = balsadm("status", "--endpoints=https://127.0.0.1:0", f"--cert={path}", f"--key={path}")
 
-    assert answer.error.startswith(f"Cannot load the TLS files: open {path}: no such file or directory. ")
-    assert (answer.code, answer.error.count("\n")) == (2, 1)
+    assert result.error.startswith(f"Cannot load the TLS files: open {path}: no such file or directory. ")
+    assert (result.code, result.error.count("\n")) == (2, 1)
 
 
 def test_a_password_is_typed_once_for_all_clients_and_commands(
@@ -74,10 +74,10 @@ def test_a_password_is_typed_once_for_all_clients_and_commands(
     before = os.dup(0)
     os.dup2(typed, 0)
     try:
-        answers = [run_balsadm(context, "", CONNECTION, "get", "key") for _ in range(2)]
+        results = [run_balsadm(context, "", CONNECTION, "get", "key") for _ in range(2)]
     finally:
         os.dup2(before, 0)
         os.close(before)
         os.close(typed)
 
-    assert [one["findings"][0]["id"] for one in answers] == ["no-key", "no-key"]
+    assert [result["findings"][0]["id"] for result in results] == ["no-key", "no-key"]

@@ -35,10 +35,10 @@ def test_a_dry_run_writes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
             ("rollback", "/app/", "--to", "backup:latest"),
             ("guard", "resume"),
         ):
-            answer = balsadm(*command, "--dry-run", "--yes", "-w", "json")
+            result = balsadm(*command, "--dry-run", "--yes", "-w", "json")
 
-            assert answer.code == 0, (command, answer.error)
-            assert answer.json["result"].get("plan"), command
+            assert result.code == 0, (command, result.error)
+            assert result.json["result"].get("plan"), command
             assert not out.exists(), command
 
         assert (files(tmp_path), balsadm("-w", "json", "status").json["result"]["revision"]) == before

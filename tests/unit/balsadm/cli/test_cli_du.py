@@ -55,13 +55,13 @@ def test_compacted_revisions_are_not_counted_as_recent(member: Member) -> None:
 
 @pytest.mark.usefixtures("member")
 def test_the_fastest_growing_prefix_is_named_even_if_the_limit_hides_its_row() -> None:
-    answer = balsadm("du", "--limit", "1", "--lang", "en")
+    result = balsadm("du", "--limit", "1", "--lang", "en")
 
-    assert answer.code == 0
-    assert "revisions: /registry/leases/ (10 kB)" in answer.out
+    assert result.code == 0
+    assert "revisions: /registry/leases/ (10 kB)" in result.out
 
 
 def test_a_negative_depth_is_a_usage_error() -> None:
-    answer = balsadm("du", "--depth=-1", "-w", "json")
+    result = balsadm("du", "--depth=-1", "-w", "json")
 
-    assert (answer.code, answer.json["findings"][0]["id"]) == (2, "du-negative")
+    assert (result.code, result.json["findings"][0]["id"]) == (2, "du-negative")

@@ -18,8 +18,8 @@ from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 
 VALUES = {
-    one["kind"]: base64.b64decode(one["value"])
-    for one in json.loads((Path(__file__).parents[1] / "k8s" / "objects.json").read_text())
+    sample["kind"]: base64.b64decode(sample["value"])
+    for sample in json.loads((Path(__file__).parents[1] / "k8s" / "objects.json").read_text())
 }
 ENCRYPTED = b"k8s:enc:aescbc:v1:key1:\x01\x02"
 KEYS = {
@@ -74,15 +74,15 @@ def k8s(member: Member, *args: object) -> Answer:
 
 
 def names(answer: Answer) -> list[tuple[str, str, str]]:
-    return [(one["kind"], one["namespace"], one["name"]) for one in answer.json["result"]["objects"]]
+    return [(obj["kind"], obj["namespace"], obj["name"]) for obj in answer.json["result"]["objects"]]
 
 
 @pytest.mark.parametrize("kind", ["pod", "pods", "po", "Pod"])
 def test_a_kind_is_found_by_any_of_its_names(member: Member, kind: str) -> None:
-    found = [("Pod", "harbour", "lantern-0"), ("Pod", "other", "lantern-0"), ("Pod", "other", "lantern-1")]
+    expected = [("Pod", "harbour", "lantern-0"), ("Pod", "other", "lantern-0"), ("Pod", "other", "lantern-1")]
 
-    assert names(k8s(member, "ls", kind, "-w", "json")) == found
-    assert names(k8s(member, "ls", kind, "-n", "harbour", "-w", "json")) == found[:1]
+    assert names(k8s(member, "ls", kind, "-w", "json")) == expected
+    assert names(k8s(member, "ls", kind, "-n", "harbour", "-w", "json")) == expected[:1]
 
 
 @pytest.mark.parametrize(
@@ -157,9 +157,9 @@ def test_a_missing_crd_has_no_objects(member: Member, name: str) -> None:
     ],
 )
 def test_an_unknown_name_is_reported(member: Member, args: tuple[str, ...], code: int, said: str) -> None:
-    answer = k8s(member, *args)
+    result = k8s(member, *args)
 
-    assert (answer.code, (answer.out + answer.error).startswith(said)) == (code, True), answer
+    assert (result.code, (result.out + result.error).startswith(said)) == (code, True), result
 
 
 def test_kinds_of_the_same_name_are_told_apart(member: Member) -> None:
@@ -224,9 +224,9 @@ def test_undo_skips_recreated_objects(member: Member) -> None:
         await client.kv.put(key, "another")
 
     member.call(again)
-    answer = k8s(member, "undo", done["copy"], "--yes", "-w", "json").json
+    output = k8s(member, "undo", done["copy"], "--yes", "-w", "json").json
 
-    assert (answer["code"], answer["result"]["changed_meanwhile"]) == (4, [key])
+    assert (output["code"], output["result"]["changed_meanwhile"]) == (4, [key])
     assert content(member)[key] == (b"another", False)
 
 
@@ -242,8 +242,8 @@ def test_only_some_of_many_changed_objects_are_listed(member: Member) -> None:
 
     what = ("undo", "namespace", "other", "--at", member.call(change), "--yes")
     # No namespace of that name is there: what is in it counts.
-    answer = k8s(member, *what)
-    assert (answer.code, answer.out.count("changed or recreated"), "and 10 more\n" in answer.out) == (4, 20, True)
+    result = k8s(member, *what)
+    assert (result.code, result.out.count("changed or recreated"), "and 10 more\n" in result.out) == (4, 20, True)
     assert len(k8s(member, *what, "-w", "json").json["result"]["changed_meanwhile"]) == 30
 
 
@@ -253,11 +253,11 @@ def test_only_the_finalizers_of_an_object_can_be_removed(member: Member) -> None
     member.put(waiting, json.dumps({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata}))
     before = content(member)
 
-    whole = k8s(member, "delete", "ns", "harbour", "--finalizers-only", "--yes", "-w", "json").json
-    answer = whole["result"]
+    output = k8s(member, "delete", "ns", "harbour", "--finalizers-only", "--yes", "-w", "json").json
+    result = output["result"]
 
-    assert (answer["freed"], answer["deleted"]) == (3, 1)
-    assert [(one["id"], one["facts"]) for one in whole["findings"]] == [("closed-values", {"count": 1})]
+    assert (result["freed"], result["deleted"]) == (3, 1)
+    assert [(finding["id"], finding["facts"]) for finding in output["findings"]] == [("closed-values", {"count": 1})]
     assert before.keys() - content(member).keys() == {waiting}
     pod = json.loads(k8s(member, "get", "pod", "lantern-0", "-n", "harbour", "-o", "json").out)
     assert "finalizers" not in pod["metadata"]
@@ -271,8 +271,8 @@ def test_only_the_finalizers_of_an_object_can_be_removed(member: Member) -> None
         "Nothing to do.\n"
     )
 
-    undone = k8s(member, "undo", answer["copy"], "--yes", "-w", "json").json
-    assert (undone["code"], [one["id"] for one in undone["findings"]]) == (0, ["goes-again"])
+    undone = k8s(member, "undo", result["copy"], "--yes", "-w", "json").json
+    assert (undone["code"], [finding["id"] for finding in undone["findings"]]) == (0, ["goes-again"])
     assert content(member) == before
 
 
@@ -290,10 +290,10 @@ def test_continuous_status_updates_do_not_block_a_delete(member: Member, tmp_pat
         while not (tmp_path / "state" / "deleted").exists() and not over.is_set():
             await sleep(client.loop, 0.0001)
         for number in range(1, 10):
-            found = (await client.kv.get(key)).kvs
-            if not found:
+            kvs = (await client.kv.get(key)).kvs
+            if not kvs:
                 return
-            guard = compare(key, "mod_revision", "=", found[0].mod_revision)
+            guard = compare(key, "mod_revision", "=", kvs[0].mod_revision)
             await client.kv.txn([guard], [put_request(key, busy(number))])
 
     member.put(key, busy(0))
@@ -334,17 +334,17 @@ def test_objects_deleted_by_other_clients_are_restored(member: Member) -> None:
 
     revision = member.call(lose)
     assert k8s(member, "undo", "namespace", "harbour").code == 2
-    answer = k8s(member, "undo", "namespace", "harbour", "--at", revision, "--yes", "-w", "json").json
+    output = k8s(member, "undo", "namespace", "harbour", "--at", revision, "--yes", "-w", "json").json
 
     changed = "/registry/services/specs/harbour/lantern"
-    assert (answer["result"]["missing"], answer["result"]["changed_meanwhile"]) == (2, [changed])
+    assert (output["result"]["missing"], output["result"]["changed_meanwhile"]) == (2, [changed])
     assert content(member) == {**before, changed: (VALUES["Endpoints"], False)}
 
 
 def test_an_unknown_copy_error_lists_the_available_ones(member: Member) -> None:
-    answer = k8s(member, "undo", "yesterday")
+    result = k8s(member, "undo", "yesterday")
 
-    assert (answer.code, answer.error.startswith("There is no saved copy yesterday in ")) == (2, True)
+    assert (result.code, result.error.startswith("There is no saved copy yesterday in ")) == (2, True)
 
 
 @pytest.mark.parametrize("what", [("namespace", ""), ("namespace", " "), ("", "lantern-0")])

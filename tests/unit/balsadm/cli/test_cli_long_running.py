@@ -66,9 +66,9 @@ def test_periodic_backup_survives_a_member_that_exits_before_its_snapshot(
 
     monkeypatch.setattr(Source, "save", vanish)
     after_first_round(monkeypatch, lambda: (numbers.append((tmp_path / "backup.prom").read_text()), etcd.start()))
-    answer = balsadm(*EVERY)
+    result = balsadm(*EVERY)
 
-    assert backups_in(tmp_path) == 1, answer.error
+    assert backups_in(tmp_path) == 1, result.error
     assert 'balsad_backup_last_run_success{cluster="prod"} 0' in numbers[0]
 
 
@@ -76,9 +76,9 @@ def test_periodic_backup_survives_a_full_spool(etcd: Member, tmp_path: Path, mon
     with monkeypatch.context() as full:
         full.setattr(Spool, "record_part", lambda *_: Path("/dev/full").write_text("x"))
         after_first_round(monkeypatch, full.undo)
-        answer = balsadm(*EVERY)
+        result = balsadm(*EVERY)
 
-    assert "no space left on device" in answer.error
+    assert "no space left on device" in result.error
     assert backups_in(tmp_path) == 1
 
 

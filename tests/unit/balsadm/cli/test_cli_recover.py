@@ -42,9 +42,9 @@ def test_history_is_kept_for_the_requested_duration() -> None:
 def test_history_cannot_be_kept_by_duration_without_timestamps() -> None:
     with Member() as member:
         member.put("key", "value")
-        answer = balsadm("recover", "space", "--keep", "10m", "--yes", "--endpoints", member.endpoint)
+        result = balsadm("recover", "space", "--keep", "10m", "--yes", "--endpoints", member.endpoint)
 
-    assert (answer.code, "--keep" in answer.error) == (2, True)
+    assert (result.code, "--keep" in result.error) == (2, True)
 
 
 def test_all_old_data_is_removed_unless_the_host_is_under_repair(tmp_path: Path) -> None:

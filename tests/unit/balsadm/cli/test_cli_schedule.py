@@ -59,9 +59,9 @@ def test_cron_and_systemd_run_at_the_interval(every: str, fields: str, calendar:
 
 @pytest.mark.parametrize("every", ["7m", "5h", "2d", "0s", "500ms", "often"])
 def test_an_interval_that_cron_cannot_express_is_rejected(every: str) -> None:
-    answer = balsadm("backup", "schedule", "--every", every, "--print", "cron")
+    result = balsadm("backup", "schedule", "--every", every, "--print", "cron")
 
-    assert (answer.code, answer.out, answer.error.count("\n")) == (2, "", 1)
+    assert (result.code, result.out, result.error.count("\n")) == (2, "", 1)
 
 
 def test_the_cron_job_includes_the_cluster_file_and_its_directories() -> None:
@@ -99,7 +99,7 @@ def test_the_pod_has_all_files_and_keys_in_a_secret(tmp_path: Path, monkeypatch:
     assert (secret["kind"], data["identity"]) == ("Secret", "AGE-SECRET-KEY-1")
     assert data["aws-credentials"] == "[ops]\naws_access_key_id = a\n"
     assert tomllib.loads(data["clusters.toml"])["clusters"]["Prod_1"]["backup"]["identity"] == "/etc/balsad/identity"
-    variables = {one["name"]: one["value"] for one in container["env"]}
+    variables = {variable["name"]: variable["value"] for variable in container["env"]}
     assert variables == {"AWS_REGION": "eu-west-2", "AWS_SHARED_CREDENTIALS_FILE": "/etc/balsad/aws-credentials"}
 
 
@@ -131,8 +131,8 @@ def test_a_service_that_is_copied_has_the_names_of_its_secrets(tmp_path: Path, m
 
 def test_a_pod_without_a_target_is_refused(tmp_path: Path) -> None:
     rewrite(tmp_path, "")
-    answer = balsadm("backup", "schedule", "--print", "kubernetes")
-    assert (answer.code, answer.out) == (2, "")
+    result = balsadm("backup", "schedule", "--print", "kubernetes")
+    assert (result.code, result.out) == (2, "")
 
 
 def test_credentials_that_the_timer_cannot_have_are_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -140,10 +140,10 @@ def test_credentials_that_the_timer_cannot_have_are_reported(tmp_path: Path, mon
     rewrite(tmp_path, 'target = "sftp://backup@host/x"')
     path = tmp_path / "clusters.toml"
     path.write_text(path.read_text().replace("cacert", 'user = "root"\ncacert'))
-    told = balsadm("backup", "schedule", "--print", "systemd").error
+    stderr = balsadm("backup", "schedule", "--print", "systemd").error
 
-    assert "password-file" in told
-    assert "ssh-key" in told
+    assert "password-file" in stderr
+    assert "ssh-key" in stderr
 
 
 @pytest.mark.parametrize("more", [[], ["--follow"]], ids=["timer", "follower"])
@@ -191,12 +191,12 @@ if args[0] == "show":
 @pytest.fixture
 def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A folder of units, with a `systemctl` that starts services."""
-    folder = tmp_path / "units"
-    folder.mkdir()
+    directory = tmp_path / "units"
+    directory.mkdir()
     (tmp_path / "bin").mkdir()
     programs = {
-        "systemctl": SYSTEMCTL.format(python=sys.executable, folder=folder),
-        "journalctl": f"#!/bin/sh\n[ $1 = --sync ] || cat {folder}/journal\n",
+        "systemctl": SYSTEMCTL.format(python=sys.executable, folder=directory),
+        "journalctl": f"#!/bin/sh\n[ $1 = --sync ] || cat {directory}/journal\n",
         "balsadm": f"#!/bin/sh\nexec {sys.executable} -c 'from balsad.balsadm.cli import main; main()' \"$@\"\n",
     }
     for name, text in programs.items():
@@ -204,10 +204,10 @@ def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (tmp_path / "bin" / name).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
     monkeypatch.setattr(sys, "argv", ["balsadm"])
-    monkeypatch.setattr(units, "UNITS", str(folder))
+    monkeypatch.setattr(units, "UNITS", str(directory))
     monkeypatch.setattr(units, "SECRETS", str(tmp_path / "secrets"))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
-    return folder
+    return directory
 
 
 def test_the_first_backup_runs_through_the_service(systemd: Path, tmp_path: Path) -> None:
@@ -218,10 +218,10 @@ def test_the_first_backup_runs_through_the_service(systemd: Path, tmp_path: Path
         return balsadm("backup", "schedule", "--every", "1h")
 
     with Member() as etcd:
-        made = enable(etcd.endpoint)
+        enabled = enable(etcd.endpoint)
     failed = enable("127.0.0.1:1")
 
-    assert made.code == 0, made.out + made.error
+    assert enabled.code == 0, enabled.out + enabled.error
     assert len(list((tmp_path / "backups").glob("2*"))) == 1
     assert (failed.code, "its first backup failed: " in failed.error) == (1, True)
     assert balsadm("backup", "schedule", "--remove").code == 0
@@ -230,9 +230,9 @@ def test_the_first_backup_runs_through_the_service(systemd: Path, tmp_path: Path
 
 def pod_of(*command: str) -> tuple[dict, dict, dict]:
     """The Secret's data, the spec around the pod template, and the pod spec."""
-    answer = balsadm(*command, "--print", "kubernetes")
-    assert answer.code == 0, answer.error
-    secret, workload = yaml.safe_load_all(answer.out)
+    result = balsadm(*command, "--print", "kubernetes")
+    assert result.code == 0, result.error
+    secret, workload = yaml.safe_load_all(result.out)
     spec = workload["spec"].get("jobTemplate", workload)["spec"]
     return secret["stringData"], spec, spec["template"]["spec"]
 
@@ -244,9 +244,9 @@ def test_proxy_credentials_are_secrets(proxy: str, tmp_path: Path, monkeypatch: 
     monkeypatch.setenv("HTTPS_PROXY", proxy)
     rewrite(tmp_path, 'target = "s3://b/x"')
     for kind in ("systemd", "cron"):
-        answer = balsadm("backup", "schedule", "--print", kind)
-        assert "/etc/balsad/balsad-backup-prod.env" in answer.out
-        assert "hunter2" not in answer.out + answer.error
+        result = balsadm("backup", "schedule", "--print", kind)
+        assert "/etc/balsad/balsad-backup-prod.env" in result.out
+        assert "hunter2" not in result.out + result.error
     data, spec, _ = pod_of("guard", "install")
     assert data["HTTPS_PROXY"] == proxy
     assert "hunter2" not in str(spec)
@@ -267,8 +267,8 @@ def test_the_cron_line_reads_its_secrets_from_a_file(tmp_path: Path, monkeypatch
 
 
 def test_a_target_with_a_password_is_rejected() -> None:
-    answer = balsadm("-w", "json", "backup", "schedule", "--print", "cron", "--target", "sftp://me:hunter2@localhost/x")
-    assert (answer.code, answer.json["findings"][0]["id"]) == (2, "schedule-secret-target")
+    result = balsadm("-w", "json", "backup", "schedule", "--print", "cron", "--target", "sftp://me:hunter2@localhost/x")
+    assert (result.code, result.json["findings"][0]["id"]) == (2, "schedule-secret-target")
 
 
 def test_a_private_ca_is_passed_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

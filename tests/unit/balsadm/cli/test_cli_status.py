@@ -18,7 +18,7 @@ def test_a_cluster_that_restarted_empty_is_not_healthy(tmp_path: Path, monkeypat
     config = tmp_path / "clusters.toml"
     monkeypatch.setenv("BALSAD_CONFIG", str(config))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
-    found = []
+    remedies = []
     for keys in (3, 0):
         with Member() as etcd:
             config.write_text(f'[clusters.prod]\nendpoints = ["{etcd.url}"]\n')
@@ -28,9 +28,9 @@ def test_a_cluster_that_restarted_empty_is_not_healthy(tmp_path: Path, monkeypat
                 assert balsadm("backup", "run").code == 0
             for verb in ("status", "doctor"):
                 findings = balsadm(verb, "-w", "json").json["findings"]
-                found.append([one["remedy"] for one in findings if one["id"] == "data-lost"])
+                remedies.append([finding["remedy"] for finding in findings if finding["id"] == "data-lost"])
 
-    assert found == [[], [], ["balsadm restore latest"], ["balsadm restore latest"]]
+    assert remedies == [[], [], ["balsadm restore latest"], ["balsadm restore latest"]]
 
 
 def test_an_unreachable_cluster_gets_advice_to_start_its_known_members(
@@ -43,10 +43,10 @@ def test_an_unreachable_cluster_gets_advice_to_start_its_known_members(
         file.write('\n[clusters.prod.hosts]\nm1 = { service = "etcd-prod.service" }\n')
 
     for verb in ("status", "doctor"):
-        found = {one["id"]: one for one in balsadm("-w", "json", verb).json["findings"]}
-        assert found["member-down"]["about"] == "m1"
-        assert found["no-leader"]["remedy"] == found["member-down"]["remedy"] == "systemctl start etcd-prod"
-        assert found["no-leader"]["otherwise"] == "balsadm recover data"
+        findings = {finding["id"]: finding for finding in balsadm("-w", "json", verb).json["findings"]}
+        assert findings["member-down"]["about"] == "m1"
+        assert findings["no-leader"]["remedy"] == findings["member-down"]["remedy"] == "systemctl start etcd-prod"
+        assert findings["no-leader"]["otherwise"] == "balsadm recover data"
 
 
 def test_watch_continues_while_no_member_responds(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -58,11 +58,11 @@ def test_watch_continues_while_no_member_responds(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setenv("BALSAD_CONFIG", "/dev/null")
     monkeypatch.setattr("time.sleep", interrupt)
     port = HeldPort()
-    answer = balsadm("status", "--watch", "--endpoints", f"127.0.0.1:{port.number}", "--lang", "en")
+    result = balsadm("status", "--watch", "--endpoints", f"127.0.0.1:{port.number}", "--lang", "en")
     port.release()
 
-    assert "connection refused" in answer.error
-    assert answer.code == 4, "it waited for its next look"
+    assert "connection refused" in result.error
+    assert result.code == 4, "it waited for its next look"
 
 
 def test_status_does_not_import_the_host_inspection_modules() -> None:

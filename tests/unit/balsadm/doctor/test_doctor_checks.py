@@ -95,7 +95,7 @@ HEALTHY = Facts(
 
 
 def with_member(number: int, **changes: object) -> Facts:
-    changed = [replace(one, **changes) if one.id == str(number) else one for one in HEALTHY.members]
+    changed = [replace(peer, **changes) if peer.id == str(number) else peer for peer in HEALTHY.members]
     return replace(HEALTHY, members=tuple(changed))
 
 
@@ -197,7 +197,9 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
         f"--initial-cluster={INITIAL}",
     ),
     "no-compaction": (
-        replace(HEALTHY, hashes=(), members=tuple(replace(one, metrics=page(compacted=-1)) for one in HEALTHY.members)),
+        replace(
+            HEALTHY, hashes=(), members=tuple(replace(peer, metrics=page(compacted=-1)) for peer in HEALTHY.members)
+        ),
         "--auto-compaction-retention=1h",
     ),
     "fragmented": (with_member(3, in_use=100_000_000), "balsadm recover space"),
@@ -222,43 +224,43 @@ def test_a_planted_fault_is_reported_with_its_id_and_remedy(id: str, tmp_path: P
     planted, remedy = PLANTED[id]
     facts = planted if isinstance(planted, Facts) else planted(tmp_path)
 
-    found = diagnose(facts)
+    findings = diagnose(facts)
 
-    assert {finding.id for finding in found} == {id}
-    assert remedy in next(finding.remedy for finding in found if finding.id == id)
-    assert all(finding.remedy for finding in found)
-    assert diagnose(facts, [id]) == [replace(finding, symptoms=()) for finding in found]
+    assert {finding.id for finding in findings} == {id}
+    assert remedy in next(finding.remedy for finding in findings if finding.id == id)
+    assert all(finding.remedy for finding in findings)
+    assert diagnose(facts, [id]) == [replace(finding, symptoms=()) for finding in findings]
     for language in LANGUAGES:
-        for finding in found:
+        for finding in findings:
             assert finding.about in Texts(language).finding(finding.id, finding.about, finding.facts)
 
 
 def test_no_repair_is_advised_for_a_member_that_never_started() -> None:
-    (found,) = diagnose(with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=(), is_learner=True))
+    (finding,) = diagnose(with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=(), is_learner=True))
 
-    assert (found.id, found.facts["reason"]) == ("member-down", "unstarted")
-    assert found.remedy == "ETCDCTL_ENDPOINTS=https://10.0.0.31:2379,https://10.0.0.32:2379 etcdctl member remove 3"
+    assert (finding.id, finding.facts["reason"]) == ("member-down", "unstarted")
+    assert finding.remedy == "ETCDCTL_ENDPOINTS=https://10.0.0.31:2379,https://10.0.0.32:2379 etcdctl member remove 3"
 
 
 def test_the_remedy_for_a_restored_cluster_updates_the_recorded_id() -> None:
-    (found,) = diagnose(replace(HEALTHY, recorded_id="c0"))
+    (finding,) = diagnose(replace(HEALTHY, recorded_id="c0"))
 
-    assert (found.id, found.remedy) == ("cluster-mismatch", 'id = "c1"')
+    assert (finding.id, finding.remedy) == ("cluster-mismatch", 'id = "c1"')
 
 
 def test_the_remedy_for_a_foreign_endpoint_is_to_remove_it_from_the_list() -> None:
     endpoints = ("https://10.0.0.31:2379", "https://10.0.0.32:2379", "https://10.9.9.9:2379")
-    (found,) = diagnose(replace(HEALTHY, endpoints=endpoints, foreign_endpoints={endpoints[2]: "c2"}))
+    (finding,) = diagnose(replace(HEALTHY, endpoints=endpoints, foreign_endpoints={endpoints[2]: "c2"}))
 
-    assert found.remedy == (
+    assert finding.remedy == (
         'endpoints = ["https://10.0.0.31:2379", "https://10.0.0.32:2379", "https://10.0.0.33:2379"]'
     )
 
 
 def test_the_member_with_the_deviating_clock_is_named_even_if_it_is_the_leader() -> None:
-    (found,) = diagnose(with_member(1, clock=(NOW + 60, NOW + 61.1)))
+    (finding,) = diagnose(with_member(1, clock=(NOW + 60, NOW + 61.1)))
 
-    assert (found.about, found.facts) == ("etcd01", {"other": "etcd02", "seconds": 59})
+    assert (finding.about, finding.facts) == ("etcd01", {"other": "etcd02", "seconds": 59})
 
 
 def test_a_database_that_shrank_is_not_predicted_to_fill_up() -> None:
@@ -286,39 +288,44 @@ START = "ssh 10.0.0.33 systemctl start etcd"
 
 def test_starting_is_advised_first_for_a_stopped_member() -> None:
     """Its machine answers, so the data may be there; new data is for when that does not help."""
-    (found,) = diagnose(with_member(3, **SILENT, start=START))
+    (finding,) = diagnose(with_member(3, **SILENT, start=START))
     (gone,) = diagnose(with_member(3, **DOWN, start=START))
 
-    assert (found.remedy, found.otherwise) == (START, "balsadm recover member etcd03")
+    assert (finding.remedy, finding.otherwise) == (START, "balsadm recover member etcd03")
     assert (gone.remedy, gone.otherwise) == ("balsadm recover member etcd03", "")
 
 
 def test_a_dry_run_is_advised_if_the_start_command_is_unknown() -> None:
     """No unit is named: there may be none."""
-    (one,) = diagnose(with_member(3, **SILENT))
+    (single,) = diagnose(with_member(3, **SILENT))
     stopped = replace(member(2), **SILENT, start="start 2"), replace(member(3), **SILENT)
-    found = diagnose(without_quorum(replace(member(1), **WAITING), *stopped), ["no-leader"])
+    findings = diagnose(without_quorum(replace(member(1), **WAITING), *stopped), ["no-leader"])
 
-    assert (one.remedy, one.otherwise) == ("balsadm recover member etcd03 --dry-run", "balsadm recover member etcd03")
-    assert [(one.remedy, one.otherwise) for one in found] == [
+    assert (single.remedy, single.otherwise) == (
+        "balsadm recover member etcd03 --dry-run",
+        "balsadm recover member etcd03",
+    )
+    assert [(finding.remedy, finding.otherwise) for finding in findings] == [
         ("balsadm recover quorum --dry-run", "balsadm recover quorum")
     ]
 
 
 def test_starting_is_advised_first_for_a_stopped_majority() -> None:
     stopped = [replace(member(at), **SILENT, start=f"start {at}") for at in (2, 3)]
-    found = diagnose(without_quorum(replace(member(1), **WAITING), *stopped), ["no-leader"])
+    findings = diagnose(without_quorum(replace(member(1), **WAITING), *stopped), ["no-leader"])
 
-    assert [(one.remedy, one.otherwise) for one in found] == [("start 2; start 3", "balsadm recover quorum")]
+    assert [(finding.remedy, finding.otherwise) for finding in findings] == [
+        ("start 2; start 3", "balsadm recover quorum")
+    ]
 
 
 def test_no_advice_conflicts_with_an_unfinished_repair() -> None:
     """It removed the member and added it again: that one looks as if it had never started."""
     facts = with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=())
-    found = diagnose(replace(facts, repair=OpenRepair(id="20261218-prod", is_running=False)))
+    findings = diagnose(replace(facts, repair=OpenRepair(id="20261218-prod", is_running=False)))
 
-    assert [one.id for one in found] == ["repair-unfinished", "member-down"]
-    assert {one.remedy for one in found} == {"balsadm recover resume"}
+    assert [finding.id for finding in findings] == ["repair-unfinished", "member-down"]
+    assert {finding.remedy for finding in findings} == {"balsadm recover resume"}
 
 
 def test_the_recorded_cluster_is_recognized_while_one_member_belongs_to_it() -> None:
@@ -327,17 +334,17 @@ def test_the_recorded_cluster_is_recognized_while_one_member_belongs_to_it() -> 
     left = replace(member(3), **WAITING)
     facts = without_quorum(strange, replace(member(2), **DOWN), left)
 
-    found = {one.id: one for one in diagnose(facts, ["cluster-mismatch", "no-leader"])}
+    findings = {finding.id: finding for finding in diagnose(facts, ["cluster-mismatch", "no-leader"])}
 
-    assert (found["cluster-mismatch"].about, found["cluster-mismatch"].facts["wanted"]) == ("etcd01", "c1")
-    assert {one.remedy for one in found.values()} == {"balsadm recover quorum"}
+    assert (findings["cluster-mismatch"].about, findings["cluster-mismatch"].facts["wanted"]) == ("etcd01", "c1")
+    assert {finding.remedy for finding in findings.values()} == {"balsadm recover quorum"}
 
 
 def test_the_id_of_a_cluster_that_restarted_empty_is_not_recorded() -> None:
-    backups = tuple(replace(one, revision=500_001) for one in HEALTHY.backups)
-    (found,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=backups), ["cluster-mismatch"])
+    backups = tuple(replace(backup, revision=500_001) for backup in HEALTHY.backups)
+    (finding,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=backups), ["cluster-mismatch"])
 
-    assert (found.remedy, found.otherwise) == ("balsadm restore latest", 'id = "c1"')
+    assert (finding.remedy, finding.otherwise) == ("balsadm restore latest", 'id = "c1"')
 
 
 def test_members_behind_a_load_balancer_are_not_reported_as_down() -> None:
@@ -347,10 +354,10 @@ def test_members_behind_a_load_balancer_are_not_reported_as_down() -> None:
 
 
 def test_a_remedy_quotes_the_name_of_a_member() -> None:
-    (found,) = diagnose(with_member(3, **SILENT, name="$(reboot)"), ["member-down"])
+    (finding,) = diagnose(with_member(3, **SILENT, name="$(reboot)"), ["member-down"])
 
-    assert found.otherwise == "balsadm recover member '$(reboot)'"
-    assert found.remedy == f"{found.otherwise} --dry-run"
+    assert finding.otherwise == "balsadm recover member '$(reboot)'"
+    assert finding.remedy == f"{finding.otherwise} --dry-run"
 
 
 def keys(findings: Sequence[Finding]) -> list[tuple[str, str]]:
@@ -363,46 +370,46 @@ def keys(findings: Sequence[Finding]) -> list[tuple[str, str]]:
 def test_an_unhealthy_member_keeps_one_identity_whatever_its_verdict(health: Health) -> None:
     noisy = with_member(3, health=health, applied=1, metrics=page(changes=40, quick=1500))
 
-    (found,) = diagnose(noisy)
+    (finding,) = diagnose(noisy)
 
-    assert (found.key, found.severity, found.facts["state"]) == (("member-down", "etcd03"), "error", health)
-    assert {"leader-changes", "disk-slow"} <= {symptom.id for symptom in found.symptoms}
+    assert (finding.key, finding.severity, finding.facts["state"]) == (("member-down", "etcd03"), "error", health)
+    assert {"leader-changes", "disk-slow"} <= {symptom.id for symptom in finding.symptoms}
     assert all(f"finding.member-down.{health}" in Texts(language) for language in LANGUAGES)
 
 
 def test_a_lost_quorum_is_one_finding_with_the_members_as_symptoms() -> None:
-    (found,) = diagnose(
+    (finding,) = diagnose(
         without_quorum(replace(member(1), **WAITING), *(replace(member(at), **SILENT) for at in (2, 3)))
     )
 
-    assert found.id == "no-leader"
-    assert keys(found.symptoms) == [("member-down", f"etcd0{number}") for number in (1, 2, 3)]
+    assert finding.id == "no-leader"
+    assert keys(finding.symptoms) == [("member-down", f"etcd0{number}") for number in (1, 2, 3)]
 
 
 def test_a_machine_that_is_cut_off_advises_no_repair() -> None:
     members = replace(member(1), **WAITING), replace(member(2), **DOWN), replace(member(3), **DOWN)
 
-    (found,) = diagnose(without_quorum(*members, state=ClusterState.UNKNOWN))
+    (finding,) = diagnose(without_quorum(*members, state=ClusterState.UNKNOWN))
 
-    assert (found.id, found.facts["state"]) == ("no-leader", "unknown")
-    assert {(part.remedy, part.otherwise) for part in (found, *found.symptoms)} == {("balsadm status", "")}
+    assert (finding.id, finding.facts["state"]) == ("no-leader", "unknown")
+    assert {(part.remedy, part.otherwise) for part in (finding, *finding.symptoms)} == {("balsadm status", "")}
 
 
 def test_expired_certificates_are_one_finding_and_need_no_quorum_recovery() -> None:
     members = [replace(member(at), **SILENT | {"health": Health.TLS_REJECTED}) for at in (1, 2, 3)]
-    expired = tuple(CertificateFacts(about=one.name, expires_at=NOW - DAY, host="10.0.0.31") for one in members)
+    expired = tuple(CertificateFacts(about=peer.name, expires_at=NOW - DAY, host="10.0.0.31") for peer in members)
 
-    (found,) = diagnose(replace(without_quorum(*members, state=ClusterState.UNKNOWN), certificates=expired))
+    (finding,) = diagnose(replace(without_quorum(*members, state=ClusterState.UNKNOWN), certificates=expired))
 
-    assert found.key == ("cert-expiry", "etcd01")
-    assert len(found.symptoms) == 6
-    assert [part for part in (found, *found.symptoms) if "recover" in part.remedy + part.otherwise] == []
+    assert finding.key == ("cert-expiry", "etcd01")
+    assert len(finding.symptoms) == 6
+    assert [part for part in (finding, *finding.symptoms) if "recover" in part.remedy + part.otherwise] == []
 
 
 def test_a_single_member_that_does_not_start_is_salvaged() -> None:
-    (found,) = diagnose(without_quorum(replace(member(1), **SILENT, start=START)), ["no-leader"])
+    (finding,) = diagnose(without_quorum(replace(member(1), **SILENT, start=START)), ["no-leader"])
 
-    assert (found.remedy, found.otherwise) == (START, "balsadm recover data")
+    assert (finding.remedy, finding.otherwise) == (START, "balsadm recover data")
 
 
 def test_round_trips_from_a_past_outage_are_not_reported() -> None:
@@ -414,9 +421,9 @@ def test_the_advice_for_an_open_cluster_locks_no_client_out() -> None:
     planted = PLANTED["open-to-all"][0]
     assert isinstance(planted, Facts)
 
-    (found,) = diagnose(planted)
+    (finding,) = diagnose(planted)
 
-    commands = [command.partition(" etcdctl ")[2] for command in found.remedy.split(" && ")]
+    commands = [command.partition(" etcdctl ")[2] for command in finding.remedy.split(" && ")]
     assert commands == ["user add root", "user grant-role root root"]
 
 
@@ -439,10 +446,10 @@ def test_a_full_target_explains_why_backups_are_stale() -> None:
     findings = tuple(Finding(id=name, about="prod", remedy="-") for name in ("changes-behind", "backup-target-full"))
     old = (replace(HEALTHY.backups[0], taken=NOW - 3 * DAY),)
 
-    (found,) = diagnose(replace(HEALTHY, backups=old, backup_findings=findings))
+    (finding,) = diagnose(replace(HEALTHY, backups=old, backup_findings=findings))
 
-    assert found.id == "backup-target-full"
-    assert {symptom.id for symptom in found.symptoms} == {"changes-behind", "backup-old"}
+    assert finding.id == "backup-target-full"
+    assert {symptom.id for symptom in finding.symptoms} == {"changes-behind", "backup-old"}
 
 
 def test_a_member_that_is_cut_off_and_behind_the_backups_is_no_reason_to_restore() -> None:
@@ -453,9 +460,9 @@ def test_a_member_that_is_cut_off_and_behind_the_backups_is_no_reason_to_restore
 
 
 def test_status_reports_a_file_over_its_quota_before_the_next_write_raises_the_alarm() -> None:
-    (found,) = diagnose(with_member(2, quota=390_000_000, in_use=1000), STATUS_CHECKS)
+    (finding,) = diagnose(with_member(2, quota=390_000_000, in_use=1000), STATUS_CHECKS)
 
-    assert (found.key, found.severity, found.facts["state"]) == (("space-forecast", "etcd02"), "error", "full")
+    assert (finding.key, finding.severity, finding.facts["state"]) == (("space-forecast", "etcd02"), "error", "full")
 
 
 @pytest.mark.parametrize("start", ["", START])
@@ -465,8 +472,8 @@ def test_a_dry_run_is_not_presented_as_the_fix(health: Health, start: str) -> No
     (outage,) = diagnose(without_quorum(replace(member(1), **WAITING), *absent))
     (single,) = diagnose(replace(HEALTHY, members=(member(1), member(2), absent[1])))
 
-    for found in (outage, single):
-        assert ("dry run" in Texts("en").finding(found.id, found.about, found.facts)) == (not start)
+    for finding in (outage, single):
+        assert ("dry run" in Texts("en").finding(finding.id, finding.about, finding.facts)) == (not start)
 
 
 @pytest.mark.parametrize("id", ["member-zombie", "learner-stuck", "url-scheme", "open-to-all"])
@@ -474,9 +481,9 @@ def test_each_etcdctl_command_names_the_endpoints_and_credentials(id: str) -> No
     planted = PLANTED[id][0]
     assert isinstance(planted, Facts)
 
-    found, *_ = diagnose(replace(planted, credentials={"ETCDCTL_CACERT": "/my pki/ca.pem"}))
+    finding, *_ = diagnose(replace(planted, credentials={"ETCDCTL_CACERT": "/my pki/ca.pem"}))
 
-    for command in found.remedy.split(" && "):
+    for command in finding.remedy.split(" && "):
         endpoints, ca, program, *_ = shlex.split(command)
         assert endpoints.startswith("ETCDCTL_ENDPOINTS=https://10.0.0.31:2379,")
         assert (ca, program) == ("ETCDCTL_CACERT=/my pki/ca.pem", "etcdctl")
@@ -516,9 +523,9 @@ def test_a_firewall_before_the_peer_ports_is_not_a_wrong_peer_url() -> None:
 def test_a_shared_client_url_explains_why_a_member_is_unreachable() -> None:
     facts = with_member(3, **SILENT | {"health": Health.UNREACHABLE}, client_urls=member(2).client_urls)
 
-    (found,) = diagnose(facts, STATUS_CHECKS)
+    (finding,) = diagnose(facts, STATUS_CHECKS)
 
-    assert (found.id, keys(found.symptoms)) == ("client-url-shared", [("member-hidden", "etcd03")])
+    assert (finding.id, keys(finding.symptoms)) == ("client-url-shared", [("member-hidden", "etcd03")])
 
 
 @pytest.mark.parametrize(("host", "count"), [("etcd.example", 0), ("localhost", 1), ("0.0.0.0", 1)])

@@ -34,6 +34,6 @@ def test_http_endpoints_are_queried_for_a_member_address_without_a_scheme() -> N
         server.shutdown()
         server.server_close()
 
-    (found,) = gatherer.facts.members
-    assert found.metrics is not None and found.metrics.value("process_start_time_seconds") == 7
+    (gathered,) = gatherer.facts.members
+    assert gathered.metrics is not None and gathered.metrics.value("process_start_time_seconds") == 7
     assert gatherer.facts.unread == ()

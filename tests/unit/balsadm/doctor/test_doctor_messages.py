@@ -76,13 +76,13 @@ def test_each_message_is_explained_in_both_languages_with_the_same_commands() ->
 
 @pytest.mark.parametrize("error", table(), ids=id_of)
 def test_each_etcd_error_is_recognised_in_every_format(error: type[RequestError]) -> None:
-    told = [
+    texts = [
         f"Error: {error.message}",
         status_text(error.code, error.message),
         json.dumps({"level": "warn", "msg": "retrying of unary invoker failed", "error": error.message}),
         f"E0210 17:32:10.747 storage.go:12] {error.message.removeprefix('etcdserver: ')}\n",
     ]
-    for text in told:
+    for text in texts:
         assert id_of(error) in [message.id for message in found(text)], text
 
 
@@ -147,9 +147,9 @@ def test_an_unknown_text_suggests_the_nearest() -> None:
     assert near is not None
     assert near.id == "no-space"
 
-    answer = balsadm("explain", "databse space exeeded", "--lang=en")
-    assert (answer.code, answer.out, answer.error.count("\n")) == (1, "", 1)
-    assert "balsadm explain no-space" in answer.error
+    result = balsadm("explain", "databse space exeeded", "--lang=en")
+    assert (result.code, result.out, result.error.count("\n")) == (1, "", 1)
+    assert "balsadm explain no-space" in result.error
     assert balsadm("explain", "no-space", "--lang=en").code == 0
 
     nothing = balsadm("explain", "quux", "--lang=en")
@@ -174,7 +174,7 @@ def test_the_tail_of_a_log_file_is_searched(tmp_path: Path, monkeypatch: pytest.
 
     messages = balsadm("explain", log, "-w", "json").json["result"]["messages"]
 
-    assert [one["id"] for one in messages] == ["no-space"]
+    assert [message["id"] for message in messages] == ["no-space"]
 
 
 def test_a_log_without_a_known_message_gets_no_suggestion() -> None:

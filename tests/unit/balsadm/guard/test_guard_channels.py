@@ -24,9 +24,9 @@ def test_a_webhook_and_a_command_get_an_alert_and_its_resolution(clusters, hook,
     script = f"cat >> {tmp_path}/text; printenv BALSAD_NOTICE >> {tmp_path}/messages"
     add_channel(clusters, f"command = ['/bin/sh', '-c', '{script}']", name="mail")
 
-    answer = balsadm("guard", "test")
+    result = balsadm("guard", "test")
 
-    assert answer.code == 0, answer.error
+    assert result.code == 0, result.error
     assert hook.events() == [("test", "", "found"), ("test", "", "over")]
     assert "balsadm -C prod" in hook.accepted[0]["text"]
     assert all(socket.gethostname() in message["text"] for message in hook.accepted)
@@ -37,10 +37,10 @@ def test_a_webhook_and_a_command_get_an_alert_and_its_resolution(clusters, hook,
 
 def test_a_command_may_leave_a_process_in_the_background(clusters, tmp_path):
     add_channel(clusters, f"command = ['/bin/sh', '-c', 'sleep 600 & echo $! >> {tmp_path}/left']")
-    answer = balsadm("guard", "test")
+    result = balsadm("guard", "test")
     for pid in (tmp_path / "left").read_text().split():
         os.kill(int(pid), signal.SIGKILL)
-    assert answer.code == 0, answer.error
+    assert result.code == 0, result.error
 
 
 @pytest.mark.parametrize(
@@ -59,12 +59,12 @@ def test_a_command_may_leave_a_process_in_the_background(clusters, tmp_path):
 def test_a_failed_delivery_is_an_error_without_secrets(clusters, hook, settings, response, reason):
     add_channel(clusters, f'webhook = "{hook.url}?token=secret-token"', settings)
     hook.response = response
-    answer = balsadm("-w", "json", "guard", "test")
-    (finding,) = answer.json["findings"]
-    assert (answer.code, finding["id"]) == (1, "guard-webhook")
+    result = balsadm("-w", "json", "guard", "test")
+    (finding,) = result.json["findings"]
+    assert (result.code, finding["id"]) == (1, "guard-webhook")
     assert reason in finding["facts"]["reason"]
-    assert "channel chat" in answer.error
-    assert "secret" not in answer.out + answer.error
+    assert "channel chat" in result.error
+    assert "secret" not in result.out + result.error
 
 
 def test_a_user_in_the_url_becomes_basic_authentication(clusters, hook):
@@ -116,9 +116,9 @@ def test_the_heartbeat_url_is_tested_too(clusters, hook):
 )
 def test_an_invalid_channel_is_named(clusters, lines, problem):
     add_channel(clusters, *lines)
-    answer = balsadm("-w", "json", "guard", "test")
-    assert (answer.code, answer.json["findings"][0]["id"]) == (2, problem)
-    assert "clusters.prod.guard.notify.chat" in answer.error
+    result = balsadm("-w", "json", "guard", "test")
+    assert (result.code, result.json["findings"][0]["id"]) == (2, problem)
+    assert "clusters.prod.guard.notify.chat" in result.error
 
 
 def test_without_a_channel_there_is_nothing_to_test(clusters):
@@ -145,13 +145,13 @@ def test_the_service_gets_the_proxy_for_its_webhooks(clusters, monkeypatch):
 def test_a_failed_command_does_not_reveal_its_arguments(clusters, argument):
     script = "printf 'invalid token %s-token' secret >&2; exit 3"
     add_channel(clusters, f"command = {json.dumps(['/bin/sh', '-c', script, argument])}")
-    answer = balsadm("guard", "test")
-    assert answer.code == 1
-    assert "invalid token ***" in answer.out + answer.error
+    result = balsadm("guard", "test")
+    assert result.code == 1
+    assert "invalid token ***" in result.out + result.error
 
 
 def test_an_error_page_does_not_reveal_the_login(clusters, hook):
     add_channel(clusters, f'webhook = "{hook.url.replace("//", "//me:p%40ss@")}"')
     hook.response = (401, b"wrong password p@ss in Basic bWU6cEBzcw==")
-    answer = balsadm("guard", "test")
-    assert "wrong password *** in Basic ***" in answer.out + answer.error
+    result = balsadm("guard", "test")
+    assert "wrong password *** in Basic ***" in result.out + result.error

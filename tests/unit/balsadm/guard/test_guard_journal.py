@@ -26,9 +26,9 @@ def end(one: ActionRecord, result: str) -> Entry:
 
 def test_only_one_of_two_concurrent_guards_begins_an_action() -> None:
     target = SharedTarget()
-    one, other = ActionLog(target, "c1"), ActionLog(target, "c1")
-    read = one.read(), other.read()
-    begun = one.append(read[0], begin(act("a")))
+    first, other = ActionLog(target, "c1"), ActionLog(target, "c1")
+    read = first.read(), other.read()
+    begun = first.append(read[0], begin(act("a")))
     assert begun is not None and begun.open == act("a")
     assert other.append(read[1], begin(act("b"))) is None
     assert other.read() == begun
@@ -42,11 +42,11 @@ def test_a_failure_is_retained_until_it_is_acknowledged(result: str, failed: int
     log = ActionLog(SharedTarget(), "c1")
     for entry in (begin(act()), end(act(), result)):
         assert log.append(log.read(), entry) is not None
-    found = log.read()
-    assert (found.open, len(found.failed), found.stopped is not None) == (None, failed, stopped)
-    log.append(found, Entry(event=Event.RESUME, at=9.0, by="a"))
+    journal = log.read()
+    assert (journal.open, len(journal.failed), journal.stopped is not None) == (None, failed, stopped)
+    log.append(journal, Entry(event=Event.RESUME, at=9.0, by="a"))
     assert (log.read().failed, log.read().stopped, log.read().begun) == ((), None, {"member": 1.0})
-    assert [one.event for one in log.entries(2)] == [Event.RESUME, Event.END]
+    assert [entry.event for entry in log.entries(2)] == [Event.RESUME, Event.END]
 
 
 def test_a_resume_leaves_an_action_that_began_meanwhile() -> None:

@@ -57,9 +57,9 @@ def flush(*guards):
 
 def test_two_guards_send_one_alert_and_one_resolution(start, hook, tmp_path):
     a, b = start("a"), start("b")
-    for found in ([M2], []):
-        a.check(*found)
-        b.check(*found)
+    for alerts in ([M2], []):
+        a.check(*alerts)
+        b.check(*alerts)
     flush(a, b)
     assert hook.events() == [("member-down", "m2", "found"), ("member-down", "m2", "over")]
     assert [path for path in (tmp_path / "target").rglob("*") if path.is_file()] == []

@@ -38,9 +38,13 @@ def decided(
     facts: Facts, *, minutes: float = 11, journal: Journal | None = Journal(), settings: Policy = ALWAYS
 ) -> Any:
     """What is due, and what waits for what."""
-    found = decide(facts, since(facts, minutes), settings, journal, NOW, TIMINGS)
-    due = {f"{one.action} {one.about}".strip() for one in found if one.is_due}
-    waits = {one.action: one.wait.id for one in found if one.need is not None and one.wait is not None}
+    decisions = decide(facts, since(facts, minutes), settings, journal, NOW, TIMINGS)
+    due = {f"{decision.action} {decision.about}".strip() for decision in decisions if decision.is_due}
+    waits = {
+        decision.action: decision.wait.id
+        for decision in decisions
+        if decision.need is not None and decision.wait is not None
+    }
     return due or waits
 
 
@@ -102,10 +106,14 @@ def test_defragmentation_runs_only_if_it_frees_enough_space() -> None:
 def test_history_is_compacted_only_if_nothing_else_compacts() -> None:
     before, after = members(), replace(members(), revision=60_000)
     history = observe(observe(History(), before, NOW - 3700, TIMINGS), after, NOW, TIMINGS)
-    (found,) = (one for one in decide(after, history, ALWAYS, Journal(), NOW, TIMINGS) if one.action == "compaction")
-    assert found.is_due and found.revision == 50_000
+    (compaction,) = (
+        decision
+        for decision in decide(after, history, ALWAYS, Journal(), NOW, TIMINGS)
+        if decision.action == "compaction"
+    )
+    assert compaction.is_due and compaction.revision == 50_000
     by_api_server = replace(after, compactor="compact_rev_key")
-    assert not any(one.is_due for one in decide(by_api_server, history, ALWAYS, Journal(), NOW, TIMINGS))
+    assert not any(decision.is_due for decision in decide(by_api_server, history, ALWAYS, Journal(), NOW, TIMINGS))
 
 
 @pytest.mark.parametrize(
@@ -126,8 +134,8 @@ def test_actions_wait_after_a_recent_membership_change() -> None:
     history = observe(
         since(FULL, 5), replace(FULL, members=(*HEALTHY[:2], replace(HEALTHY[2], id="9"))), NOW - 300, TIMINGS
     )
-    (found,) = decide(FULL, history, Policy(actions={"space": parse_hours("always")}), Journal(), NOW, TIMINGS)
-    assert found.wait == Reason("changed")
+    (decision,) = decide(FULL, history, Policy(actions={"space": parse_hours("always")}), Journal(), NOW, TIMINGS)
+    assert decision.wait == Reason("changed")
 
 
 @pytest.mark.parametrize(

@@ -51,8 +51,8 @@ def test_the_stored_queue_claims_and_window_open():
 def test_status_lists_only_what_the_last_check_found(clusters):
     alerts = [Alert(id="open", text="x", seen=9.0), Alert(id="resolving", text="y", seen=8.0)]
     state.write(state.path_of(AlertState, "prod"), AlertState(looked=9.0, troubles=alerts))
-    answer = balsadm("-w", "json", "guard", "status")
-    assert (answer.code, [alert["id"] for alert in answer.json["result"]["troubles"]]) == (1, ["open"])
+    result = balsadm("-w", "json", "guard", "status")
+    assert (result.code, [alert["id"] for alert in result.json["result"]["troubles"]]) == (1, ["open"])
 
 
 def test_a_truncated_file_is_reported_and_reads_as_empty(tmp_path):

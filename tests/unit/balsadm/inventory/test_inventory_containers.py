@@ -38,8 +38,8 @@ BITNAMI = ETCD | {  # as `docker inspect` has it
 
 
 def found(root: Path, *containers: dict[str, Any], runtime: str = "podman") -> list[EtcdServer]:
-    said = "\n".join([runtime, *map(json.dumps, containers), ""])
-    return find_all(str(root), containers=containers_in(said))
+    output = "\n".join([runtime, *map(json.dumps, containers), ""])
+    return find_all(str(root), containers=containers_in(output))
 
 
 def run(root: Path, *words: str) -> None:
@@ -56,16 +56,20 @@ def test_a_container_is_stopped_by_its_runtime_and_its_data_dir_is_a_host_path(t
     running, stopped = found(tmp_path, ETCD)
 
     assert (running.pid, stopped.pid, stopped.source) == ("4711", "", "container etcd-1")
-    for one in (running, stopped):
-        assert (one.data_dir, one.stop, one.start) == ("/data/etcd/here", "podman stop etcd-1", "podman start etcd-1")
+    for server in (running, stopped):
+        assert (server.data_dir, server.stop, server.start) == (
+            "/data/etcd/here",
+            "podman stop etcd-1",
+            "podman start etcd-1",
+        )
 
 
 def test_a_container_started_by_a_script_is_identified_by_its_environment(tmp_path: Path) -> None:
     ended = BITNAMI | {"status": "exited"}
-    (one,) = found(tmp_path, ended, runtime="docker")
+    (server,) = found(tmp_path, ended, runtime="docker")
 
-    assert (one.name, one.data_dir) == ("m1", "/var/lib/docker/volumes/v/_data/data")
-    assert (one.stop, one.user, one.is_stopped) == ("docker stop etcd", "1001:0", True)
+    assert (server.name, server.data_dir) == ("m1", "/var/lib/docker/volumes/v/_data/data")
+    assert (server.stop, server.user, server.is_stopped) == ("docker stop etcd", "1001:0", True)
     (failed,) = found(tmp_path, ended | {"code": 137}, runtime="docker")
     assert not failed.is_stopped
 
@@ -84,9 +88,9 @@ def test_an_unsupported_container_is_skipped(other: dict[str, Any], tmp_path: Pa
 
 
 def test_a_container_that_is_removed_on_stop_has_no_command(tmp_path: Path) -> None:
-    (one,) = found(tmp_path, ETCD | {"is_temporary": True})
+    (server,) = found(tmp_path, ETCD | {"is_temporary": True})
 
-    assert (one.data_dir, one.stop, one.unit) == ("/data/etcd/here", "", "")
+    assert (server.data_dir, server.stop, server.unit) == ("/data/etcd/here", "", "")
 
 
 @pytest.mark.parametrize(
@@ -103,14 +107,14 @@ def test_a_unit_that_runs_the_container_would_start_it_again(start: str, tmp_pat
     (units / "etcd-1.service").write_text(f"[Service]\nRestart=always\nExecStart={start}\n")
     (units / "other.service").write_text("[Service]\nExecStart=/usr/bin/docker run --name etcd-11 e /bin/etcd\n")
 
-    (one,) = [server for server in found(tmp_path, ETCD) if server.container]
+    (container,) = [server for server in found(tmp_path, ETCD) if server.container]
 
-    assert (one.unit, one.stop, one.data_dir) == ("etcd-1.service", "", "/data/etcd/here")
+    assert (container.unit, container.stop, container.data_dir) == ("etcd-1.service", "", "/data/etcd/here")
     (noted,) = found(tmp_path / "none", ETCD | {"labels": {"PODMAN_SYSTEMD_UNIT": "quadlet.service"}})
     assert (noted.unit, noted.stop) == ("quadlet.service", "")
 
 
 def test_the_unit_label_of_podman_compose_is_not_taken_for_a_unit(tmp_path: Path) -> None:
-    (one,) = found(tmp_path, ETCD | {"labels": {"PODMAN_SYSTEMD_UNIT": "podman-compose@etcd.service"}})
+    (server,) = found(tmp_path, ETCD | {"labels": {"PODMAN_SYSTEMD_UNIT": "podman-compose@etcd.service"}})
 
-    assert (one.unit, one.stop) == ("", "podman stop etcd-1")
+    assert (server.unit, server.stop) == ("", "podman stop etcd-1")

@@ -31,8 +31,8 @@ def fake_ssh(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tools.mkdir()
     bin.mkdir()
     subprocess.run([busybox, "--install", "-s", tools], check=True)
-    said = f"""$(printf '%s' "$last" | sed 's,/etc/init.d,{folder}/init.d,')"""
-    script = f'#!/bin/sh\n[ "$1" != -G ] || exit 0\nfor last; do :; done\nPATH={tools} exec {tools}/sh -c "{said}"\n'
+    command = f"""$(printf '%s' "$last" | sed 's,/etc/init.d,{folder}/init.d,')"""
+    script = f'#!/bin/sh\n[ "$1" != -G ] || exit 0\nfor last; do :; done\nPATH={tools} exec {tools}/sh -c "{command}"\n'
     (bin / "ssh").write_text(script)
     (bin / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{bin}:/usr/bin:/bin")
@@ -58,11 +58,11 @@ def test_two_members_on_one_host_are_told_apart(ssh: str, tmp_path: Path, monkey
         fake_ssh(tmp_path, monkeypatch)
     ports = HeldPort(), HeldPort()
     urls = [f"http://127.0.0.1:{port.number}" for port in ports]
-    with running(tmp_path, "one", urls[0]) as one, running(tmp_path, "two", urls[1]) as two:
+    with running(tmp_path, "one", urls[0]) as first_dir, running(tmp_path, "two", urls[1]) as second_dir:
         settings = {"ssh": ssh, **COMMANDS}
 
-        assert find_host("one", [urls[0]], settings).data_dir == str(one)
-        assert find_host("two", [urls[1]], settings).data_dir == str(two)
+        assert find_host("one", [urls[0]], settings).data_dir == str(first_dir)
+        assert find_host("two", [urls[1]], settings).data_dir == str(second_dir)
         with pytest.raises(Problem) as caught:
             find_host("one", [urls[0]], {"ssh": ssh})  # nobody knows what started it
 
@@ -78,7 +78,7 @@ def test_a_separate_wal_dir_is_found_if_the_cluster_file_names_only_the_data_dir
         settings = {"data-dir": str(tmp_path / "m1"), "ssh": "", **COMMANDS}
 
         assert find_host("m1", [url], settings).wal_dir == "/w/1"
-        assert [one.wal_dir for one in find_any_data("m1", [url], settings)] == ["/w/1"]
+        assert [host.wal_dir for host in find_any_data("m1", [url], settings)] == ["/w/1"]
         assert find_host("m1", [url], {**settings, "wal-dir": "/own"}).wal_dir == "/own"
 
 
@@ -100,13 +100,13 @@ def test_kubeadm_etcd_and_another_etcd_each_get_their_own_supervisor(tmp_path: P
     )
     (units / "proxy.service").write_text("[Service]\nExecStart=/usr/bin/etcd grpc-proxy start\n")
 
-    found = find_all(str(tmp_path))
+    servers = find_all(str(tmp_path))
 
-    (pod,) = all_of_member(found, "node1", ["https://10.0.0.1:2380"])
-    (unit,) = all_of_member(found, "node1", ["http://10.0.0.1:2382"])
+    (pod,) = all_of_member(servers, "node1", ["https://10.0.0.1:2380"])
+    (unit,) = all_of_member(servers, "node1", ["http://10.0.0.1:2382"])
     assert (pod.manifest, pod.unit, pod.data_dir) == ("/etc/kubernetes/manifests/etcd.yaml", "", "/var/lib/etcd")
     assert (unit.manifest, unit.unit, unit.data_dir, unit.user) == ("", "dcs.service", "/pg/etcd", "postgres")
-    assert all_of_member(found, "node1", ["https://10.0.0.9:2380"]) == [pod, unit]  # both may await a new address
+    assert all_of_member(servers, "node1", ["https://10.0.0.9:2380"]) == [pod, unit]  # both may await a new address
 
 
 def test_an_address_is_never_parsed_as_an_ssh_option(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -145,10 +145,10 @@ def test_a_host_with_openrc_gets_openrc_commands(tmp_path: Path, monkeypatch: py
     (tmp_path / "init.d").mkdir()
     (tmp_path / "init.d" / "etcd").touch()
 
-    found = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
+    host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
 
-    assert found.start_command == "ssh alpine 'rc-service etcd start'"
-    assert found.restart_command == "ssh alpine 'rc-service etcd stop && rc-service etcd start'"
+    assert host.start_command == "ssh alpine 'rc-service etcd start'"
+    assert host.restart_command == "ssh alpine 'rc-service etcd stop && rc-service etcd start'"
 
 
 def test_the_start_command_comes_from_the_host_inspection() -> None:
@@ -213,9 +213,9 @@ def test_the_kubelet_of_a_host_with_openrc_is_started_by_it(tmp_path: Path, monk
     (manifests / "etcd.yaml").write_text("spec:\n  containers:\n  - command: [etcd, --name=m1, --data-dir=/data]\n")
     monkeypatch.setattr(Machine, "servers", lambda *_: find_all(str(tmp_path)))
 
-    found = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
+    host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
 
-    assert found.start_command == "ssh alpine 'rc-service kubelet start'"
+    assert host.start_command == "ssh alpine 'rc-service kubelet start'"
 
 
 def test_variables_in_the_command_of_a_unit_are_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

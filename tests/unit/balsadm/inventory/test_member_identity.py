@@ -48,7 +48,7 @@ def test_a_config_file_after_a_space_is_read_over_ssh(tmp_path: Path, monkeypatc
     with running(tmp_path, "unused", "http://localhost:1", None, "--config-file", str(tmp_path / "etcd.yml")):
         servers = Machine("mock", "m1").servers("etcd.service")
 
-    assert [one.data_dir for one in servers if one.name == tmp_path.name] == [f"{tmp_path}/data"]
+    assert [server.data_dir for server in servers if server.name == tmp_path.name] == [f"{tmp_path}/data"]
 
 
 def member(member_id: int, peer_port: int, *, responds: bool) -> MemberStatus:
@@ -57,7 +57,7 @@ def member(member_id: int, peer_port: int, *, responds: bool) -> MemberStatus:
 
 
 def recorded(*ids: str) -> Membership:
-    return Membership(cluster_id="1", members=tuple(KnownMember(name=one, id=one) for one in ids))
+    return Membership(cluster_id="1", members=tuple(KnownMember(name=member_id, id=member_id) for member_id in ids))
 
 
 def test_an_unresponsive_member_with_the_peer_url_of_another_is_a_zombie() -> None:

@@ -21,8 +21,8 @@ from balsad.balsadm.k8s.compressed import compress, decompress
 from balsad.base.checksum import crc32c
 
 OBJECTS = {
-    one["kind"]: base64.b64decode(one["value"])
-    for one in json.loads(Path(__file__).with_name("objects.json").read_text())
+    sample["kind"]: base64.b64decode(sample["value"])
+    for sample in json.loads(Path(__file__).with_name("objects.json").read_text())
 }
 BY_KUBERNETES = base64.b64decode(
     "AGs4cwFgEmItjwM8j7GK20AQhleOY683JgmbKqqEMCkMMpISYUelAylcpHCcENyNpLEtLK3E7soJGL1AcOkQAunuUe4p7i0OrrnykH1nmOL//5n5"

@@ -19,7 +19,7 @@ from balsad.balsadm.k8s import (
     without_finalizers,
 )
 
-OBJECTS = {one["kind"]: one for one in json.loads(Path(__file__).with_name("objects.json").read_text())}
+OBJECTS = {sample["kind"]: sample for sample in json.loads(Path(__file__).with_name("objects.json").read_text())}
 REVISION = 48211907
 
 

@@ -86,12 +86,12 @@ def test_the_first_member_is_removed_only_if_a_quorum_remains(states: str, refus
         MemberStatus(Member(ID=number, isLearner=state == "L"), health=Health.DOWN if state == "D" else Health.HEALTHY)
         for number, state in enumerate(states, 1)
     ]
-    found = ""
+    problem_id = ""
     try:
         require_quorum_without(members, 1, "m1")
     except Problem as problem:
-        found = problem.id
-    assert found == refusal
+        problem_id = problem.id
+    assert problem_id == refusal
 
 
 def peer_inventory(directory: Path) -> Inventory:

@@ -158,16 +158,16 @@ def test_a_host_with_two_candidate_processes_is_left_unchanged(tmp_path: Path) -
     "name", ["$(touch owned)", "`touch owned`", "a'b\"c", "../../up", "a\ntouch owned\n", "-rf", "."]
 )
 def test_a_name_cannot_inject_commands_or_escape_its_directory(name: str, tmp_path: Path) -> None:
-    folder = tmp_path / "hosts"
-    folder.mkdir()
+    directory = tmp_path / "hosts"
+    directory.mkdir()
     host = MemberHost(name=name, data_dir=f"{tmp_path}/data $(touch owned)", stop="true", start="true", is_certain=True)
-    write_script(host, str(folder), "now")
-    (file,) = folder.iterdir()
+    write_script(host, str(directory), "now")
+    (file,) = directory.iterdir()
     (tmp_path / "made" / "member" / "snap").mkdir(parents=True)
-    pack(str(tmp_path / "made"), str(folder / archive_name(name)))
+    pack(str(tmp_path / "made"), str(directory / archive_name(name)))
 
     for verb in ("stop", "start"):
-        done = subprocess.run(["sh", f"./{file.name}", verb], cwd=folder, capture_output=True, text=True)
+        done = subprocess.run(["sh", f"./{file.name}", verb], cwd=directory, capture_output=True, text=True)
         assert done.returncode == 0, done.stderr
 
     assert (Path(host.data_dir) / "member" / "snap").is_dir()
@@ -184,9 +184,9 @@ def test_data_that_etcd_created_while_the_script_was_interrupted_is_moved_aside(
     (tmp_path / "made" / "member" / "wal").mkdir(parents=True)
     (tmp_path / "made" / "member" / "wal" / "new").touch()
     pack(str(tmp_path / "made"), str(tmp_path / "m1.tar.gz"))
-    for folder in ("data/member", "log"):
-        (tmp_path / folder).mkdir(parents=True)
-        (tmp_path / folder / "old").touch()
+    for directory in ("data/member", "log"):
+        (tmp_path / directory).mkdir(parents=True)
+        (tmp_path / directory / "old").touch()
 
     def start() -> dict[str, list[str]]:
         subprocess.run(["sh", tmp_path / "m1.sh", "start"], check=True, capture_output=True)
@@ -198,9 +198,9 @@ def test_data_that_etcd_created_while_the_script_was_interrupted_is_moved_aside(
 
     (tmp_path / "data" / "member").rename(tmp_path / "data" / "member.new")
     (tmp_path / "log").rename(tmp_path / "log.new")
-    for folder in ("data/member", "log"):
-        (tmp_path / folder).mkdir()
-        (tmp_path / folder / "started meanwhile").touch()
+    for directory in ("data/member", "log"):
+        (tmp_path / directory).mkdir()
+        (tmp_path / directory / "started meanwhile").touch()
     assert start() == expected
     assert (tmp_path / "data" / "member.started.now" / "started meanwhile").exists()
     assert (tmp_path / "log.started.now" / "started meanwhile").exists()
@@ -316,8 +316,8 @@ def test_the_container_of_the_member_is_found(mount: str, tmp_path: Path) -> Non
         (tmp_path / f"volume {id}" / "data" / "member").mkdir(parents=True)
         (tmp_path / id).write_text(CONTAINER.format(url=url, mount=mount, folder=tmp_path / f"volume {id}"))
     for runtime in ("docker", "podman"):
-        answers = f'ps) echo a1; echo b2 ;; inspect) cat "{tmp_path}/$4" ;; *) echo "$@" >> {tmp_path}/asked ;;'
-        (tmp_path / "bin" / runtime).write_text(f"#!/bin/sh\ncase $1 in {answers} esac\n")
+        cases = f'ps) echo a1; echo b2 ;; inspect) cat "{tmp_path}/$4" ;; *) echo "$@" >> {tmp_path}/asked ;;'
+        (tmp_path / "bin" / runtime).write_text(f"#!/bin/sh\ncase $1 in {cases} esac\n")
         (tmp_path / "bin" / runtime).chmod(0o755)
 
     done = run_script(tmp_path, path, "stop", "start")

@@ -92,9 +92,9 @@ def test_a_damaged_last_line_is_ignored_and_cut_off(tmp_path: Path) -> None:
     intact = path.read_bytes()
     path.write_bytes(intact + bytes(24) + b'nd", "state": "done", "facts": {}}\n')
 
-    (found,) = unfinished(str(tmp_path), "prod")
-    found.resume()
-    found.close()
+    (loaded,) = unfinished(str(tmp_path), "prod")
+    loaded.resume()
+    loaded.close()
 
     assert path.read_bytes() == intact
 
@@ -103,8 +103,8 @@ def test_a_journal_with_a_hole_is_listed_but_not_resumed(tmp_path: Path) -> None
     path = Path(journal(tmp_path, RELEASED).path("journal.jsonl"))
     path.write_bytes(path.read_bytes() + b'[1]\n{"step": "exchange", "state": "done", "facts": {}}\n')
 
-    (found,) = unfinished(str(tmp_path), "prod")
+    (loaded,) = unfinished(str(tmp_path), "prod")
     with pytest.raises(Problem) as caught:
-        found.resume()
+        loaded.resume()
 
     assert caught.value.id == "journal-damaged"

@@ -55,18 +55,18 @@ def test_an_unreadable_wal_is_never_selected() -> None:
 def test_a_missing_wal_error_names_the_searched_path(tmp_path: Path) -> None:
     host = HostWork(noted_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100")
 
-    (found,) = survey([host], str(tmp_path / "work"))
+    (survivor,) = survey([host], str(tmp_path / "work"))
 
-    assert found.reason == f"no such directory: {tmp_path}/member/wal"
+    assert survivor.reason == f"no such directory: {tmp_path}/member/wal"
 
 
 def test_an_empty_wal_dir_counts_as_unreadable(tmp_path: Path) -> None:
     (tmp_path / "member" / "wal").mkdir(parents=True)
     host = HostWork(noted_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100")
 
-    (found,) = survey([host], str(tmp_path / "work"))
+    (survivor,) = survey([host], str(tmp_path / "work"))
 
-    assert found.reason
+    assert survivor.reason
 
 
 def test_lack_of_local_disk_space_is_not_reported_as_a_corrupt_wal(tmp_path: Path) -> None:

@@ -47,9 +47,9 @@ class World:
         return balsadm(*args, "--target", self.target, "-w", "json")
 
     def back_up(self, *flags: str) -> Answer:
-        answer = self.run("backup", "run", "--no-proof", *flags)
-        assert answer.code == 0, answer
-        return answer
+        result = self.run("backup", "run", "--no-proof", *flags)
+        assert result.code == 0, result
+        return result
 
     def restore(self, *args: object) -> Answer:
         shutil.rmtree(self.directory / "restored", ignore_errors=True)
@@ -60,8 +60,8 @@ class World:
         return keys_of(self.directory / "restored" / "member" / "snap" / "db")
 
     def keys(self, *args: object) -> dict[bytes, bytes]:
-        answer = self.restore(*args)
-        assert answer.code == 0, answer
+        result = self.restore(*args)
+        assert result.code == 0, result
         return self.restored_keys
 
     def unpack(self, release: str) -> None:
@@ -161,7 +161,7 @@ def test_a_stored_target_with_a_source_fault_is_refused(world: World) -> None:
     """The sample has a backup, a segment, and a later backup of a corrupt member without its verdict."""
     world.unpack("source-fault")
 
-    assert sorted(one["state"] for one in world.run("backup", "list").json["result"]["backups"])[0] == "failed"
+    assert sorted(backup["state"] for backup in world.run("backup", "list").json["result"]["backups"])[0] == "failed"
     assert finding_ids(world.restore("latest")) == ["loss-backup-unusable"]
 
 

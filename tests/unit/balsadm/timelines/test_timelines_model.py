@@ -44,13 +44,13 @@ def test_the_invariants_hold_with_real_etcd(seed: int, server: type[RealServer],
 def test_a_planted_fault_is_found(fault: PlantedFault, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fault.plant(monkeypatch)
     monkeypatch.setattr(checks, "STALLED_S", 15)
-    found = set()
+    violated = set()
     for seed in fault.seeds(SOAK_SEEDS):
         try:
             run_seed(seed, tmp_path, fault.server)
         except checks.Violation as violation:
-            found.add(violation.invariant)
+            violated.add(violation.invariant)
             if violation.invariant in fault.invariants.split():
                 print(f"found by seed {seed}: {violation}")
                 return
-    pytest.fail(f"the seeds violated only {found}")
+    pytest.fail(f"the seeds violated only {violated}")

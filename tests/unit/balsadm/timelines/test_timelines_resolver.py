@@ -73,7 +73,8 @@ def timeline(
         started_ms=first.time_ms,
     )
     own = [
-        replace(one, manifest=replace(one.manifest, timeline=record, sequence=n)) for n, one in enumerate(backups, 1)
+        replace(backup, manifest=replace(backup.manifest, timeline=record, sequence=n))
+        for n, backup in enumerate(backups, 1)
     ]
     return StoredTimeline(timeline=record, backups=tuple(own[::-1]), segments=tuple(segments), **fields)
 
@@ -84,7 +85,9 @@ def history(*timelines: StoredTimeline, **fields: Any) -> ClusterHistory:
 
 def ask(cluster: ClusterHistory, second: float | None = None, **request: Any) -> RestorePoint:
     time_ms = None if second is None else ms(second)
-    return resolve(cluster, Request(time_ms=time_ms, **request), lambda _, one: [Moment(one.last, one.time_ms)])
+    return resolve(
+        cluster, Request(time_ms=time_ms, **request), lambda _, segment: [Moment(segment.last, segment.time_ms)]
+    )
 
 
 def where(point: RestorePoint | None) -> tuple[str, int] | None:
@@ -225,7 +228,9 @@ def test_a_time_is_refused_if_late_changes_may_be_older_than_the_tolerance() -> 
     cluster = history(timeline(1, [backup(10, 0)], [segment(11, 20, 20), segment(21, 30, 21), segment(31, 40, 22)]))
 
     def at(second: float) -> RestorePoint:
-        return resolve(cluster, Request(time_ms=ms(second)), lambda _, one: [Moment(one.last, one.time_ms, ms(4))])
+        return resolve(
+            cluster, Request(time_ms=ms(second)), lambda _, segment: [Moment(segment.last, segment.time_ms, ms(4))]
+        )
 
     with pytest.raises(Refusal) as refused:
         at(20.5)
@@ -324,7 +329,7 @@ def test_a_full_backup_is_due_when_the_segments_or_the_users_need_one() -> None:
 def test_retention_keeps_the_end_of_each_history() -> None:
     now = datetime.fromtimestamp(EPOCH_S + 300, UTC)
 
-    assert kept(RESTORED_TWICE, Keep(hourly=1), now) == {one.name for one in RESTORED_TWICE.backups}
+    assert kept(RESTORED_TWICE, Keep(hourly=1), now) == {backup.name for backup in RESTORED_TWICE.backups}
 
 
 @given(

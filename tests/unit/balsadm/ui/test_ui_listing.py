@@ -29,13 +29,13 @@ def listing_of(keys: list[bytes]) -> Listing:
 
 def model(keys: list[bytes], prefix: bytes) -> dict[bytes, int]:
     """Each entry of the level with the keys below it, 0 for a key itself."""
-    found: dict[bytes, int] = {}
+    counts: dict[bytes, int] = {}
     for key in keys:
         if key.startswith(prefix):
             cut = key.find(b"/", len(prefix))
             name = key if cut < 0 else key[: cut + 1]
-            found[name] = found.get(name, 0) + (cut >= 0)
-    return found
+            counts[name] = counts.get(name, 0) + (cut >= 0)
+    return counts
 
 
 @given(KEYS, st.text("ab/", max_size=3).map(str.encode), st.integers(1, 5))
@@ -60,8 +60,8 @@ def test_ui_listing_pages_show_each_entry_once_in_both_directions(keys: list[byt
 def test_ui_listing_collapses_a_directory_with_a_single_subdirectory() -> None:
     listing = listing_of([b"/registry/pods/a/1", b"/registry/pods/a/2", b"/registry/pods/b/1"])
 
-    assert [(one.name, one.count) for one in listing.level(b"").entries] == [(b"/registry/pods/", 3)]
-    assert [one.name for one in listing.level(b"/registry/pods/").entries] == [
+    assert [(entry.name, entry.count) for entry in listing.level(b"").entries] == [(b"/registry/pods/", 3)]
+    assert [entry.name for entry in listing.level(b"/registry/pods/").entries] == [
         b"/registry/pods/a/",
         b"/registry/pods/b/",
     ]

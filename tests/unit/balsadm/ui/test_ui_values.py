@@ -13,7 +13,7 @@ import pytest
 from balsad.balsadm.ui.values import SHOWN_MAX, block, difference, forms_of, written
 
 OBJECTS = json.loads((Path(__file__).parents[1] / "k8s" / "objects.json").read_text())
-POD = next(b64decode(one["value"]) for one in OBJECTS if one["kind"] == "Pod")
+POD = next(b64decode(sample["value"]) for sample in OBJECTS if sample["kind"] == "Pod")
 
 
 @pytest.mark.parametrize(
@@ -41,14 +41,14 @@ def test_ui_values_of_kubernetes_are_yaml() -> None:
 
 
 def test_ui_values_show_which_lines_differ() -> None:
-    found = difference(b'{"a": 1, "b": "<i>"}', b'{"a": 2, "b": "<i>"}')
+    diff = difference(b'{"a": 1, "b": "<i>"}', b'{"a": 2, "b": "<i>"}')
 
-    assert found is not None
-    assert [html.unescape(text) for text in re.findall(r'class="(?:added|deleted)">(.*?)\n', found)] == [
+    assert diff is not None
+    assert [html.unescape(text) for text in re.findall(r'class="(?:added|deleted)">(.*?)\n', diff)] == [
         '-  "a": 1,',
         '+  "a": 2,',
     ]
-    assert "<i>" not in found
+    assert "<i>" not in diff
 
 
 def test_ui_values_that_are_long_are_truncated_and_not_diffed() -> None:
