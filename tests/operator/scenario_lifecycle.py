@@ -87,8 +87,8 @@ def ca_renewal_killed(cluster: TlsCluster) -> None:
 def restart_with_setting(cluster: TlsCluster, *, killed: bool = False) -> None:
     pids, command = cluster.pids(), ("restart", "--set", "quota-backend-bytes=3000000000")
     with cluster.load(), cluster.changed_files() as changed:
-        answer = cluster.kill_at_each_step(*command) if killed else cluster.balsadm(*command, "--yes")
-    assert sorted(answer["result"]["restarted"]) == ["etcd01", "etcd02", "etcd03"]
+        output = cluster.kill_at_each_step(*command) if killed else cluster.balsadm(*command, "--yes")
+    assert sorted(output["result"]["restarted"]) == ["etcd01", "etcd02", "etcd03"]
     for host, old, new, paths in zip(cluster.hosts, pids, cluster.pids(), changed, strict=True):
         assert old != new
         assert "3000000000" in host.run(f"cat /proc/{new}/cmdline /proc/{new}/environ")
@@ -102,9 +102,9 @@ def restart_killed(cluster: TlsCluster) -> None:
 def failed_member_is_undone(cluster: TlsCluster) -> None:
     pids = cluster.pids()
     with cluster.load(), cluster.changed_files() as changed:
-        answer = cluster.balsadm("restart", "--set=max-txn-ops=many", "--timeout=15s", "--yes", code=1)
-    assert "roll-timeout" in finding_ids(answer)
-    assert "roll-undo-failed" not in finding_ids(answer)
+        output = cluster.balsadm("restart", "--set=max-txn-ops=many", "--timeout=15s", "--yes", code=1)
+    assert "roll-timeout" in finding_ids(output)
+    assert "roll-undo-failed" not in finding_ids(output)
     assert sum(old != new for old, new in zip(pids, cluster.pids(), strict=True)) == 1
     for host, paths in zip(cluster.hosts, changed, strict=True):
         print(paths)

@@ -84,7 +84,7 @@ def claim(
             if not holder.is_done and holder.runner != runner:
                 return holder
             if holder.is_done and same and once_per_s and not _is_due_again(now - holder.at, once_per_s):
-                before = [one for one in names if _order(one) < _order(same[0])]
+                before = [other for other in names if _order(other) < _order(same[0])]
                 if not _is_overtaken(target, holder, before, now):
                     return holder
         name = f"{slot}-{_order(same[-1])[1] + 1}" if same else slot
