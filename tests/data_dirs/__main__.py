@@ -18,7 +18,7 @@ NOBODY = "http://127.0.0.1:1"
 
 
 def record(name: str, program: Program, etcdctl: str, level: str, *, kill: bool, folder: Path) -> Recorded:
-    """Give a member of everything a little, and keep what it leaves behind."""
+    """Write a little data of every kind to a member, and archive its data directory."""
     v2 = kill and level == "3.5"
     flags = ["--snapshot-count=10", "--max-snapshots=1", *(["--enable-v2"] if v2 else [])]
     with start(program, folder, *flags) as member:
@@ -42,11 +42,11 @@ def record(name: str, program: Program, etcdctl: str, level: str, *, kill: bool,
         learner = ctl("member", "add", "learner", f"--peer-urls={NOBODY}", "--learner").split()[1]
         ctl("member", "remove", learner)
         ctl("put", "last", "1")
-        (found,) = json.loads(ctl("endpoint", "hashkv", "-w", "json"))
+        (endpoint_hash,) = json.loads(ctl("endpoint", "hashkv", "-w", "json"))
         if kill:
             member.kill()
     pack(folder, name)
-    hashed = found["HashKV"]
+    hashed = endpoint_hash["HashKV"]
     return Recorded(
         name=name,
         level=level,
@@ -61,7 +61,7 @@ def record(name: str, program: Program, etcdctl: str, level: str, *, kill: bool,
 
 def _wait_for_versions(member: Member, level: str) -> None:
     wanted = {level + ".0"}
-    while {told for name, told in member.get("/version").items() if name != "etcdserver"} != wanted:
+    while {version for name, version in member.get("/version").items() if name != "etcdserver"} != wanted:
         time.sleep(0.1)
 
 
@@ -74,17 +74,17 @@ def main() -> None:
         etcd = find(line, "etcd")
         assert etcd is not None, "build the programs first: python -m tests.judges"
         writers.append((f"etcd-{release(line)}", Program(f"etcd {line}", (etcd,)), line, line))
-    found: dict[str, dict[str, object]] = {each["name"]: each for each in facts}
+    records: dict[str, dict[str, object]] = {entry["name"]: entry for entry in facts}
     for name, program, tools, level in writers:
         etcdctl = find(tools, "etcdctl")
         assert etcdctl is not None
         for kill in (False, True):
-            with tempfile.TemporaryDirectory() as folder:
+            with tempfile.TemporaryDirectory() as directory:
                 full_name = f"{name}-{'killed' if kill else 'stopped'}"
-                done = record(full_name, program, etcdctl, level, kill=kill, folder=Path(folder, "data"))
-                found[full_name] = dataclasses.asdict(done)
-                print(done)
-    FACTS.write_text(json.dumps([found[name] for name in sorted(found)], indent=1) + "\n")
+                recorded = record(full_name, program, etcdctl, level, kill=kill, folder=Path(directory, "data"))
+                records[full_name] = dataclasses.asdict(recorded)
+                print(recorded)
+    FACTS.write_text(json.dumps([records[name] for name in sorted(records)], indent=1) + "\n")
 
 
 main()

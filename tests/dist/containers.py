@@ -45,8 +45,8 @@ def old_system(root: Path) -> Path:
     (root / "lib64").mkdir(parents=True)
     for path in libraries.glob("*.so*"):
         shutil.copy(path, root / "lib64" / path.name)
-    for folder in ("dev", "proc", "sys", "tmp"):
-        (root / folder).mkdir()
+    for directory in ("dev", "proc", "sys", "tmp"):
+        (root / directory).mkdir()
     return root
 
 

@@ -16,8 +16,8 @@ def folder() -> Path:
 
 
 def find(pattern: str) -> Path:
-    found = sorted(folder().glob(pattern))
-    if not found:
+    paths = sorted(folder().glob(pattern))
+    if not paths:
         pytest.skip(f"there is no {folder()}/{pattern}: make dist")
-    assert len(found) == 1, f"one release at a time: {found}"
-    return found[0]
+    assert len(paths) == 1, f"one release at a time: {paths}"
+    return paths[0]

@@ -86,10 +86,10 @@ exec(marshal.loads(open(sys.prefix + "/start.pyc", "rb").read()[16:]))
 @pytest.fixture(scope="module")
 def unpacked(tmp_path_factory: pytest.TempPathFactory) -> Path:
     archive = files.find("balsad-*-linux-*.tar.gz")
-    folder = tmp_path_factory.mktemp("a folder with blanks")
+    directory = tmp_path_factory.mktemp("a folder with blanks")
     with tarfile.open(archive) as tar:
-        tar.extractall(folder, filter="tar")
-    return folder / archive.name.removesuffix(".tar.gz")
+        tar.extractall(directory, filter="tar")
+    return directory / archive.name.removesuffix(".tar.gz")
 
 
 @pytest.fixture
@@ -229,11 +229,11 @@ def test_time_from_the_archive_to_the_first_put(tmp_path: Path, record_property:
     began, used = time.monotonic(), cpu_s()
 
     subprocess.run(["tar", "-xzf", archive, "-C", root], check=True)
-    folder = archive.name.removesuffix(".tar.gz")
-    program = Program("archive", (*enter, f"/{folder}/etcd"))
+    directory = archive.name.removesuffix(".tar.gz")
+    program = Program("archive", (*enter, f"/{directory}/etcd"))
     with start(program, tmp_path / "member", "--data-dir=/tmp/member", healthy=False) as member:
-        asked = (f"--endpoints={member.client_url}", "--command-timeout=60s")
-        assert containers.output(*enter, f"/{folder}/etcdctl", *asked, "put", "a", "b") == "OK\n"
+        flags = (f"--endpoints={member.client_url}", "--command-timeout=60s")
+        assert containers.output(*enter, f"/{directory}/etcdctl", *flags, "put", "a", "b") == "OK\n"
         took = time.monotonic() - began
     record_property(MEASURED, f"archive to first put: {took:.1f} s, {cpu_s() - used:.1f} s of CPU")
 

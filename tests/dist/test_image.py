@@ -104,11 +104,11 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
         subprocess.run(containers.podman("pod", "rm", "--force", name), capture_output=True, check=False)
 
 
-def _as_podman_knows_it(pod: dict[str, Any], written: list[dict[str, Any]]) -> None:
-    """podman 4.3 crashes on volumes of secrets, and on a folder without a type: a ConfigMap does as well."""
-    for one in written:
-        if one["kind"] == "Secret":
-            one.update(kind="ConfigMap", data=one.pop("stringData"))
+def _adapt_for_podman(pod: dict[str, Any], manifests: list[dict[str, Any]]) -> None:
+    """podman 4.3 crashes on volumes of secrets, and on a hostPath without a type. Use ConfigMaps instead."""
+    for manifest in manifests:
+        if manifest["kind"] == "Secret":
+            manifest.update(kind="ConfigMap", data=manifest.pop("stringData"))
     for volume in pod["spec"]["volumes"]:
         if "secret" in volume:
             volume["configMap"] = {"name": volume.pop("secret")["secretName"]}
@@ -123,14 +123,16 @@ def test_static_pod_and_cron_job(node: str, tmp_path: Path, monkeypatch: pytest.
     variables = {"BALSAD_CONFIG": str(tmp_path / "clusters.toml"), "BALSAD_STATE_DIR": str(tmp_path / "state")}
     run_tool(BALSADM, "cluster", "add", "prod", "--endpoints", node, env=variables)
     schedule = ("-C", "prod", "backup", "schedule", "--target", str(backups), "--print", "kubernetes")
-    written = list(yaml.safe_load_all(run_tool(BALSADM, *schedule, env=variables)))
-    (job,) = (one for one in written if one["kind"] == "CronJob")
+    manifests = list(yaml.safe_load_all(run_tool(BALSADM, *schedule, env=variables)))
+    (job,) = (manifest for manifest in manifests if manifest["kind"] == "CronJob")
     name = f"{job['metadata']['name']}-{tmp_path.parent.name}"
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}}
     pod["spec"] = job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
     assert pod["spec"]["containers"][0]["image"] == NAME
-    _as_podman_knows_it(pod, written)
-    (tmp_path / "job.yaml").write_text(yaml.safe_dump_all([one for one in written if one is not job] + [pod]))
+    _adapt_for_podman(pod, manifests)
+    (tmp_path / "job.yaml").write_text(
+        yaml.safe_dump_all([manifest for manifest in manifests if manifest is not job] + [pod])
+    )
     try:
         containers.output(*containers.podman("kube", "play", str(tmp_path / "job.yaml")))
         wait_until(

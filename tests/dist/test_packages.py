@@ -77,8 +77,8 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     if shutil.which("dpkg-deb") is None:
         pytest.skip("dpkg-deb is needed")
     kinds = ("deb", "rpm") if shutil.which("rpmbuild") else ("deb",)
-    folder = tmp_path_factory.mktemp("packages")
-    top = folder / "archive"
+    directory = tmp_path_factory.mktemp("packages")
+    top = directory / "archive"
     for name in (*COMMANDS, "LICENSE", "lib/balsad/start.pyc", "licenses/README.md"):
         (top / name).parent.mkdir(parents=True, exist_ok=True)
         (top / name).write_text(f"#!/bin/sh\necho {name} of a test\n")
@@ -87,10 +87,10 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     shutil.copytree(files.ROOT / "packaging" / "monitoring", top / "monitoring")
     described = source.read()
     for name, version in (("old", "0.0.1"), ("new", described.version)):
-        (folder / name).mkdir()
-        for path in packages.build(top, folder / name, replace(described, version=version), kinds):
-            path.rename(folder / f"{name}{path.suffix}")
-    return folder
+        (directory / name).mkdir()
+        for path in packages.build(top, directory / name, replace(described, version=version), kinds):
+            path.rename(directory / f"{name}{path.suffix}")
+    return directory
 
 
 def need_rpm() -> None:
@@ -120,9 +120,9 @@ def same_files(deb: Path, rpm: Path) -> dict[str, str]:
 
 def test_both_packages_hold_the_same_files(made: Path) -> None:
     need_rpm()
-    found = same_files(made / "new.deb", made / "new.rpm")
-    assert {found[f"/usr/bin/{name}"] for name in COMMANDS} == {"-rwxr-xr-x root/root"}
-    assert found["/usr/lib/systemd/system/etcd.service"] == found["/etc/default/etcd"] == "-rw-r--r-- root/root"
+    modes = same_files(made / "new.deb", made / "new.rpm")
+    assert {modes[f"/usr/bin/{name}"] for name in COMMANDS} == {"-rwxr-xr-x root/root"}
+    assert modes["/usr/lib/systemd/system/etcd.service"] == modes["/etc/default/etcd"] == "-rw-r--r-- root/root"
 
 
 def test_the_same_files_give_the_same_packages(made: Path, tmp_path: Path) -> None:
@@ -163,26 +163,26 @@ def test_an_upgrade_restarts_nothing_and_removal_leaves_data(kind: str, which: s
     if done.returncode == 77:
         pytest.skip(f"no copy of this system can be made: {done.stderr.strip()}")
     assert done.returncode == 0, done.stdout + done.stderr
-    found = dict(line.split(": ", 1) for line in done.stdout.splitlines())
-    assert found["data"] == "etcd 700"
-    assert set(found["upgrade"].strip(";").split(";")) == {"daemon-reload", "-q is-active etcd.service"}
-    assert found["settings"] == "# mine"
-    assert found["version"].startswith("etcdctl version: 3." if which == "of the release" else "etcdctl of a test")
-    assert found["removal"].startswith("-q disable --now etcd.service;")
-    assert found["left"].split() == ["#", "mine", "default"]
+    results = dict(line.split(": ", 1) for line in done.stdout.splitlines())
+    assert results["data"] == "etcd 700"
+    assert set(results["upgrade"].strip(";").split(";")) == {"daemon-reload", "-q is-active etcd.service"}
+    assert results["settings"] == "# mine"
+    assert results["version"].startswith("etcdctl version: 3." if which == "of the release" else "etcdctl of a test")
+    assert results["removal"].startswith("-q disable --now etcd.service;")
+    assert results["left"].split() == ["#", "mine", "default"]
 
 
 def few_programs(root: Path) -> None:
     """Make `root` a system with what the package's scripts call, and no more."""
-    found = set()
+    paths = set()
     for name in ("sh", "getent", "useradd", "install"):
         program = shutil.which(name, path="/usr/sbin:/usr/bin:/sbin:/bin")
         if program is None:
             pytest.skip(f"{name} is not installed")
-        found |= {program, *re.findall(r"/\S+", said("ldd", program))}
-    (libc,) = (Path(path) for path in found if path.endswith("/libc.so.6"))
-    found |= {str(path) for pattern in LIBRARIES for path in libc.parent.glob(pattern)}
-    for path in found:
+        paths |= {program, *re.findall(r"/\S+", said("ldd", program))}
+    (libc,) = (Path(path) for path in paths if path.endswith("/libc.so.6"))
+    paths |= {str(path) for pattern in LIBRARIES for path in libc.parent.glob(pattern)}
+    for path in paths:
         copy = root / path.lstrip("/")
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(path, copy)

@@ -38,8 +38,8 @@ def serves(environment: Path, folder: Path) -> str:
         etcdctl = str(environment / "bin" / "etcdctl")
         assert run_tool(etcdctl, f"--endpoints={member.client_url}", "put", "a", "b") == "OK\n"
     assert run_tool(str(environment / "bin" / "python"), "-c", TESTING) == "b'1'\n"
-    told = [str(environment / "bin" / "etcd"), "--version"]
-    return subprocess.run(told, capture_output=True, text=True, check=True, env=clean_environment()).stderr
+    command = [str(environment / "bin" / "etcd"), "--version"]
+    return subprocess.run(command, capture_output=True, text=True, check=True, env=clean_environment()).stderr
 
 
 def test_the_pure_wheel_without_a_network(tmp_path: Path) -> None:
@@ -50,10 +50,10 @@ def test_the_pure_wheel_without_a_network(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", environment], check=True)
     (packages,) = environment.glob("lib/python*/site-packages")
     for name in NEEDED:
-        found = importlib.util.find_spec(name)
-        if found is not None:
-            place = Path((found.submodule_search_locations or [found.origin])[0])
-            (packages / place.name).symlink_to(place)
+        spec = importlib.util.find_spec(name)
+        if spec is not None:
+            location = Path((spec.submodule_search_locations or [spec.origin])[0])
+            (packages / location.name).symlink_to(location)
     pip = [sys.executable, "-m", "pip", "--python", str(environment / "bin" / "python"), "install", "-q"]
 
     run_tool(*pip, "--no-index", "--no-deps", "--no-compile", str(wheel))
@@ -67,8 +67,8 @@ def test_a_file_of_the_release(kind: str, tmp_path: Path) -> None:
     patterns = {"pure": "balsad-*-py3-none-any.whl", "sdist": "balsad-*.tar.gz"}
     tag = f"cp{kind.replace('.', '')}"
     listed = files.folder().glob(patterns.get(kind, f"balsad-*-{tag}-{tag}-*.whl"))
-    found = [path for path in listed if "-linux-" not in path.name]
-    if not found:
+    paths = [path for path in listed if "-linux-" not in path.name]
+    if not paths:
         pytest.skip(f"there is no such file in {files.folder()}: make dist ARGS=wheels")
     if not any(map(shutil.which, conda.PROGRAMS)):
         pytest.skip(f"one of {', '.join(conda.PROGRAMS)} brings the Pythons")
@@ -77,6 +77,6 @@ def test_a_file_of_the_release(kind: str, tmp_path: Path) -> None:
     run_tool(str(python), "-m", "venv", str(environment))
 
     pip = [str(environment / "bin" / "python"), "-m", "pip", "install", "-q", "--prefer-binary"]
-    run_tool(*pip, str(found[0]), env={"CC": "no-such-compiler"})
+    run_tool(*pip, str(paths[0]), env={"CC": "no-such-compiler"})
 
     assert f'"compiled":{"true" if kind in wheels.PYTHONS else "false"}' in serves(environment, tmp_path)

@@ -126,14 +126,14 @@ def _is_odd(error: WireError) -> bool:
     return str(error).endswith((" in pieces", "longer than it need be", "groups within groups", "field number 0"))
 
 
-def _beside(
+def _compare_with_protobuf(
     kind: type[Message],
     decode: Callable[[bytes], Any],
     encode: Callable[[Any], bytes],
     ours: Callable[[Any], Any],
     theirs: Callable[[Any], Any],
 ) -> Callable[[bytes], str]:
-    """Both read the same of any bytes, and what we write of it both read again."""
+    """Check that our codec and protobuf decode any input alike, and that both can read our encoding of it."""
 
     def check(data: bytes) -> str:
         expected: Any = None
@@ -142,27 +142,27 @@ def _beside(
         except DecodeError:
             pass
         try:
-            found = decode(data)
+            decoded = decode(data)
         except WireError as error:
             assert expected is None or _is_odd(error), f"refused ({error}), protobuf has {expected}"
             return f"refused: {error}"
         if expected is None:
             # Tags of more than five bytes, which gogo-protobuf and we read.
-            assert _LONG.search(data), f"accepted as {found!r}, protobuf refuses it"
+            assert _LONG.search(data), f"accepted as {decoded!r}, protobuf refuses it"
             return "a long tag"
-        again = encode(found)
-        assert ours(decode(again)) == ours(found), f"{again.hex()} does not read as {found!r}"
-        if _has_unknown_enums(found):
+        again = encode(decoded)
+        assert ours(decode(again)) == ours(decoded), f"{again.hex()} does not read as {decoded!r}"
+        if _has_unknown_enums(decoded):
             return "unknown enum"
-        assert ours(found) == theirs(expected), f"{found!r}, but protobuf has {expected}"
-        assert ours(found) == theirs(kind.FromString(again)), f"{again.hex()} is read otherwise by protobuf"
+        assert ours(decoded) == theirs(expected), f"{decoded!r}, but protobuf has {expected}"
+        assert ours(decoded) == theirs(kind.FromString(again)), f"{again.hex()} is read otherwise by protobuf"
         return "as written" if again == data else "written otherwise"
 
     return check
 
 
-def _alike(found: Any) -> Any:
-    return found
+def _identity(value: Any) -> Any:
+    return value
 
 
 _ENTRIES: Final = (
@@ -196,7 +196,7 @@ def encoded_messages() -> list[bytes]:
 
 
 def _check_reader(data: bytes) -> str:
-    """Who has heard a sender before reads it as who has not."""
+    """A reader that has seen earlier messages decodes the same as the stateless decoder."""
     size = int.from_bytes(data[:2], "big")
     before, data = data[2 : 2 + size], data[2 + size :]
     reader = codec.MessageReader()
@@ -207,17 +207,17 @@ def _check_reader(data: bytes) -> str:
         except WireError as error:
             expected = str(error)
         try:
-            found: Any = message_values(reader.decode(piece))
+            actual: Any = message_values(reader.decode(piece))
         except WireError as error:
-            found = str(error)
-        assert found == expected
-        outcomes.append("refused" if isinstance(found, str) else "read")
+            actual = str(error)
+        assert actual == expected
+        outcomes.append("refused" if isinstance(actual, str) else "read")
     return " ".join(reversed(outcomes))
 
 
 def _pairs_of_messages() -> list[bytes]:
     encoded = encoded_messages()
-    return [len(one).to_bytes(2, "big") + one + other for one in encoded for other in (one, encoded[0])]
+    return [len(first).to_bytes(2, "big") + first + second for first in encoded for second in (first, encoded[0])]
 
 
 def _decode_whole_record(data: bytes) -> tuple[int, int, bytes]:
@@ -226,9 +226,9 @@ def _decode_whole_record(data: bytes) -> tuple[int, int, bytes]:
 
 def _encode_whole_record(record: tuple[int, int, bytes]) -> bytes:
     kind, crc, content = record
-    made = record_pb2.Record(type=kind - (1 << 64) if kind >> 63 else kind, crc=crc)
-    made.data = content
-    return made.SerializeToString()
+    message = record_pb2.Record(type=kind - (1 << 64) if kind >> 63 else kind, crc=crc)
+    message.data = content
+    return message.SerializeToString()
 
 
 _V2_TEXTS: Final = (("Method", "method"), ("Path", "path"), ("Val", "val"), ("PrevValue", "prev_value"))
@@ -246,22 +246,22 @@ def _check_v2(data: bytes) -> str:
     except DecodeError:
         pass
     try:
-        found = decode_request(data)
+        decoded = decode_request(data)
     except WireError as error:
         assert expected is None or str(error).startswith("wrong wire type"), f"refused ({error}): {expected}"
         return f"refused: {error}"[:40]
-    # Text that is no UTF-8 is kept as it is by gogo-protobuf and us, and refused or mended by others.
+    # gogo-protobuf and our codec preserve invalid UTF-8; other implementations reject or replace it.
     if expected is None:
-        bad = [getattr(found, ours) for _, ours in _V2_TEXTS]
+        bad = [getattr(decoded, ours) for _, ours in _V2_TEXTS]
         is_odd = _LONG.search(data) or any(not text.isascii() for text in bad)
-        assert is_odd, f"accepted as {found!r}, protobuf refuses it"
+        assert is_odd, f"accepted as {decoded!r}, protobuf refuses it"
         return "no UTF-8"
     for theirs, ours in (*_V2_TEXTS, *_V2_NUMBERS):
-        value = getattr(found, ours)
+        value = getattr(decoded, ours)
         if isinstance(value, str) and not value.isascii():
             continue
         assert value == getattr(expected, theirs), (ours, value, getattr(expected, theirs))
-    assert decode_request(encode_request(found)) == found
+    assert decode_request(encode_request(decoded)) == decoded
     return f"read {len(data).bit_length()}"
 
 
@@ -322,12 +322,12 @@ def _check_client(data: bytes) -> str:
     except DecodeError:
         pass
     try:
-        found = client_codec.decode(ours, data)
-        repr(found)  # some parts are decoded when they are looked at
+        decoded = client_codec.decode(ours, data)
+        repr(decoded)  # some parts are decoded lazily
     except client_codec.CodecError as error:
         return f"refused: {error}"[:40]
-    again = client_codec.encode(found)
-    assert client_codec.decode(ours, again) == found, again.hex()
+    again = client_codec.encode(decoded)
+    assert client_codec.decode(ours, again) == decoded, again.hex()
     if expected is None:
         return "read by us alone"
     # What a server may write: each field once and in order, nothing unknown. That is read as protobuf reads it.
@@ -383,10 +383,13 @@ def _target(
     encode: Callable[[Any], bytes],
     values: Sequence[Any],
     theirs: Callable[[Any], Any],
-    ours: Callable[[Any], Any] = _alike,
+    ours: Callable[[Any], Any] = _identity,
 ) -> Target:
     return Target(
-        name, _beside(kind, decode, encode, ours, theirs), lambda: [encode(value) for value in values], _WORDS
+        name,
+        _compare_with_protobuf(kind, decode, encode, ours, theirs),
+        lambda: [encode(value) for value in values],
+        _WORDS,
     )
 
 
@@ -415,7 +418,7 @@ CODECS: Final = (
         codec.encode_conf_change,
         [raft.ConfChange(0, NOBODY, b'{"id":1}', 5), raft.ConfChange(3, 1)],
         lambda theirs: (theirs.id, theirs.type, theirs.node_id, theirs.context),
-        lambda found: (found.id, found.type, found.node_id, found.context),
+        lambda decoded: (decoded.id, decoded.type, decoded.node_id, decoded.context),
     ),
     _target(
         "conf_change_v2",

@@ -74,7 +74,7 @@ def _names() -> dict[str, bytes | None]:
 
 
 def _disk(data: bytes) -> SmallDisk:
-    """The same files, but for changes: bucket, item, what to do with it, a length, and so many bytes."""
+    """The base files with the changes in `data` applied. A change is: bucket, item, action, length, payload."""
     disk = SmallDisk()
     for name, content in _names().items():
         disk.names[name] = None if content is None else Inode()
@@ -83,31 +83,31 @@ def _disk(data: bytes) -> SmallDisk:
     backend = Backend.open(disk, _DB)
     at = 0
     while at + 4 <= len(data):
-        bucket, item, how, size = data[at : at + 4]
-        words = data[at + 4 : at + 4 + size % 64]
+        bucket, item, action, size = data[at : at + 4]
+        payload = data[at + 4 : at + 4 + size % 64]
         at += 4 + size % 64
-        _change(backend, _BUCKETS[bucket % len(_BUCKETS)], item, how % 5, words)
+        _change(backend, _BUCKETS[bucket % len(_BUCKETS)], item, action % 5, payload)
     backend.commit()
     backend.close()
     return disk
 
 
-def _change(backend: Backend, bucket: bytes, item: int, how: int, words: bytes) -> None:
+def _change(backend: Backend, bucket: bytes, item: int, action: int, payload: bytes) -> None:
     items = backend.scan(bucket, b"", None)
     key, value = items[item % len(items)] if items else (b"new", b"")
-    if how == 0:
-        backend.put(bucket, key, words)
-    elif how == 1 and words:
-        # Some bytes of the value are others.
-        place = words[0] % (len(value) + 1)
-        backend.put(bucket, key, value[:place] + words[1:] + value[place + len(words) - 1 :])
-    elif how == 2:
+    if action == 0:
+        backend.put(bucket, key, payload)
+    elif action == 1 and payload:
+        # Overwrite part of the value.
+        offset = payload[0] % (len(value) + 1)
+        backend.put(bucket, key, value[:offset] + payload[1:] + value[offset + len(payload) - 1 :])
+    elif action == 2:
         backend.delete(bucket, key)
-    elif how == 3 and words:
-        backend.put(bucket, words[:17], value)
-    elif words:
-        place = words[0] % (len(key) + 1)
-        changed = key[:place] + words[1:] + key[place + len(words) - 1 :]
+    elif action == 3 and payload:
+        backend.put(bucket, payload[:17], value)
+    elif payload:
+        offset = payload[0] % (len(key) + 1)
+        changed = key[:offset] + payload[1:] + key[offset + len(payload) - 1 :]
         if changed:
             backend.put(bucket, changed, value)
 
@@ -146,10 +146,10 @@ def _restore(disk: MappingDisk) -> str:
     return "restored, " + _start(disk, "/other")
 
 
-def _start(disk: MappingDisk, folder: str = _FOLDER) -> str:
-    """A member on these files: refused in one line, or it serves."""
+def _start(disk: MappingDisk, directory: str = _FOLDER) -> str:
+    """Start a member on these files. It must either fail with a startup or storage error, or serve."""
     try:
-        house = House(disk, folder)
+        house = House(disk, directory)
     except (StartError, StorageError) as error:
         return f"refused: {str(error).replace(_DB, '')}"
     try:
@@ -165,7 +165,7 @@ def _start(disk: MappingDisk, folder: str = _FOLDER) -> str:
 
 def _ask(house: House) -> str:
     client = Caller(house)
-    asked = [
+    stream_ids = [
         client.call(f"/etcdserverpb.{name}", request.SerializeToString())
         for name, request in (
             ("KV/Range", rpc.RangeRequest(key=b"\0", range_end=b"\0")),
@@ -185,22 +185,22 @@ def _ask(house: House) -> str:
         )
     ]
 
-    def all_answered() -> bool:
-        answers = client.answers
-        return all(each in answers and answers[each].ended for each in asked)
+    def all_responded() -> bool:
+        responses = client.answers
+        return all(stream_id in responses and responses[stream_id].ended for stream_id in stream_ids)
 
-    answered = house.turn_until(lambda: all_answered() or house.life.failures)
+    responded = house.turn_until(lambda: all_responded() or house.life.failures)
     for failure in house.life.failures:
-        # What nobody looked at before it was asked for is named when it is met, and the member stops.
+        # Corruption that startup did not detect is reported on first access, and the member stops.
         assert isinstance(failure, StorageError), failure
         return f"refused when asked: {failure}"
     for complaint in house.complaints:
         # It goes to the log, and the connection is closed.
         assert complaint.startswith(("StorageError(", "CorruptDatabaseError(")), complaint
         return f"refused when asked: {complaint}"
-    assert answered, [each for each in asked if each not in client.answers]
-    answers = client.answers
-    return "serves " + "".join("x" if answers[each].status else "o" for each in asked)
+    assert responded, [stream_id for stream_id in stream_ids if stream_id not in client.answers]
+    responses = client.answers
+    return "serves " + "".join("x" if responses[stream_id].status else "o" for stream_id in stream_ids)
 
 
 def _changes() -> list[bytes]:

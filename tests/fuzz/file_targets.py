@@ -123,8 +123,8 @@ def _open_log(data: bytes) -> str:
         disk.names[f"/wal/{name}"] = _inode(data[:-1] if number == which else _log()[name])
     outcome = ""
     try:
-        found = read_log(disk, "/wal", WalSnapshot()).entries
-        assert [entry.index for entry in found] == list(range(1, len(found) + 1))
+        entries = read_log(disk, "/wal", WalSnapshot()).entries
+        assert [entry.index for entry in entries] == list(range(1, len(entries) + 1))
     except StorageError as error:
         assert error.path.startswith("/wal")
         outcome = f"refused: {str(error).partition(':')[2]}"
@@ -137,7 +137,7 @@ def _open_log(data: bytes) -> str:
         wal, replay = Wal.open_and_read(disk, "/wal", WalSnapshot(), _OPTIONS)
     except StorageError as error:
         return outcome or f"refused: {str(error).partition(':')[2]}"
-    # What opens takes more, and is read again with it.
+    # A log that opens must accept another entry and return it when reopened.
     last = replay.entries[-1].index if replay.entries else 0
     term = max([entry.term for entry in replay.entries] + [replay.hard_state.term])
     if last < 1 << 62:

@@ -89,7 +89,7 @@ def _check_members(data: bytes) -> str:
     outcomes = []
     for decode in (decode_member, decode_members, decode_context, decode_attributes, revision_of):
         try:
-            found: Any = decode(data)
+            decoded: Any = decode(data)
         except MemberFormatError as error:
             outcomes.append("refused " + str(error)[:14])
             continue
@@ -100,11 +100,11 @@ def _check_members(data: bytes) -> str:
         outcomes.append("read")
         # Text that is no UTF-8 is written as U+FFFD, as Go does; after that nothing changes any more.
         if decode is decode_member:
-            found = decode_member(encode_member(found))
-            assert decode_member(encode_member(found)) == found
+            decoded = decode_member(encode_member(decoded))
+            assert decode_member(encode_member(decoded)) == decoded
         elif decode is decode_members:
-            found = decode_members(encode_members(found))
-            assert decode_members(encode_members(found)) == found
+            decoded = decode_members(encode_members(decoded))
+            assert decode_members(encode_members(decoded)) == decoded
     refused = all(outcome.startswith("refused") for outcome in outcomes)
     return f"{'refused: ' if refused else ''}{outcomes}"
 

@@ -106,7 +106,7 @@ class House:
         return SimpleNamespace(server=self.server, loop=self)
 
     def contents(self) -> dict[str, Any]:
-        """What must outlive a restart."""
+        """The state that must survive a restart."""
         store, tree = self.member.store, self.member.v2.tree
         backend = self.member.booted.backend
         try:
@@ -118,7 +118,7 @@ class House:
             "keys": store.range(b"\0", b"\0").kvs,
             "v2": v2,
             **{bucket.decode(): backend.scan(bucket, b"", None) for bucket in _BUCKETS},
-            "members": sorted(one.id for one in self.member.service.members()),
+            "members": sorted(member.id for member in self.member.service.members()),
         }
 
     def close(self) -> None:
@@ -168,8 +168,8 @@ def _house(disk: MappingDisk) -> Iterator[House]:
         house.close()
 
 
-def _played(play: Callable[[House], list[str]]) -> str:
-    """A member's life, how the others fared after it, and what another finds on its disk."""
+def _run_member(play: Callable[[House], list[str]]) -> str:
+    """Run `play` on a member, then check that it serves other clients and keeps its state across a restart."""
     disk = MappingDisk()
     disk.makedirs(_FOLDER)
     disk.sync_dir("/")
@@ -179,18 +179,20 @@ def _played(play: Callable[[House], list[str]]) -> str:
         is_whole = house.is_alone
         if is_whole:
             other = Caller(house)
-            asked = other.call("/etcdserverpb.KV/Put", rpc.PutRequest(key=b"other").SerializeToString())
-            assert house.turn_until(lambda: is_answered(other, asked)), "another client is not answered"
-            # Compactions and the like come to their end.
+            stream_id = other.call("/etcdserverpb.KV/Put", rpc.PutRequest(key=b"other").SerializeToString())
+            assert house.turn_until(lambda: is_answered(other, stream_id)), "another client is not answered"
+            # Let compactions finish.
             house.turn_until(lambda: not house.member.store.compactions)
             house.is_well()
-            found = house.contents()
+            before = house.contents()
     if is_whole:
         with _house(disk) as again:
             again.turn_until(lambda: not again.member.store.compactions)
             again.is_well()
             after = again.contents()
-            assert after == found, {name: (found[name], after[name]) for name in found if found[name] != after[name]}
+            assert after == before, {
+                name: (before[name], after[name]) for name in before if before[name] != after[name]
+            }
     refused = all(outcome.startswith("refused") for outcome in outcomes)
     return f"{'refused: ' if refused else ''}{' '.join(outcomes[:3])}"
 
@@ -279,10 +281,10 @@ def _check_calls(data: bytes) -> str:
                 asked = client.call(name, body, extra=token)
                 unary[asked] = name
                 if name.endswith("Authenticate"):
-                    # What it asks from now on it asks as whom it says it is.
+                    # Later requests carry the token.
                     house.turn_until(partial(is_answered, client, asked))
-                    for told in client.answers.get(asked, Answer()).messages:
-                        token = (("token", rpc.AuthenticateResponse.FromString(told).token),)
+                    for payload in client.answers.get(asked, Answer()).messages:
+                        token = (("token", rpc.AuthenticateResponse.FromString(payload).token),)
             elif name in streams:
                 client.send(frame(DATA, 0 if number & _OPEN else END_STREAM, streams[name], message(body)))
                 if not number & _OPEN:
@@ -294,45 +296,47 @@ def _check_calls(data: bytes) -> str:
                 if number & _OPEN:
                     streams[name] = stream_id
 
-        def all_answered() -> bool:
-            answers = client.answers
-            return all(answers.get(each, Answer()).ended for each, name in unary.items() if name not in _MAY_WAIT)
+        def all_responded() -> bool:
+            responses = client.answers
+            return all(responses.get(each, Answer()).ended for each, name in unary.items() if name not in _MAY_WAIT)
 
-        answered = house.turn_until(lambda: not house.is_alone or all_answered())
-        assert answered or client.sink.over, [name for each, name in unary.items() if each not in client.answers]
+        responded = house.turn_until(lambda: not house.is_alone or all_responded())
+        assert responded or client.sink.over, [name for each, name in unary.items() if each not in client.answers]
         assert client.goaway is None, client.goaway
-        found = []
+        outcomes = []
         for each, name in unary.items():
-            answer = client.answers.get(each, Answer())
-            if answer.ended:
-                status = answer.status
-                found.append(f"{'refused' if status else 'done'} {Code(status).name} by {name.rpartition('/')[2]}")
+            response = client.answers.get(each, Answer())
+            if response.ended:
+                status = response.status
+                outcomes.append(f"{'refused' if status else 'done'} {Code(status).name} by {name.rpartition('/')[2]}")
         hub = house.member.store.watchers
         for _ in range(50):
-            # What is done every tenth of a second.
+            # Run the periodic watcher sync.
             if hub.wants_sync:
                 house.turn(hub.sync_step)
         house.turn()
         for each in watches:
-            _judge_watch([rpc.WatchResponse.FromString(told) for told in client.answers.get(each, Answer()).messages])
+            _validate_watch(
+                [rpc.WatchResponse.FromString(payload) for payload in client.answers.get(each, Answer()).messages]
+            )
         client.leave()
-        return found
+        return outcomes
 
-    return _played(play)
+    return _run_member(play)
 
 
 def is_answered(client: RawClient, stream_id: int) -> bool:
     return stream_id in client.answers and client.answers[stream_id].ended
 
 
-def _judge_watch(answers: list[rpc.WatchResponse]) -> None:
-    """Each watcher is told of a key's change once, and of none after a later one."""
-    told: dict[int, list[tuple[int, bytes]]] = {}
-    for answer in answers:
-        if answer.created:
-            told[answer.watch_id] = []
-        for event in answer.events:
-            changes = told[answer.watch_id]
+def _validate_watch(responses: list[rpc.WatchResponse]) -> None:
+    """Each watcher receives each change at most once, in revision order."""
+    delivered: dict[int, list[tuple[int, bytes]]] = {}
+    for response in responses:
+        if response.created:
+            delivered[response.watch_id] = []
+        for event in response.events:
+            changes = delivered[response.watch_id]
             change = (event.kv.mod_revision, event.kv.key)
             assert change not in changes, f"told twice: {change}"
             assert not changes or changes[-1][0] <= change[0], f"{change} after {changes[-1]}"
@@ -412,28 +416,28 @@ def _check_pages(data: bytes) -> str:
 
         changes = [client for line, client in clients if b"cluster/member/" in line]
 
-        def all_answered() -> bool:
-            # Of changes of members at the same moment raft takes one; the others have no answer, as with etcd.
+        def all_responded() -> bool:
+            # Raft accepts one of several concurrent membership changes; as in etcd, the rest get no response.
             silent = [
                 client for line, client in clients if not (client.sink.written or client.sink.over or _waits(line))
             ]
             return not silent or (silent != changes and all(client in changes for client in silent))
 
-        answered = house.turn_until(lambda: not house.is_alone or all_answered())
-        assert answered, [line for line, client in clients if not client.sink.written]
-        found = []
+        responded = house.turn_until(lambda: not house.is_alone or all_responded())
+        assert responded, [line for line, client in clients if not client.sink.written]
+        outcomes = []
         for line, client in clients:
             written = bytes(client.sink.written)
             assert not written or written.startswith(b"HTTP/1."), written[:40]
             page = next((page for page in _PAGES if page in line), b"another").decode()
             code = re.search(rb'"(?:errorCode|code)":(\d+)', written)
-            # In letters, as the engine takes numbers for alike.
-            told = (written[9:12] + (code[1] if code else b"")).translate(_LETTERS).decode()
-            found.append(f"{'' if written[9:10] in (b'1', b'2') else 'refused '}{told} {page}")
+            # Encode as letters, because the engine treats all numbers as equal.
+            status = (written[9:12] + (code[1] if code else b"")).translate(_LETTERS).decode()
+            outcomes.append(f"{'' if written[9:10] in (b'1', b'2') else 'refused '}{status} {page}")
             client.leave()
-        return found
+        return outcomes
 
-    return _played(play)
+    return _run_member(play)
 
 
 _PAGES: Final = (

@@ -109,8 +109,8 @@ def _check_port(data: bytes) -> str:
     assert files == files_together
     assert statuses == together, (statuses, together)
     good = any(status[:1] == b"2" for status in statuses)
-    told = b" ".join(statuses[:6]).translate(bytes.maketrans(b"0123456789", b"abcdefghij")).decode()
-    return f"{'' if good else 'refused: '}{told} {len(heard) > 0} {len(files) > 0}"
+    summary = b" ".join(statuses[:6]).translate(bytes.maketrans(b"0123456789", b"abcdefghij")).decode()
+    return f"{'' if good else 'refused: '}{summary} {len(heard) > 0} {len(files) > 0}"
 
 
 _GREETING: Final = (
@@ -182,13 +182,13 @@ def _check_dns(data: bytes) -> str:
         records = _records(dns.message.from_wire(data, ignore_trailing=True))
     except dns.exception.DNSException as error:
         return f"refused: {type(error).__name__}"
-    # However the dice fall, all of them come, by priority.
+    # For any random choice, all records are returned, in order of priority.
     for chance in (0, 1):
         ordered = _in_order(records, lambda stop, chance=chance: chance * (stop - 1))
         assert sorted(ordered, key=_order) == sorted(records, key=_order)
-        assert [one.priority for one in ordered] == sorted(one.priority for one in records)
-    assert all(len(one.target) < 9000 for one in records)
-    return f"{min(len(records), 9)} {sum(len(one.target) for one in records).bit_length()} records"
+        assert [record.priority for record in ordered] == sorted(record.priority for record in records)
+    assert all(len(record.target) < 9000 for record in records)
+    return f"{min(len(records), 9)} {sum(len(record.target) for record in records).bit_length()} records"
 
 
 def _order(record: SrvRecord) -> tuple[int, int, int, str]:

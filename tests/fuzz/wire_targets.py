@@ -38,27 +38,27 @@ def pieces(data: bytes) -> tuple[bytes, list[bytes]]:
 
 
 def _decode_stream(decoder: Any, parts: list[bytes]) -> tuple[list[Any], str]:
-    found: list[Any] = []
+    messages: list[Any] = []
     fed = 0
     for part in parts:
         fed += len(part)
         try:
-            found += [message_values(each) for each in decoder.feed(part)]
+            messages += [message_values(each) for each in decoder.feed(part)]
         except FrameError as error:
-            return found, str(error)
+            return messages, str(error)
         assert decoder.pending_bytes <= min(fed, FRAME_BYTES_MAX + 16 + len(part))
-    return found, ""
+    return messages, ""
 
 
 def _stream(make: Callable[[], Any]) -> Callable[[bytes], str]:
     def check(data: bytes) -> str:
         whole, parts = pieces(data)
-        found, why = _decode_stream(make(), parts)
-        together, why_together = _decode_stream(make(), [whole])
-        # A read that ends in a broken frame gives nothing of what was before it: the stream is over then.
-        assert why == why_together
-        assert together == (found if not why else []), (found, together)
-        return f"refused: {why}" if why else f"{len(found)} messages"
+        messages, error = _decode_stream(make(), parts)
+        together, error_together = _decode_stream(make(), [whole])
+        # A read that ends in a broken frame returns none of its earlier messages, because the stream is closed.
+        assert error == error_together
+        assert together == (messages if not error else []), (messages, together)
+        return f"refused: {error}" if error else f"{len(messages)} messages"
 
     return check
 
@@ -83,7 +83,7 @@ def _message_corpus() -> list[bytes]:
     return [b"\x05" + frames, b"\xff" + frame_message(_messages()[0])]
 
 
-def _read_answer(parts: list[bytes]) -> tuple[Any, ...]:
+def _read_response(parts: list[bytes]) -> tuple[Any, ...]:
     reader = AnswerReader()
     body = b""
     try:
@@ -95,15 +95,15 @@ def _read_answer(parts: list[bytes]) -> tuple[Any, ...]:
     return (body, "", reader.status, reader.headers, reader.surplus, reader.may_stay_open)
 
 
-def _check_answer(data: bytes) -> str:
+def _check_response(data: bytes) -> str:
     whole, parts = pieces(data)
-    found = _read_answer(parts)
-    together = _read_answer([whole])
-    # Where the whole head comes at once its size is nobody's worry.
-    if found[1] != "response header is too large" or len(whole) <= HEAD_BYTES_MAX:
-        assert found[1] == together[1], (found[1], together[1])
-        assert found == together or found[1], (found, together)
-    return f"refused: {found[1]}" if found[1] else f"{found[2]} {len(found[3])} {found[5]}"
+    result = _read_response(parts)
+    together = _read_response([whole])
+    # The size limit does not apply to a header that arrives in one read.
+    if result[1] != "response header is too large" or len(whole) <= HEAD_BYTES_MAX:
+        assert result[1] == together[1], (result[1], together[1])
+        assert result == together or result[1], (result, together)
+    return f"refused: {result[1]}" if result[1] else f"{result[2]} {len(result[3])} {result[5]}"
 
 
 _ANSWERS: Final = (
@@ -117,20 +117,20 @@ _ANSWERS: Final = (
 
 
 def _check_http2_server(data: bytes) -> str:
-    """However the bytes are cut, a call is answered with the same: what comes whole goes ways of its own."""
+    """A call gets the same response however the input is split, although unsplit input takes fast paths."""
     whole, parts = pieces(data)
     secure = bool(data[:1] < b"\x80")
-    outcome, answers = _hear_session(parts if whole else [], secure)
+    outcome, responses = _feed_session(parts if whole else [], secure)
     if len(parts) > 1:
-        _, together = _hear_session([whole], secure)
-        for stream_id, answer in answers.items():
+        _, together = _feed_session([whole], secure)
+        for stream_id, response in responses.items():
             other = together.get(stream_id)
-            if answer.ended and other is not None and other.ended and not answer.reset and not other.reset:
-                assert answer == other, f"stream {stream_id}: {answer} in pieces, {other} at once"
+            if response.ended and other is not None and other.ended and not response.reset and not other.reset:
+                assert response == other, f"stream {stream_id}: {response} in pieces, {other} at once"
     return outcome
 
 
-def _hear_session(parts: list[bytes], secure: bool) -> tuple[str, dict[int, kit.Answer]]:
+def _feed_session(parts: list[bytes], secure: bool) -> tuple[str, dict[int, kit.Answer]]:
     toy = Toy()
     client = RawClient(toy, secure=secure, sink_limit=3000)
     for part in parts:
@@ -151,26 +151,26 @@ def _hear_session(parts: list[bytes], secure: bool) -> tuple[str, dict[int, kit.
         toy.loop.turn()
     over = client.sink.over
     goaway = client.goaway
-    answers = client.answers
+    responses = client.answers
     connection.connection_lost(None)
     assert not connection.streams
     assert connection.queued_bytes == connection.partial_bytes == 0
-    # Whatever that was, others are served.
+    # Other clients are still served, whatever the input was.
     assert RawClient(toy).open().ask("/toy.Toy/Echo", b"x").messages == [b"x"]
     if goaway is not None:
-        return f"refused: {goaway[2].decode(errors='replace')}", answers
-    answered = sum(answer.ended for answer in answers.values())
+        return f"refused: {goaway[2].decode(errors='replace')}", responses
+    ended = sum(response.ended for response in responses.values())
     kinds = {
-        answer.reset if answer.reset is not None else f"{len(answer.headers)}{bool(answer.data)}"
-        for answer in answers.values()
+        response.reset if response.reset is not None else f"{len(response.headers)}{bool(response.data)}"
+        for response in responses.values()
     }
-    return f"{'closed' if over else 'open'} {min(answered, 9)} {sorted(map(str, kinds))}", answers
+    return f"{'closed' if over else 'open'} {min(ended, 9)} {sorted(map(str, kinds))}", responses
 
 
 def _sessions() -> list[bytes]:
     hello = kit.PREFACE + kit.settings((4, 1 << 20)) + frame(kit.SETTINGS, kit.ACK, 0)
     encoder = hpack.Encoder()
-    found = []
+    sessions = []
     for stateless in (False, True):
         if stateless:
             encoder = hpack.Encoder()
@@ -188,9 +188,9 @@ def _sessions() -> list[bytes]:
             session += frame(kit.DATA, kit.END_STREAM, stream_id)
             session += kit.window_update(stream_id, 1000)
         session += frame(kit.RST, 0, 7, b"\0\0\0\x08") + frame(kit.PING, 0, 0, b"12345678") + kit.settings((4, 100))
-        found += [b"\xff" + session, b"\x1f" + session]
+        sessions += [b"\xff" + session, b"\x1f" + session]
     session = hello + _usual_calls()
-    return [*found, b"\xff" + session, b"\x7b" + session, b"\xff" + hello + _unusual_calls()]
+    return [*sessions, b"\xff" + session, b"\x7b" + session, b"\xff" + hello + _unusual_calls()]
 
 
 _USUAL: Final = (("Echo", b"x"), ("Echo", b"many300"), ("Echo", b"missing"), ("Soon", b"s"), ("Hold", b"h"))
@@ -274,16 +274,16 @@ class _Heard:
 
 def _check_http2_client(data: bytes) -> str:
     whole, parts = pieces(data)
-    heard, why = _hear_answers(parts)
+    heard, why = _feed_responses(parts)
     if len(parts) > 1:
-        together, why_together = _hear_answers([whole])
+        together, why_together = _feed_responses([whole])
         assert why == why_together
         assert [(each.messages, each.ends) for each in heard] == [(each.messages, each.ends) for each in together]
-    told = sorted((min(len(each.messages), 3), each.ends[0][0]) for each in heard)
-    return f"refused: {why}"[:60] if why else f"{told}"
+    summary = sorted((min(len(each.messages), 3), each.ends[0][0]) for each in heard)
+    return f"refused: {why}"[:60] if why else f"{summary}"
 
 
-def _hear_answers(parts: list[bytes]) -> tuple[list[_Heard], str]:
+def _feed_responses(parts: list[bytes]) -> tuple[list[_Heard], str]:
     """What three callers hear of a server that says this, and what is wrong with it."""
     connection = ClientConnection(scheme="http", authority="a:1", user_agent="t/1")
     heard = [_Heard() for _ in range(3)]
@@ -336,17 +336,17 @@ def _check_block(data: bytes) -> str:
     except Exception as error:
         why = type(error).__name__
     try:
-        found = decode_stateless(data, _LISTS_MAX)
+        decoded = decode_stateless(data, _LISTS_MAX)
     except HeaderBlockError as error:
-        # Integers longer than any that is true are given up sooner by us.
+        # Our decoder rejects overlong integers earlier.
         assert expected is None or b"\x80\x80\x80" in data, f"refused ({error}): {expected}"
         return f"refused: {error}"
-    assert sum(len(name) + len(value) + 32 for name, value in found) <= _LISTS_MAX
+    assert sum(len(name) + len(value) + 32 for name, value in decoded) <= _LISTS_MAX
     if expected is None:
         return f"read by us alone: {why}"
-    assert found == expected
-    assert decode_stateless(encode(found), _LISTS_MAX) == found
-    return f"{min(len(found), 9)} fields"
+    assert decoded == expected
+    assert decode_stateless(encode(decoded), _LISTS_MAX) == decoded
+    return f"{min(len(decoded), 9)} fields"
 
 
 def _blocks() -> list[bytes]:
@@ -378,19 +378,19 @@ def _check_words(data: bytes) -> str:
 
 def _check_http1(data: bytes) -> str:
     whole, parts = pieces(data)
-    written = _hear_http1(parts)
+    written = _feed_http1(parts)
     if not written:
         return "nothing"
     assert written.startswith(b"HTTP/1."), written[:40]
-    together = _hear_http1([whole])
+    together = _feed_http1([whole])
     assert written == together, f"{written!r} in pieces, {together!r} at once"
     statuses = re.findall(rb"^HTTP/1\.[01] (\d\d\d)", written, re.MULTILINE)
-    # In letters, as the engine takes numbers for alike.
-    told = b" ".join(statuses[:4]).translate(bytes.maketrans(b"0123456789", b"abcdefghij")).decode()
-    return ("refused: " if written[9:10] not in b"12" else "") + told
+    # Encode as letters, because the engine treats all numbers as equal.
+    summary = b" ".join(statuses[:4]).translate(bytes.maketrans(b"0123456789", b"abcdefghij")).decode()
+    return ("refused: " if written[9:10] not in b"12" else "") + summary
 
 
-def _hear_http1(parts: list[bytes]) -> bytes:
+def _feed_http1(parts: list[bytes]) -> bytes:
     client = RawHttp1(secure=False)
     for part in parts:
         if client.sink.over:
@@ -420,7 +420,7 @@ _LENGTHS: Final = (bytes(8), b"\xff" * 8)
 WIRE: Final = (
     Target("message_stream", _stream(lambda: MessageDecoder(FRAME_BYTES_MAX)), _message_corpus, _LENGTHS),
     Target("msgapp_stream", _stream(lambda: AppDecoder(1, 2, FRAME_BYTES_MAX)), _app_corpus, _LENGTHS),
-    Target("http_answer", _check_answer, lambda: [b"\x03" + each for each in _ANSWERS], _HTTP_WORDS),
+    Target("http_answer", _check_response, lambda: [b"\x03" + each for each in _ANSWERS], _HTTP_WORDS),
     Target("http2_server", _check_http2_server, _sessions, _FRAMES),
     Target("http2_client", _check_http2_client, _answers_of_servers, _FRAMES),
     Target("http1_server", _check_http1, lambda: [b"\xff" + each for each in _REQUESTS], _HTTP_WORDS),

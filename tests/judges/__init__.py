@@ -33,10 +33,10 @@ def cache() -> Path:
 
 
 def release(line: str) -> str:
-    """The release that judges for a line, such as "3.6.17" for "3.6"."""
-    found = re.search(r"go\.etcd\.io/etcd/server/v3 v(\S+)", (HERE / f"etcd-{line}" / "go.mod").read_text())
-    assert found, f"etcd-{line}/go.mod requires no server"
-    return found[1]
+    """The reference release of a line, such as "3.6.17" for "3.6"."""
+    match = re.search(r"go\.etcd\.io/etcd/server/v3 v(\S+)", (HERE / f"etcd-{line}" / "go.mod").read_text())
+    assert match, f"etcd-{line}/go.mod requires no server"
+    return match[1]
 
 
 def find(line: str, program: str) -> str | None:

@@ -162,9 +162,9 @@ def one_link_cut(members: Members) -> None:
 
 
 def all_apart(members: Members) -> None:
-    """Nobody has a majority; nobody may answer a write or a linearizable read from its own past."""
-    for one, other in (("m1", "m2"), ("m2", "m3"), ("m1", "m3")):
-        members.network.cut_link(one, other)
+    """No member has a quorum, so none may serve a write or a linearizable read from stale state."""
+    for first, second in (("m1", "m2"), ("m2", "m3"), ("m1", "m3")):
+        members.network.cut_link(first, second)
     time.sleep(LASTS_S)
     members.network.mend()
 
@@ -321,8 +321,8 @@ def left_behind_and_killed(members: Members) -> None:
 
 
 def _snapshots_taken(members: Members, name: str) -> int:
-    found = re.search(r"^etcd_network_snapshot_receive_success\S* (\d+)", members.metrics(name), re.MULTILINE)
-    return int(found[1]) if found else 0
+    match = re.search(r"^etcd_network_snapshot_receive_success\S* (\d+)", members.metrics(name), re.MULTILINE)
+    return int(match[1]) if match else 0
 
 
 FAULTS: dict[str, Fault] = {

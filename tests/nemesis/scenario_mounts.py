@@ -146,32 +146,32 @@ def suffer(program: Program, name: str, folder: Path) -> tuple[int, str]:
             assert code in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"), f"{program.name}: {code}"
             ended = member.process.wait(END_S)
             if program.name == "balsad":
-                _check_words(member, place)
+                _check_last_output(member, place)
         place.mend()
         _check_kept(program, place, member, acknowledged)
         return ended, code
 
 
-def _check_words(member: Member, place: Place) -> None:
-    words = last_words(member)
+def _check_last_output(member: Member, place: Place) -> None:
+    output = last_words(member)
     for part in place.says:
-        assert part in words, words
-    print(words)
+        assert part in output, output
+    print(output)
 
 
 def _check_kept(program: Program, place: Place, like: Member, acknowledged: int) -> None:
     with start(program, place.data, *place.flags, like=like) as member, connect(member.address) as client:
-        found = [kv.key for kv in client.range(b"k", range_end=b"l").kvs] if len(place.value) < 1 << 16 else None
-        if found is None:
+        keys = [kv.key for kv in client.range(b"k", range_end=b"l").kvs] if len(place.value) < 1 << 16 else None
+        if keys is None:
             count = client.range(b"k", range_end=b"l", count_only=True).count
-            found = [_key(number) for number in range(count)]
-        print(f"{program.name}: {acknowledged} acknowledged, {len(found)} found")
+            keys = [_key(number) for number in range(count)]
+        print(f"{program.name}: {acknowledged} acknowledged, {len(keys)} found")
         if program.name != "balsad":
             # A lone member of etcd 3.5.1 answers before its log is written (its issue 14370): the last one may be lost.
             acknowledged -= 1
         # The one that was refused may have happened, no other.
-        assert found[:acknowledged] == [_key(number) for number in range(acknowledged)]
-        assert len(found) <= acknowledged + 2 - (program.name == "balsad")
+        assert keys[:acknowledged] == [_key(number) for number in range(acknowledged)]
+        assert len(keys) <= acknowledged + 2 - (program.name == "balsad")
         client.put(b"after", b"1")
 
 

@@ -11,12 +11,12 @@ from tests.nemesis.scenario_faults import NotHereError, play, play_at_random
 
 
 def main() -> int:
-    name, folder = sys.argv[1], Path(sys.argv[2])
+    name, directory = sys.argv[1], Path(sys.argv[2])
     try:
         if name == "random":
-            play_at_random(folder)
+            play_at_random(directory)
         else:
-            play(name.split(","), folder)
+            play(name.split(","), directory)
     except NotHereError as reason:
         print(reason)
         return SKIPPED

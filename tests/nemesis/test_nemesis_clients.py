@@ -68,11 +68,11 @@ class Members:
             process.stdin.close()
 
     def cut(self, at: int | None) -> None:
-        """Cut a member off from the others, or nobody."""
+        """Isolate a member from the others; None restores all links."""
         for number, process in enumerate(self._processes):
             assert process is not None and process.stdin is not None
             others = range(3) if number == at else [at]
-            ports = [str(self._peers[one].number) for one in others if at is not None and one is not None]
+            ports = [str(self._peers[peer].number) for peer in others if at is not None and peer is not None]
             print("cut", *ports, file=process.stdin, flush=True)
 
     def close(self) -> None:
@@ -199,25 +199,25 @@ async def measure_lag(seen: Seen) -> None:
 
 @asynccontextmanager
 async def clients(endpoints: list[str], number: int) -> AsyncIterator[list[Client]]:
-    made = [Client(endpoints, timeout=3) for _ in range(number)]
-    yield made
-    for client in made:
+    pool = [Client(endpoints, timeout=3) for _ in range(number)]
+    yield pool
+    for client in pool:
         await client.close()
 
 
 async def chaos(members: Members) -> Seen:
     draw = random.Random(SEED)
-    async with clients(members.endpoints, 3 * CLIENTS) as made:
-        await made[0].kv.put("begin", "", timeout=120)
+    async with clients(members.endpoints, 3 * CLIENTS) as pool:
+        await pool[0].kv.put("begin", "", timeout=120)
         seen = Seen(time.monotonic() + SECONDS)
         lag = asyncio.create_task(measure_lag(seen))
-        watching = [asyncio.create_task(watch(made[at], seen, at)) for at in range(CLIENTS)]
+        watching = [asyncio.create_task(watch(pool[at], seen, at)) for at in range(CLIENTS)]
         async with asyncio.TaskGroup() as group:
             group.create_task(trouble(members, seen, draw))
             for at in range(CLIENTS):
-                group.create_task(write(made[CLIENTS + at], seen, at, random.Random(draw.random())))
-                group.create_task(lock(made[2 * CLIENTS + at], seen, at, random.Random(draw.random())))
-        last = (await made[0].kv.put("w/last", "", timeout=120)).header.revision
+                group.create_task(write(pool[CLIENTS + at], seen, at, random.Random(draw.random())))
+                group.create_task(lock(pool[2 * CLIENTS + at], seen, at, random.Random(draw.random())))
+        last = (await pool[0].kv.put("w/last", "", timeout=120)).header.revision
         seen.written.add(last)
         with contextlib.suppress(WaitTimeout):  # the checker reports what is missing
             await async_wait_until(lambda: all(mine[-1:] == [last] for mine in seen.read.values()), interval_s=0.1)

@@ -86,7 +86,7 @@ class Writer:
             # Both or none.
             pair = self.prefix + b"left", self.prefix + b"right"
             self.change(dict.fromkeys(pair, value))
-            puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=one, value=value)) for one in pair]
+            puts = [rpc.RequestOp(request_put=rpc.PutRequest(key=name, value=value)) for name in pair]
             self.done(client.call("KV/Txn", rpc.TxnRequest(success=puts), rpc.TxnResponse, CALL_S))
         elif dice < 0.93 or not self.leases:
             lease = 100_000 * (self.number + 1) + self.count
@@ -102,10 +102,10 @@ class Writer:
             lease = chance.choice(sorted(self.leases))
             self.change(dict.fromkeys(self.leases[lease]))
             self.open_revokes = {lease}
-            answer = client.lease_revoke(lease)
+            response = client.lease_revoke(lease)
             self.open_revokes = set()
             del self.leases[lease]
-            self.done(answer)
+            self.done(response)
 
     def change(self, keys: dict[bytes, bytes | None]) -> None:
         self.open = [keys]
@@ -120,18 +120,18 @@ class Writer:
         self.open = []
 
     def check(self, client: V3) -> None:
-        """All that was acknowledged is there; what was open happened whole or not at all."""
+        """Every acknowledged write is present; pending writes were applied completely or not at all."""
         assert self.failure is None, self.failure
-        answer = client.range(self.prefix, range_end=self.prefix[:-1] + b"0")
-        assert answer.header.revision >= self.revision, "the revision went back"
-        found = {kv.key: kv.value for kv in answer.kvs}
+        response = client.range(self.prefix, range_end=self.prefix[:-1] + b"0")
+        assert response.header.revision >= self.revision, "the revision went back"
+        actual = {kv.key: kv.value for kv in response.kvs}
         expected = {key: value for key, value in self.sure.items() if value is not None}
-        if found != expected:
-            assert self.open, _difference(expected, found)
+        if actual != expected:
+            assert self.open, _difference(expected, actual)
             for keys in self.open:
                 self.sure.update(keys)
             expected = {key: value for key, value in self.sure.items() if value is not None}
-            assert found == expected, f"open was {self.open}\n" + _difference(expected, found)
+            assert actual == expected, f"open was {self.open}\n" + _difference(expected, actual)
         self.open = []
         self.sure = dict(expected)
         self._check_leases(client)
@@ -142,20 +142,20 @@ class Writer:
         assert mine <= set(self.leases) | self.open_leases, "a revoked lease is there"
         self.leases = {lease: self.leases.get(lease, set()) for lease in mine}
         for lease in mine:
-            told = client.call(
+            response = client.call(
                 "Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest(ID=lease, keys=True), rpc.LeaseTimeToLiveResponse
             )
-            assert set(told.keys) == {key for key in self.leases[lease] if self.sure.get(key) is not None}
-            assert told.grantedTTL == TTL_S
-            self.leases[lease] = set(told.keys)
+            assert set(response.keys) == {key for key in self.leases[lease] if self.sure.get(key) is not None}
+            assert response.grantedTTL == TTL_S
+            self.leases[lease] = set(response.keys)
         self.open_leases, self.open_revokes = set(), set()
 
 
-def _difference(expected: dict[bytes, bytes], found: dict[bytes, bytes]) -> str:
+def _difference(expected: dict[bytes, bytes], actual: dict[bytes, bytes]) -> str:
     return "\n".join(
-        f"{key!r}: expected {expected.get(key, b'nothing')[:40]!r}, found {found.get(key, b'nothing')[:40]!r}"
-        for key in sorted(expected.keys() | found.keys())
-        if expected.get(key) != found.get(key)
+        f"{key!r}: expected {expected.get(key, b'nothing')[:40]!r}, found {actual.get(key, b'nothing')[:40]!r}"
+        for key in sorted(expected.keys() | actual.keys())
+        if expected.get(key) != actual.get(key)
     )
 
 
@@ -219,8 +219,8 @@ def go(member: Member, writers: list[Writer], trouble: Trouble, chance: random.R
 
 
 def snapshot_status(db: Path) -> dict[str, int]:
-    found: dict[str, int] = json.loads(etcdutl("snapshot", "status", str(db), "-w", "json"))
-    return found
+    status: dict[str, int] = json.loads(etcdutl("snapshot", "status", str(db), "-w", "json"))
+    return status
 
 
 def real_hash(data_dir: Path) -> tuple[int, int, int]:

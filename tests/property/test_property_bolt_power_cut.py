@@ -41,12 +41,12 @@ class Story:
         """Open the store, check what it holds, and write on until the power goes."""
         backend = Backend.open(disk, PATH)
         assert check(backend.database.view, backend.database.freelist, strict=True) == []
-        found = self.content(backend)
-        if self.promised is not None or found is not None:
-            assert found in (self.promised, self.attempted)
-        self.promised = self.attempted = found
+        stored = self.content(backend)
+        if self.promised is not None or stored is not None:
+            assert stored in (self.promised, self.attempted)
+        self.promised = self.attempted = stored
         backend.create_bucket(schema.KEY)
-        model = dict(found or {})
+        model = dict(stored or {})
         job: DefragJob | None = None
         while True:
             self.change(backend, model)
@@ -131,15 +131,15 @@ def test_the_real_etcdutl_finds_the_same_after_a_power_cut(seed: int, tmp_path: 
     """bbolt's own check finds no fault with what is left, nor does its defragmentation; both find what we find."""
     story = Story(random.Random(seed))
     disk = new_disk()
-    judged = 0
-    for turn in range(6):
+    checked = 0
+    for attempt in range(6):
         disk = lose_power(story, disk, tears=True)
         if story.promised is None:
-            continue  # not even the making of it was through: perhaps there is no file yet
+            continue  # creation did not complete, so the file may not exist
         inode = disk.names[PATH]
         assert inode is not None
-        folder = tmp_path / str(turn)
-        db = folder / "member/snap/db"
+        directory = tmp_path / str(attempt)
+        db = directory / "member/snap/db"
         db.parent.mkdir(parents=True)
         db.write_bytes(inode.content)
         expected = content_of(bytes(inode.content))
@@ -147,23 +147,23 @@ def test_the_real_etcdutl_finds_the_same_after_a_power_cut(seed: int, tmp_path: 
         assert status["totalKey"] == len(expected)
         if expected:
             assert status["revision"] == schema.decode_revision(max(expected))[0]
-        etcdutl("defrag", "--data-dir", str(folder))
+        etcdutl("defrag", "--data-dir", str(directory))
         assert content_of(db.read_bytes()) == expected
         assert expected in (story.promised, story.attempted)
-        judged += 1
-    assert judged
+        checked += 1
+    assert checked
 
 
 def content_of(db: bytes) -> dict[bytes, bytes]:
-    """What a file of its own with these bytes holds."""
+    """The key bucket of a database file with these bytes."""
     disk = new_disk()
     fd = disk.open(PATH, os.O_RDWR | os.O_CREAT)
     disk.pwrite(fd, db, 0)
     disk.close(fd)
     backend = Backend.open(disk, PATH)
-    found = dict(backend.scan(schema.KEY, b"", None)) if backend.has_bucket(schema.KEY) else {}
+    content = dict(backend.scan(schema.KEY, b"", None)) if backend.has_bucket(schema.KEY) else {}
     backend.close()
-    return found
+    return content
 
 
 def etcdutl(*arguments: str) -> str:

@@ -46,9 +46,9 @@ def after(state: Keys, key: bytes, value: bytes | None) -> Keys:
 
 async def content(state: LiveState | FileState, prefix: bytes) -> Keys:
     names = list(await state.keys(prefix))
-    found = await state.load(names)
-    assert list(found) == names == sorted(names)
-    return {name.removeprefix(prefix): found[name].value for name in names}
+    loaded = await state.load(names)
+    assert list(loaded) == names == sorted(names)
+    return {name.removeprefix(prefix): loaded[name].value for name in names}
 
 
 @settings(max_examples=examples(40), deadline=None)
@@ -138,15 +138,15 @@ async def save(client: Client, path: Path) -> None:
 
 
 async def histories(client: Client, path: Path, prefix: bytes) -> dict[bytes, list[tuple[int, bytes | None]]]:
-    """What either source tells of each key, after both were found to tell the same."""
+    """The history of each key. Asserts that the file and the live cluster agree."""
     file, live = FileState(str(path)), await LiveState.at(client, prefix)
-    found = {}
+    by_key = {}
     for key in KEYS:
-        told = [[brief(one) for one in await state.history(prefix + key, 100)] for state in (file, live)]
-        assert told[0] == told[1]
-        found[key] = told[0]
+        by_source = [[brief(change) for change in await state.history(prefix + key, 100)] for state in (file, live)]
+        assert by_source[0] == by_source[1]
+        by_key[key] = by_source[0]
     file.close()
-    return found
+    return by_key
 
 
 def brief(one: Version) -> tuple[int, bytes | None]:

@@ -62,21 +62,21 @@ def check_reads(
     for revision in range(max(model.compacted, 1), model.revision + 1):
         seen = model.at(revision)
         expected = [change for change in seen.values() if in_bounds(change.key, key, end)]
-        found = store.range(key, end, revision=revision, limit=limit)
+        result = store.range(key, end, revision=revision, limit=limit)
         shown = expected[:limit] if limit else expected
-        assert found.kvs == [change.stored() for change in shown]
-        assert found.metas == [(change.main, change.sub, change.create, change.version) for change in shown]
-        assert (found.count, found.revision) == (len(expected), model.revision)
+        assert result.kvs == [change.stored() for change in shown]
+        assert result.metas == [(change.main, change.sub, change.create, change.version) for change in shown]
+        assert (result.count, result.revision) == (len(expected), model.revision)
         counted = store.range(key, end, revision=revision, limit=limit, count_only=True)
         assert (counted.kvs, counted.count) == ([], len(expected))
         bare = store.range(key, end, revision=revision, keys_only=True)
         assert bare.kvs == [change._replace(value=b"").stored() for change in expected]
-        one = seen.get(key)
-        assert store.get_at(key, revision) == (None if one is None else one.stored())
+        latest = seen.get(key)
+        assert store.get_at(key, revision) == (None if latest is None else latest.stored())
     now = model.at(model.revision)
-    one = now.get(key)
-    assert store.get(key) == (None if one is None else one.stored())
-    assert store.meta(key) == (None if one is None else (one.main, one.sub, one.create, one.version))
+    latest = now.get(key)
+    assert store.get(key) == (None if latest is None else latest.stored())
+    assert store.meta(key) == (None if latest is None else (latest.main, latest.sub, latest.create, latest.version))
     assert store.key_count == (len(now) if keys_before is None else keys_before)
 
 

@@ -34,19 +34,19 @@ flags = st.sampled_from([False, False, True])
 
 def compare(key: bytes, target: int, result: int, number: int, value: bytes, union: int, end: bytes) -> rpc.Compare:
     """`union` says what else it compares with than what it should: most often nothing."""
-    made = rpc.Compare(key=key, target=target, result=result, range_end=end)
+    message = rpc.Compare(key=key, target=target, result=result, range_end=end)
     what = target if union == 0 else union - 2
     if what == rpc.Compare.VERSION:
-        made.version = number
+        message.version = number
     elif what == rpc.Compare.CREATE:
-        made.create_revision = number
+        message.create_revision = number
     elif what == rpc.Compare.MOD:
-        made.mod_revision = number
+        message.mod_revision = number
     elif what == rpc.Compare.VALUE:
-        made.value = value
+        message.value = value
     elif what == rpc.Compare.LEASE:
-        made.lease = number
-    return made
+        message.lease = number
+    return message
 
 
 compares = st.builds(
@@ -122,8 +122,8 @@ def check_reading(raw: bytes) -> None:
 def is_common(request: rpc.TxnRequest) -> bool:
     """What read_txn promises to read: all but a compare with a value of another kind than its target's."""
     names = ("version", "create_revision", "mod_revision", "value", "lease")
-    nested = [one.request_txn for one in [*request.success, *request.failure] if one.HasField("request_txn")]
-    unions = [one.WhichOneof("target_union") in (None, names[one.target]) for one in request.compare]
+    nested = [part.request_txn for part in [*request.success, *request.failure] if part.HasField("request_txn")]
+    unions = [part.WhichOneof("target_union") in (None, names[part.target]) for part in request.compare]
     return all(unions) and all(map(is_common, nested))
 
 
@@ -144,13 +144,13 @@ Node = list[list[Any]]
 def tree_of(message: Message) -> Node:
     fields: Node = []
     for descriptor, content in message.ListFields():
-        for one in content if hasattr(content, "append") else [content]:
-            fields.append([descriptor.number, tree_of(one) if isinstance(one, Message) else one])
+        for value in content if hasattr(content, "append") else [content]:
+            fields.append([descriptor.number, tree_of(value) if isinstance(value, Message) else value])
     return fields
 
 
 def nodes_of(node: Node) -> list[Node]:
-    return [node, *(found for _, content in node if isinstance(content, list) for found in nodes_of(content))]
+    return [node, *(descendant for _, content in node if isinstance(content, list) for descendant in nodes_of(content))]
 
 
 def padded(value: int, more: int) -> bytes:

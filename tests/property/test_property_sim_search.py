@@ -25,14 +25,14 @@ def step(state: int, deed: Deed, _next_rank: int | None) -> Iterator[int]:
 
 @st.composite
 def items(draw: st.DrawFn) -> list[Item[Deed]]:
-    made = []
+    drawn = []
     for _ in range(draw(st.integers(0, 5))):
-        deed = (draw(st.sampled_from(("put", "get"))), draw(st.integers(0, 2)))
+        operation = (draw(st.sampled_from(("put", "get"))), draw(st.integers(0, 2)))
         invoked = draw(st.integers(0, 6))
         returned = invoked + draw(st.integers(1, 5))
-        is_lost = deed[0] == "put" and draw(st.booleans())
-        made.append(Item(deed, float(invoked), NEVER if is_lost else float(returned), None, not is_lost))
-    return made
+        is_lost = operation[0] == "put" and draw(st.booleans())
+        drawn.append(Item(operation, float(invoked), NEVER if is_lost else float(returned), None, not is_lost))
+    return drawn
 
 
 def has_order(items: list[Item[Deed]]) -> bool:

@@ -115,8 +115,8 @@ def _wrap_headers(stream_id: int, block: bytes, wrap: int) -> bytes:
 def comparable(client: RawClient) -> dict[int, object]:
     # Whether a complete answer is followed by RST_STREAM(NO_ERROR) is a matter of what was here when it was given.
     return {
-        stream_id: (answer.headers, bytes(answer.data), answer.ended, answer.reset or None)
-        for stream_id, answer in client.answers.items()
+        stream_id: (response.headers, bytes(response.data), response.ended, response.reset or None)
+        for stream_id, response in client.answers.items()
     }
 
 

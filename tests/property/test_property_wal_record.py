@@ -31,17 +31,17 @@ checksums = st.integers(0, 2**32 - 1)
 
 
 def frames(data: bytes) -> list[tuple[int, int, bytes]]:
-    """All records of a row of frames."""
-    found: list[tuple[int, int, bytes]] = []
+    """All records in a sequence of frames."""
+    records: list[tuple[int, int, bytes]] = []
     pos = 0
     while pos < len(data):
         size, padding = decode_frame_head(data, pos)
         assert (size + padding) % 8 == 0
-        found.append(decode_record(data, pos + 8, pos + 8 + size))
+        records.append(decode_record(data, pos + 8, pos + 8 + size))
         assert not any(data[pos + 8 + size : pos + 8 + size + padding])
         pos += 8 + size + padding
     assert pos == len(data)
-    return found
+    return records
 
 
 @given(entries, hard_states, checksums)

@@ -15,9 +15,9 @@ RAFT_CASES = Path(os.environ.get("BALSAD_RAFT_CASES") or Path(__file__).parents[
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    folder = {"own_scenario": CASES, "raft_scenario": RAFT_CASES}
-    for name in set(folder) & set(metafunc.fixturenames):
-        paths = sorted(folder[name].rglob("*.txt"))
-        cases = [pytest.param(path, id=str(path.relative_to(folder[name]).with_suffix(""))) for path in paths]
-        missing = pytest.mark.skip(f"no scenario files in {folder[name]}: BALSAD_RAFT_CASES names another folder")
+    directories = {"own_scenario": CASES, "raft_scenario": RAFT_CASES}
+    for name in set(directories) & set(metafunc.fixturenames):
+        paths = sorted(directories[name].rglob("*.txt"))
+        cases = [pytest.param(path, id=str(path.relative_to(directories[name]).with_suffix(""))) for path in paths]
+        missing = pytest.mark.skip(f"no scenario files in {directories[name]}: BALSAD_RAFT_CASES names another folder")
         metafunc.parametrize(name, cases or [pytest.param(None, id="missing", marks=missing)])

@@ -51,16 +51,16 @@ class ConfChangeWorld:
             return str(error)
         try:
             if command.name == "simple":
-                made = changer.simple(changes)
+                result = changer.simple(changes)
             elif command.name == "enter-joint":
-                made = changer.enter_joint(command.value("autoleave") == "true", changes)
+                result = changer.enter_joint(command.value("autoleave") == "true", changes)
             elif command.name == "leave-joint":
                 if changes:
                     return "this command takes no input\n"
-                made = changer.leave_joint()
+                result = changer.leave_joint()
             else:
                 return "unknown command"
         except ConfChangeError as error:
             return f"{error}\n"
-        self.tracker.switch(*made)
+        self.tracker.switch(*result)
         return f"{self.tracker.config!r}\n{describe_progress(self.tracker.progress)}"

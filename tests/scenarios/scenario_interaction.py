@@ -438,20 +438,20 @@ class InteractionWorld:
             self._write("no messages\n")
 
     def _split(self, to: int, kind: int, drop: bool) -> tuple[list[Message], list[Message]]:
-        found: list[Message] = []
+        matching: list[Message] = []
         rest: list[Message] = []
         for message in self.messages:
-            # What the node tells itself is never lost.
+            # A node's messages to itself are never dropped.
             local = message.from_ == message.to or is_local_target(message.from_) or is_local_target(message.to)
             if message.to == to and not (drop and local) and kind in (ANY_TYPE, message.type):
-                found.append(message)
+                matching.append(message)
             else:
                 rest.append(message)
-        return found, rest
+        return matching, rest
 
     def _deliver(self, to: int, kind: int = ANY_TYPE, drop: bool = False) -> int:
-        found, self.messages = self._split(to, kind, drop)
-        for message in found:
+        matching, self.messages = self._split(to, kind, drop)
+        for message in matching:
             self._write(f"{'dropped: ' if drop else ''}{describe_message(message)}\n")
             # Nodes that do not exist yet lose what is sent to them.
             if not drop:
@@ -459,7 +459,7 @@ class InteractionWorld:
                     self.nodes[to - 1].raw.step(message)
                 except RaftError as error:
                     self._write(f"{error}\n")
-        return len(found)
+        return len(matching)
 
     def _do_stabilize(self, command: Command) -> None:
         nodes = self._nodes(command) or self.nodes

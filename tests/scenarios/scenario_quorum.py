@@ -37,9 +37,9 @@ class QuorumWorld:
                     given.append({"y": 2, "n": 1, "_": 0}[value])
                 else:
                     raise ValueError(f"unknown arg {argument.key}")
-        one: Voters = tuple(sorted(set(incoming)))
-        other: Voters = tuple(sorted(set(outgoing)))
-        voters = union(one, other)
+        incoming_voters: Voters = tuple(sorted(set(incoming)))
+        outgoing_voters: Voters = tuple(sorted(set(outgoing)))
+        voters = union(incoming_voters, outgoing_voters)
         if len(voters) != len(given):
             shown = " ".join(f"{voter}:{{}}" for voter in voters)
             values = " ".join(_index(value) for value in given)
@@ -48,9 +48,9 @@ class QuorumWorld:
         order = list(dict.fromkeys(incoming + outgoing))
         known = {voter: value for voter, value in zip(order, given, strict=True) if value}
         if command.name == "committed":
-            return _committed(one, other, joint, known)
+            return _committed(incoming_voters, outgoing_voters, joint, known)
         if command.name == "vote":
-            return _vote(one, other, joint, {voter: value != 1 for voter, value in known.items()})
+            return _vote(incoming_voters, outgoing_voters, joint, {voter: value != 1 for voter, value in known.items()})
         raise ValueError(f"unknown command: {command.name}")
 
 
@@ -58,37 +58,37 @@ def _index(index: int) -> str:
     return "∞" if index == INFINITE else str(index)
 
 
-def _committed(one: Voters, other: Voters, joint: bool, acks: dict[int, int]) -> str:
+def _committed(incoming: Voters, outgoing: Voters, joint: bool, acks: dict[int, int]) -> str:
     def acked(voter: int) -> int:
         return acks.get(voter, 0)
 
-    text = _describe(union(one, other), acks)
-    index = joint_committed(one, other, acked)
-    # Laws that hold for every case; a line of output tells if one does not.
+    text = _describe(union(incoming, outgoing), acks)
+    index = joint_committed(incoming, outgoing, acked)
+    # Invariants of every case; a violation adds a line to the output.
     if joint:
-        if joint_committed(other, one, acked) != index:
+        if joint_committed(outgoing, incoming, acked) != index:
             text += "<-- via symmetry\n"
         return f"{text}{_index(index)}\n"
-    if majority_committed(one, acked) != index:
+    if majority_committed(incoming, acked) != index:
         text += "<-- via zero-joint quorum\n"
-    if joint_committed(one, one, acked) != index:
+    if joint_committed(incoming, incoming, acked) != index:
         text += "<-- via self-joint quorum\n"
-    for voter in one:
+    for voter in incoming:
         for lower in (acked(voter) - 1, 0):
             if index > acked(voter) > 0:
                 changed = {**acks, voter: lower}
-                if majority_committed(one, lambda who, changed=changed: changed.get(who, 0)) != index:  # type: ignore[misc]
+                if majority_committed(incoming, lambda who, changed=changed: changed.get(who, 0)) != index:  # type: ignore[misc]
                     text += f"<-- overlaying {voter}->{lower}"
     return f"{text}{_index(index)}\n"
 
 
-def _vote(one: Voters, other: Voters, joint: bool, votes: dict[int, bool]) -> str:
+def _vote(incoming: Voters, outgoing: Voters, joint: bool, votes: dict[int, bool]) -> str:
     if not joint:
-        return VOTE_NAMES[majority_vote(one, votes)] + "\n"
-    result = joint_vote(one, other, votes)
+        return VOTE_NAMES[majority_vote(incoming, votes)] + "\n"
+    result = joint_vote(incoming, outgoing, votes)
     text = ""
-    if joint_vote(other, one, votes) != result:
-        text += f"{VOTE_NAMES[joint_vote(other, one, votes)]} <-- via symmetry\n"
+    if joint_vote(outgoing, incoming, votes) != result:
+        text += f"{VOTE_NAMES[joint_vote(outgoing, incoming, votes)]} <-- via symmetry\n"
     return text + VOTE_NAMES[result] + "\n"
 
 

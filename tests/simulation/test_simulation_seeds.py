@@ -95,7 +95,7 @@ def _changing(seed: int) -> World | None:
 SECONDS = 60.0 if SOAK else 20.0
 
 
-def _told(seed: int, hash_seed: str) -> str:
+def _run_in_subprocess(seed: int, hash_seed: str) -> str:
     environ = {**os.environ, "PYTHONHASHSEED": hash_seed}
     command = [sys.executable, "-m", "balsad.sim", "--seed", str(seed), "--seconds", str(SECONDS)]
     return subprocess.run(command, env=environ, capture_output=True, text=True, timeout=300, check=True).stdout
@@ -104,10 +104,10 @@ def _told(seed: int, hash_seed: str) -> str:
 @pytest.mark.parametrize("seed", [1, 3] if SOAK else [3])
 @pytest.mark.long
 def test_a_seed_is_deterministic(seed: int) -> None:
-    """In another process, with other hashes, it is the same one to the last byte."""
-    told = _told(seed, "1")
-    assert "trace" in told
-    assert told.rstrip("\n") == report(World(seed, plan_of(seed, seconds=SECONDS)).run())
+    """A run in another process, with a different hash seed, produces an identical report."""
+    output = _run_in_subprocess(seed, "1")
+    assert "trace" in output
+    assert output.rstrip("\n") == report(World(seed, plan_of(seed, seconds=SECONDS)).run())
 
 
 @pytest.mark.long

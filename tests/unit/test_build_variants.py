@@ -34,7 +34,7 @@ SOME_C = "#include <Python.h>\nPyMODINIT_FUNC PyInit_balsad__mypyc(void) { retur
 
 
 def build(folder: Path, **environ: str) -> tuple[Path | None, str]:
-    """The wheel that came out, and what was said."""
+    """The built wheel, if any, and the build's stderr."""
     (folder / "src" / "balsad").mkdir(parents=True)
     (folder / "src" / "balsad" / "__init__.py").touch()
     (folder / "some.c").write_text(SOME_C)
@@ -47,9 +47,9 @@ def build(folder: Path, **environ: str) -> tuple[Path | None, str]:
         text=True,
         check=False,
     )
-    made = list((folder / "dist").glob("*.whl")) if (folder / "dist").exists() else []
-    assert (done.returncode == 0) == (len(made) == 1), done.stderr
-    return (made[0] if made else None), done.stderr
+    wheels = list((folder / "dist").glob("*.whl")) if (folder / "dist").exists() else []
+    assert (done.returncode == 0) == (len(wheels) == 1), done.stderr
+    return (wheels[0] if wheels else None), done.stderr
 
 
 def note(wheel: Path) -> str:
@@ -68,58 +68,58 @@ def failing_compiler(tmp_path: Path) -> str:
 
 
 def test_a_build_with_compilation_disabled_is_portable(tmp_path: Path) -> None:
-    wheel, said = build(tmp_path / "package", BALSAD_COMPILE="0")
+    wheel, stderr = build(tmp_path / "package", BALSAD_COMPILE="0")
 
     assert wheel is not None and wheel.name == "balsad-1-py3-none-any.whl"
     assert note(wheel) == "BALSAD_COMPILE is 0"
-    assert said.count("balsad: installed without compiled modules: BALSAD_COMPILE is 0\n") == 1
+    assert stderr.count("balsad: installed without compiled modules: BALSAD_COMPILE is 0\n") == 1
 
 
 def test_a_missing_compiler_is_reported_in_one_line(tmp_path: Path) -> None:
-    wheel, said = build(tmp_path / "package", CC="no-such-compiler -pthread")
+    wheel, stderr = build(tmp_path / "package", CC="no-such-compiler -pthread")
 
     assert wheel is not None and wheel.name == "balsad-1-py3-none-any.whl"
     assert note(wheel) == "there is no C compiler (no-such-compiler)"
-    assert said.count("balsad: installed without compiled modules: there is no C compiler (no-such-compiler)\n") == 1
+    assert stderr.count("balsad: installed without compiled modules: there is no C compiler (no-such-compiler)\n") == 1
 
 
 def test_a_compiler_failure_falls_back_to_a_portable_build(tmp_path: Path, failing_compiler: str) -> None:
-    wheel, said = build(tmp_path / "package", CC=failing_compiler)
+    wheel, stderr = build(tmp_path / "package", CC=failing_compiler)
 
     assert wheel is not None and wheel.name == "balsad-1-py3-none-any.whl"
     # Without Python's headers it is not even asked.
     assert "cc-that-fails" in note(wheel) or "Python.h" in note(wheel)
     # The note is cut where the compiler's command is long.
-    assert f"balsad: installed without compiled modules: {note(wheel)}" in said
+    assert f"balsad: installed without compiled modules: {note(wheel)}" in stderr
 
 
 def test_required_compilation_reports_its_failure(tmp_path: Path, failing_compiler: str) -> None:
-    wheel, said = build(tmp_path / "package", CC=failing_compiler, BALSAD_COMPILE="1")
+    wheel, stderr = build(tmp_path / "package", CC=failing_compiler, BALSAD_COMPILE="1")
 
     assert wheel is None
-    assert "balsad: cannot be compiled: " in said
+    assert "balsad: cannot be compiled: " in stderr
 
 
 def test_a_checkout_that_cannot_be_written_is_packed(tmp_path: Path) -> None:
     """Built as pip does, with one module in place of the package; leftovers of an earlier build do no harm."""
-    checkout, made = tmp_path / "checkout", tmp_path / "made"
-    made.mkdir()
+    checkout, output = tmp_path / "checkout", tmp_path / "made"
+    output.mkdir()
     shutil.copytree(ROOT / "tools", checkout / "tools", ignore=shutil.ignore_patterns("__pycache__"))
     for name in ("setup.py", "pyproject.toml", "README.md", "LICENSE", "MANIFEST.in", "src/balsad/__init__.py"):
         (checkout / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(ROOT / name, checkout / name)
     (checkout / "src" / "balsad.egg-info").mkdir()
-    for folder in [checkout, *(path for path in checkout.rglob("*") if path.is_dir())]:
-        folder.chmod(0o555)
+    for directory in [checkout, *(path for path in checkout.rglob("*") if path.is_dir())]:
+        directory.chmod(0o555)
     # Without its capabilities root may write only where others may.
-    mortal = ["setpriv", "--bounding-set=-all"] if os.geteuid() == 0 else []
+    unprivileged = ["setpriv", "--bounding-set=-all"] if os.geteuid() == 0 else []
     hooks = f"""import sys; sys.path.insert(0, "tools"); import compiled_build as backend
 assert backend.get_requires_for_build_wheel() == []
-info = backend.prepare_metadata_for_build_wheel({str(made)!r})
-backend.build_wheel({str(made)!r}, None, {str(made)!r} + "/" + info)"""
+info = backend.prepare_metadata_for_build_wheel({str(output)!r})
+backend.build_wheel({str(output)!r}, None, {str(output)!r} + "/" + info)"""
 
     done = subprocess.run(
-        [*mortal, sys.executable, "-c", hooks],
+        [*unprivileged, sys.executable, "-c", hooks],
         cwd=checkout,
         env={"PATH": os.environ["PATH"], "BALSAD_COMPILE": "0"},
         capture_output=True,
@@ -128,7 +128,7 @@ backend.build_wheel({str(made)!r}, None, {str(made)!r} + "/" + info)"""
     )
 
     assert done.returncode == 0, done.stderr
-    (wheel,) = made.glob("*.whl")
+    (wheel,) = output.glob("*.whl")
     with zipfile.ZipFile(wheel) as packed:
         assert "balsad/__init__.py" in packed.namelist()
 
@@ -154,15 +154,15 @@ def test_a_wheel_says_why_it_is_not_compiled(tmp_path: Path) -> None:
         packed.extractall(tmp_path / "unpacked")
     environ["PYTHONPATH"] = str(tmp_path / "unpacked")
 
-    def said(module: str, *arguments: str) -> str:
+    def run_main(module: str, *arguments: str) -> str:
         program = f"import sys; from {module} import main; sys.exit(main())"
         command = [sys.executable, "-c", program, *arguments]
         done = subprocess.run(command, cwd=tmp_path, env=environ, capture_output=True, text=True, check=True)
         return done.stdout + done.stderr
 
     assert wheel.name.endswith("-py3-none-any.whl")
-    form = json.loads(said("balsad.__main__", "--version").splitlines()[4])
-    assert (form["compiled"], form["not-compiled-because"]) == (False, "BALSAD_COMPILE is 0")
+    build_info = json.loads(run_main("balsad.__main__", "--version").splitlines()[4])
+    assert (build_info["compiled"], build_info["not-compiled-because"]) == (False, "BALSAD_COMPILE is 0")
     release = LEVEL_3_5.release
-    assert said("balsad.ctl.etcdctl", "version") == f"etcdctl version: {release}\nAPI version: 3.5\n"
-    assert said("balsad.ctl.etcdutl", "version") == f"etcdutl version: {release}\nAPI version: 3.5\n"
+    assert run_main("balsad.ctl.etcdctl", "version") == f"etcdctl version: {release}\nAPI version: 3.5\n"
+    assert run_main("balsad.ctl.etcdutl", "version") == f"etcdutl version: {release}\nAPI version: 3.5\n"

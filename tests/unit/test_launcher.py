@@ -21,14 +21,14 @@ PROGRAMS = {
 
 @pytest.fixture
 def programs(tmp_path: Path) -> Path:
-    """A folder with the programs, and pip's own script that names the Python."""
-    folder = tmp_path / "bin"
-    folder.mkdir()
+    """A directory with the programs, and pip's own script that names the Python."""
+    directory = tmp_path / "bin"
+    directory.mkdir()
     for name in PROGRAMS:
-        shutil.copy(LAUNCHER, folder / name)
-        (folder / name).chmod(0o755)
-    (folder / "balsad").write_text(f"#!{sys.executable}\n")
-    return folder
+        shutil.copy(LAUNCHER, directory / name)
+        (directory / name).chmod(0o755)
+    (directory / "balsad").write_text(f"#!{sys.executable}\n")
+    return directory
 
 
 def first_line(program: Path, *arguments: str, **environ: str) -> str:
@@ -43,11 +43,11 @@ def test_the_environment_of_another_application_has_no_influence(programs: Path,
     other.mkdir()
     for module in ("yaml", "types", "signal", "json", "sitecustomize", "balsad"):
         (other / f"{module}.py").write_text("raise SystemExit('the other application')\n")
-    argument, told = PROGRAMS[name]
+    argument, expected = PROGRAMS[name]
 
     line = first_line(programs / name, argument, PYTHONHOME="/nonexistent", PYTHONPATH=str(other), PYTHONOPTIMIZE="2")
 
-    assert line.startswith(told)
+    assert line.startswith(expected)
 
 
 @pytest.mark.parametrize(

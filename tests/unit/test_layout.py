@@ -98,8 +98,8 @@ def _imports(path: Path) -> Iterator[tuple[int, str]]:
                 yield node.lineno, module
 
 
-def _names(found: list[str]) -> str:
-    return "\n".join(found)
+def _names(violations: list[str]) -> str:
+    return "\n".join(violations)
 
 
 def test_layout_ruff_finds_nothing() -> None:
@@ -118,29 +118,31 @@ def test_layout_packages_import_only_from_below() -> None:
 
 
 def test_layout_raft_imports_nothing_but_wire() -> None:
-    found = [
+    violations = [
         f"{path.relative_to(ROOT)}:{line}: {module}"
         for path in (SOURCE / "server" / "raft").rglob("*.py")
         for line, module in _imports(path)
         if module.split(".")[0] not in sys.stdlib_module_names
         and not (module + ".").startswith(("balsad.server.raft.", "balsad.base.wire."))
     ]
-    assert not found, _names(found)
+    assert not violations, _names(violations)
 
 
 def test_layout_state_machines_have_no_clock_randomness_socket_or_task() -> None:
-    files = [path for package in STATE_MACHINES for path in sorted(SOURCE.glob(package)) for path in _python_of(path)]
+    files = [
+        path for package in STATE_MACHINES for path in sorted(SOURCE.glob(package)) for path in _python_files(path)
+    ]
     assert all((SOURCE / package).exists() for package in STATE_MACHINES), "packages have moved"
-    found = [
+    violations = [
         f"{path.relative_to(ROOT)}:{line}: {module}"
         for path in files
         for line, module in _imports(path)
         if module.split(".")[0] in OUTSIDE_WORLD
     ]
-    assert not found, _names(found)
+    assert not violations, _names(violations)
 
 
-def _python_of(path: Path) -> list[Path]:
+def _python_files(path: Path) -> list[Path]:
     return [path] if path.is_file() else sorted(path.rglob("*.py"))
 
 
@@ -152,13 +154,13 @@ def test_layout_files_are_short_enough_to_read() -> None:
 
 def test_layout_no_file_contains_a_developer_machine_path() -> None:
     private = re.compile(rb"(?<![\w.:/])/(?:home|root|work|Users)/\w[^\s\"'`]*")
-    found = [
+    violations = [
         f"{path.relative_to(ROOT)}:{number}: {match.group().decode(errors='replace')}"
         for path in _tracked_files()
         for number, line in enumerate(path.read_bytes().split(b"\n"), 1)
         for match in private.finditer(line)
     ]
-    assert not found, _names(found)
+    assert not violations, _names(violations)
 
 
 def test_layout_dependencies_are_what_is_imported() -> None:
@@ -180,7 +182,12 @@ def test_layout_dependencies_are_what_is_imported() -> None:
 
 def _with_own_extras(requirements: list[str], extras: dict[str, list[str]]) -> list[str]:
     """`balsad[backup,sftp]` beside what these extras need."""
-    named = [name for one in requirements if one.startswith("balsad[") for name in one[7:-1].split(",")]
+    named = [
+        name
+        for requirement in requirements
+        if requirement.startswith("balsad[")
+        for name in requirement[7:-1].split(",")
+    ]
     return requirements + [need for name in named for need in _with_own_extras(extras[name], extras)]
 
 
@@ -208,30 +215,30 @@ def test_layout_paths_in_the_architecture_exist() -> None:
 
 
 def test_layout_links_to_headings_resolve() -> None:
-    """GitHub makes a heading's anchor: small letters, no punctuation, dashes for blanks."""
+    """GitHub derives a heading's anchor: lowercase, no punctuation, dashes for spaces."""
     documents = {path.resolve(): path.read_text() for path in _tracked_files() if path.suffix == ".md"}
 
     def anchors(text: str) -> set[str]:
         headings = re.findall(r"^#+ (.+)$", re.sub(r"```.*?```", "", text, flags=re.DOTALL), re.MULTILINE)
         return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
-    found = [
+    broken = [
         f"{path.relative_to(ROOT)}: {target}#{anchor}"
         for path, text in documents.items()
         for target, anchor in re.findall(r"\]\(([^)\s#:]*)#([^)\s]+)\)", text)
         if (other := documents.get((path.parent / target).resolve() if target else path)) is not None
         and anchor not in anchors(other)
     ]
-    assert not found, _names(found)
+    assert not broken, _names(broken)
 
 
 def test_layout_links_in_the_documents_resolve() -> None:
     documents = [path for path in _tracked_files() if path.suffix == ".md"]
-    found = [
+    broken = [
         f"{path.relative_to(ROOT)}: {target}"
         for path in documents
         for target in re.findall(r"\]\(([^)\s#]+)[^)]*\)", path.read_text())
         if "://" not in target and not (path.parent / target).exists()
     ]
     assert documents
-    assert not found, _names(found)
+    assert not broken, _names(broken)

@@ -24,8 +24,8 @@ def promtool(*args: object) -> None:
 
 
 def panels() -> list[dict[str, Any]]:
-    found: list[dict[str, Any]] = json.loads((FOLDER / "etcd.dashboard.json").read_text())["panels"]
-    return found
+    loaded: list[dict[str, Any]] = json.loads((FOLDER / "etcd.dashboard.json").read_text())["panels"]
+    return loaded
 
 
 @pytest.mark.slow
@@ -40,11 +40,11 @@ def test_alert_rules_are_valid_and_pass_their_tests(path: Path) -> None:
 def test_each_alert_is_tested_firing_and_some_test_has_no_alerts(path: Path) -> None:
     names = {rule["alert"] for group in yaml.safe_load(path.read_text())["groups"] for rule in group["rules"]}
     tests = yaml.safe_load(path.with_name(path.name.replace(".rules.", ".rules.test.")).read_text())["tests"]
-    samples = [one["exp_samples"] for test in tests for one in test.get("promql_expr_test", ())]
+    samples = [case["exp_samples"] for test in tests for case in test.get("promql_expr_test", ())]
     fired = set(re.findall(r'alertname="(\w+)"', json.dumps(samples).replace('\\"', '"')))
-    fired |= {one["alertname"] for test in tests for one in test.get("alert_rule_test", ()) if one["exp_alerts"]}
+    fired |= {case["alertname"] for test in tests for case in test.get("alert_rule_test", ()) if case["exp_alerts"]}
     assert fired == names
-    # Of one alert alone it is told for another member.
+    # A file with a single alert needs no test case without alerts.
     assert [] in samples or len(names) == 1
 
 

@@ -73,12 +73,14 @@ def _environment() -> dict[str, str]:
     return os.environ | {"GOTOOLCHAIN": "auto"}
 
 
-def _source(module: str, folder: Path) -> Path:
+def _source(module: str, directory: Path) -> Path:
     """A copy of a module of Kubernetes, with our server in the place of its own."""
-    if not folder.exists():
+    if not directory.exists():
         command = ["go", "mod", "download", "-json", f"k8s.io/{module}@v{RELEASE}"]
-        told = subprocess.run(command, cwd=folder.parent, env=_environment(), check=True, stdout=subprocess.PIPE).stdout
-        subprocess.run(["cp", "-r", "--no-preserve=mode", json.loads(told)["Dir"], folder], check=True)
-        if (folder / TEST_SERVER).exists():
-            shutil.copyfile(Path(__file__).parent / "testserver.go", folder / TEST_SERVER)
-    return folder
+        output = subprocess.run(
+            command, cwd=directory.parent, env=_environment(), check=True, stdout=subprocess.PIPE
+        ).stdout
+        subprocess.run(["cp", "-r", "--no-preserve=mode", json.loads(output)["Dir"], directory], check=True)
+        if (directory / TEST_SERVER).exists():
+            shutil.copyfile(Path(__file__).parent / "testserver.go", directory / TEST_SERVER)
+    return directory

@@ -112,8 +112,8 @@ def liar(*answers: bytes) -> Iterator[int]:
         while True:
             try:
                 query, sender = sock.recvfrom(4096)
-                for answer in answers:
-                    sock.sendto(answer.replace(b"ID", query[:2]).replace(b"QUESTION", query[12:-11]), sender)
+                for response in answers:
+                    sock.sendto(response.replace(b"ID", query[:2]).replace(b"QUESTION", query[12:-11]), sender)
             except OSError:
                 return
 

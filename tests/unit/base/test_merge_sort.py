@@ -39,19 +39,19 @@ def test_sorted_keys_take_what_was_sorted() -> None:
     sort = MergeSort(keys)
     while not sort.step(500):
         pass
-    one, other = SortedKeys(), SortedKeys()
-    one.take_stretches(sort.stretches)
-    other.reset(keys)
-    for chance in range(200):
-        number = random.Random(chance).randrange(40_000)
+    actual, expected = SortedKeys(), SortedKeys()
+    actual.take_stretches(sort.stretches)
+    expected.reset(keys)
+    for seed in range(200):
+        number = random.Random(seed).randrange(40_000)
         key, end = b"%07d" % number, b"%07d" % (number + 700)
-        for each in (one, other):
+        for index in (actual, expected):
             if number % 2:
-                each.add(key)
-            elif each.between(key, key + b"\0", 1):
-                each.remove(key)
-        assert one.count(key, end) == other.count(key, end)
-        assert one.count(b"", key) == other.count(b"", key)
-        assert one.between(key, end, 10) == other.between(key, end, 10)
-    assert one.between(b"", b"\0", 0) == other.between(b"", b"\0", 0)
-    assert len(one) == len(other)
+                index.add(key)
+            elif index.between(key, key + b"\0", 1):
+                index.remove(key)
+        assert actual.count(key, end) == expected.count(key, end)
+        assert actual.count(b"", key) == expected.count(b"", key)
+        assert actual.between(key, end, 10) == expected.between(key, end, 10)
+    assert actual.between(b"", b"\0", 0) == expected.between(b"", b"\0", 0)
+    assert len(actual) == len(expected)

@@ -73,10 +73,10 @@ class Server(grpc.GenericRpcHandler):
 
 @pytest.fixture
 def server() -> Iterator[Server]:
-    made = Server()
-    made.start()
-    yield made
-    made.stop()
+    instance = Server()
+    instance.start()
+    yield instance
+    instance.stop()
 
 
 Run = Callable[[Callable[[Any], Coroutine[Any, Any, Any]]], Any]
@@ -132,10 +132,10 @@ def test_many_calls_at_once(server: Server, run: Run) -> None:
     async def main(loop: Any) -> None:
         async with Client([server.address], loop=loop) as client:
 
-            async def one(number: int) -> int:
+            async def get_count(number: int) -> int:
                 return (await client.kv.get("k", limit=number, timeout=10.0)).count
 
-            tasks = [loop.create_task(one(number)) for number in range(100)]
+            tasks = [loop.create_task(get_count(number)) for number in range(100)]
             assert [await task for task in tasks] == list(range(100))
 
     run(main)

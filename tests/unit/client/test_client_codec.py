@@ -67,19 +67,19 @@ def values_of(kind: type[Message], depth: int = 0) -> st.SearchStrategy[Message]
         if field.target is not None:
             if depth == 2:
                 continue
-            one: st.SearchStrategy[Any] = values_of(field.target, depth + 1)
+            strategy: st.SearchStrategy[Any] = values_of(field.target, depth + 1)
         elif descriptor.fields_by_name[field.name].type == FieldDescriptor.TYPE_ENUM:
-            one = ENUMS
+            strategy = ENUMS
         else:
-            one = SCALARS[field.kind]
-        fields[field.name] = st.lists(one, max_size=3) if field.repeated else one
+            strategy = SCALARS[field.kind]
+        fields[field.name] = st.lists(strategy, max_size=3) if field.repeated else strategy
     groups = [[f.name for f in group.fields if f.name in fields] for group in descriptor.oneofs]
-    plain = {name: one for name, one in fields.items() if not any(name in group for group in groups)}
+    plain = {name: strategy for name, strategy in fields.items() if not any(name in group for group in groups)}
     choices = [st.sampled_from([*group, None]) for group in groups if group]
 
     @st.composite
     def make(draw: st.DrawFn) -> Message:
-        chosen = {name: draw(one) for name, one in plain.items() if draw(st.booleans())}
+        chosen = {name: draw(strategy) for name, strategy in plain.items() if draw(st.booleans())}
         for choice in choices:
             name = draw(choice)
             if name is not None:
@@ -90,19 +90,19 @@ def values_of(kind: type[Message], depth: int = 0) -> st.SearchStrategy[Message]
 
 
 def to_protobuf(message: Message) -> Any:
-    made = protobuf_class(type(message))()
+    converted = protobuf_class(type(message))()
     for field in message.FIELDS:
         value = message.__dict__.get(field.name)
         if value is None:
             continue
         if field.repeated:
-            getattr(made, field.name).extend([to_protobuf(one) if field.target else one for one in value])
+            getattr(converted, field.name).extend([to_protobuf(item) if field.target else item for item in value])
         elif field.target:
-            getattr(made, field.name).CopyFrom(to_protobuf(value))
-            getattr(made, field.name).SetInParent()
+            getattr(converted, field.name).CopyFrom(to_protobuf(value))
+            getattr(converted, field.name).SetInParent()
         else:
-            setattr(made, field.name, value)
-    return made
+            setattr(converted, field.name, value)
+    return converted
 
 
 BIG_ONES = [

@@ -69,8 +69,8 @@ def test_errors_timeouts_and_other_threads(member: Member, client: Client) -> No
     assert "did not respond to Range in time" in str(late.value)
 
     def work() -> None:
-        with client.only(member.endpoint) as one:
-            use(one)
+        with client.only(member.endpoint) as copy:
+            use(copy)
 
     threads = [threading.Thread(target=work) for _ in range(4)]
     for thread in threads:

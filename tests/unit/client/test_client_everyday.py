@@ -116,7 +116,7 @@ def test_changes_come_one_by_one(client: sync.Client) -> None:
 
     changes = client.watch("config/", prefix=True, revision=first)
 
-    assert [(one.key, one.value) for one in (next(changes), next(changes))] == [
+    assert [(change.key, change.value) for change in (next(changes), next(changes))] == [
         (b"config/color", b"blue"),
         (b"config/color", None),
     ]
@@ -132,7 +132,7 @@ def test_compacted_changes_are_reported(client: sync.Client) -> None:
 
 
 def test_a_lock_needs_no_session(client: sync.Client) -> None:
-    """Its locks share a lease, and are one at a time all the same."""
+    """A client's locks share a lease, but are still mutually exclusive."""
     inside, seen = [], []
 
     def work(number: int) -> None:
@@ -142,10 +142,10 @@ def test_a_lock_needs_no_session(client: sync.Client) -> None:
             inside.remove(number)
 
     threads = [threading.Thread(target=work, args=(number,)) for number in range(5)]
-    for one in threads:
-        one.start()
-    for one in threads:
-        one.join()
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
 
     assert seen == [(1, True)] * 5
 
@@ -180,10 +180,10 @@ def test_a_transaction_is_retried_after_a_conflicting_write(client: sync.Client)
             add(1)
 
     threads = [threading.Thread(target=work) for _ in range(10)]
-    for one in threads:
-        one.start()
-    for one in threads:
-        one.join()
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
 
     assert client.get("count") == b"100"
     assert add(number=5) == b"105"

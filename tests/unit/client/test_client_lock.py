@@ -65,11 +65,11 @@ def test_tasks_with_one_session_acquire_the_lock_in_fifo_order(run: Callable[...
                 await asyncio.sleep(0)
                 inside.remove(number)
 
-        async with sessions(client, 2) as (one, other):
-            async with client.lock(other, "tasks"):
+        async with sessions(client, 2) as (first, second):
+            async with client.lock(second, "tasks"):
                 tasks = []
                 for number in range(6):
-                    tasks.append(asyncio.create_task(work(one if number % 3 else other, number)))
+                    tasks.append(asyncio.create_task(work(first if number % 3 else second, number)))
                     await waiters(client, "tasks", number + 2)
             await asyncio.gather(*tasks)
         assert order == list(range(6))
@@ -102,8 +102,8 @@ def test_threads_share_a_session_and_even_a_lock(member: Member) -> None:
 
 def test_a_non_blocking_acquire_returns_immediately(run: Callable[..., None]) -> None:
     async def main(client: Client) -> None:
-        async with sessions(client, 2) as (one, other):
-            mine, theirs = client.lock(one, "free"), client.lock(other, "free")
+        async with sessions(client, 2) as (first, second):
+            mine, theirs = client.lock(first, "free"), client.lock(second, "free")
             assert await mine.acquire(blocking=False)
             assert not await theirs.acquire(blocking=False)
             assert (mine.is_held, theirs.is_held) == (True, False)
@@ -168,15 +168,15 @@ def test_a_waiter_is_notified_when_the_session_is_lost(run: Callable[..., None])
 def test_candidates_of_one_session_lead_one_after_the_other(run: Callable[..., None]) -> None:
     async def main(client: Client) -> None:
         async with sessions(client, 1) as (session,):
-            one, other = client.election(session, "desk"), client.election(session, "desk")
-            await one.campaign("one")
-            await one.campaign("still one")
-            waiting = asyncio.create_task(other.campaign("other"))
+            first, second = client.election(session, "desk"), client.election(session, "desk")
+            await first.campaign("one")
+            await first.campaign("still one")
+            waiting = asyncio.create_task(second.campaign("other"))
             await waiters(client, "desk", 2)
-            assert one.is_leader and not other.is_leader
-            await one.resign()
+            assert first.is_leader and not second.is_leader
+            await first.resign()
             await waiting
-            assert other.is_leader and not one.is_leader
+            assert second.is_leader and not first.is_leader
 
     run(main)
 

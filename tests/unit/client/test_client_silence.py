@@ -18,9 +18,9 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def members() -> Iterator[tuple[Member, Member]]:
-    """Two that know nothing of each other: each answers for itself."""
-    with Member() as one, Member() as other:
-        yield one, other
+    """Two independent single-member clusters."""
+    with Member() as first, Member() as second:
+        yield first, second
 
 
 def test_calls_fail_over_after_one_unanswered_call(members: tuple[Member, Member]) -> None:

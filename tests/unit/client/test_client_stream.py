@@ -37,9 +37,9 @@ def test_a_cancelled_call_leaves_the_others_alone(endpoint: str) -> None:
             await asyncio.sleep(0)
             for call in calls[::2]:
                 call.cancel()
-            done = await asyncio.gather(*calls, return_exceptions=True)
-            assert all(isinstance(one, asyncio.CancelledError) for one in done[::2])
-            assert [one.kvs[0].value for one in done[1::2]] == [b"v"] * 10
+            results = await asyncio.gather(*calls, return_exceptions=True)
+            assert all(isinstance(result, asyncio.CancelledError) for result in results[::2])
+            assert [result.kvs[0].value for result in results[1::2]] == [b"v"] * 10
 
     asyncio.run(scenario())
 
@@ -55,7 +55,7 @@ def test_wait_for_ends_a_call(endpoint: str) -> None:
 
 
 def test_a_task_resumes_in_its_own_context(endpoint: str) -> None:
-    async def one(client: Client, name: str) -> str:
+    async def read_as(client: Client, name: str) -> str:
         who.set(name)
         for _ in range(5):
             await client.kv.get("k")
@@ -65,7 +65,7 @@ def test_a_task_resumes_in_its_own_context(endpoint: str) -> None:
     async def scenario() -> None:
         async with connected(endpoint) as client:
             names = [f"task {number}" for number in range(10)]
-            assert await asyncio.gather(*(one(client, name) for name in names)) == names
+            assert await asyncio.gather(*(read_as(client, name) for name in names)) == names
 
     asyncio.run(scenario())
 

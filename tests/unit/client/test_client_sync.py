@@ -35,7 +35,7 @@ def client(member: Member) -> Iterator[Client]:
 
 
 def threads_of_clients() -> list[str]:
-    return [one.name for one in threading.enumerate() if one.name == "balsad-client"]
+    return [thread.name for thread in threading.enumerate() if thread.name == "balsad-client"]
 
 
 def test_keys_and_transactions(client: Client) -> None:
@@ -83,8 +83,8 @@ def test_a_watch_is_an_iterator(client: Client) -> None:
     with pytest.raises(CallTimeoutError):
         watcher.next(timeout=0)
     client.kv.put("quiet", "no more")
-    answer = watcher.next(timeout=30)
-    assert answer is not None and answer.events[0].kv.value == b"no more"
+    update = watcher.next(timeout=30)
+    assert update is not None and update.events[0].kv.value == b"no more"
     watcher.cancel()
     assert list(watcher) == []
 

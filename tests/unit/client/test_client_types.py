@@ -71,15 +71,17 @@ def without_asyncio(text: str) -> str:
 def programs() -> dict[str, str]:
     """By file name: the calls above and the examples of the client guide, for both the async and the sync client."""
     examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/python-client.md").read_text(), re.DOTALL)
-    found = {f"example_{at}": text for at, text in enumerate(examples) if "import Client\n" in text or "etcd3" in text}
+    sources = {
+        f"example_{at}": text for at, text in enumerate(examples) if "import Client\n" in text or "etcd3" in text
+    }
     texts = {"everyday": EVERYDAY}
     for at, text in enumerate(examples):
-        if f"example_{at}" not in found:
+        if f"example_{at}" not in sources:
             texts[f"part_{at}"] = "async def program(client: Client) -> None:\n" + textwrap.indent(text, "    ")
     for name, text in texts.items():
-        found[name] = f"from balsad.client import Client\n{text}"
-        found[f"{name}_sync"] = f"from balsad.client.sync import Client\n{without_asyncio(text)}"
-    return found
+        sources[name] = f"from balsad.client import Client\n{text}"
+        sources[f"{name}_sync"] = f"from balsad.client.sync import Client\n{without_asyncio(text)}"
+    return sources
 
 
 @pytest.fixture

@@ -128,10 +128,10 @@ def test_watchers_share_a_stream_and_are_created_one_by_one() -> None:
         first = world.watches.watch("a")
         second = world.watches.watch("b")
         stream = await world.settle()
-        assert [one.create_request.key for one in stream.sent] == [b"a"]
+        assert [request.create_request.key for request in stream.sent] == [b"a"]
         stream.answer(created(1), created(2))
         await world.settle()
-        assert [one.create_request.key for one in stream.sent] == [b"a", b"b"]
+        assert [request.create_request.key for request in stream.sent] == [b"a", b"b"]
         stream.answer(put(2, 12), put(1, 11))
         assert revisions(await first.next()) == [11]
         assert revisions(await second.next()) == [12]
@@ -167,7 +167,7 @@ def test_progress_waits_for_watchers_that_are_being_made() -> None:
         watcher = world.watches.watch("a")
         world.watches.request_progress()
         stream = await world.settle()
-        assert [one.progress_request for one in stream.sent] == [None]
+        assert [request.progress_request for request in stream.sent] == [None]
         stream.answer(created(1))
         await world.settle()
         assert stream.sent[-1].progress_request is not None
@@ -287,7 +287,7 @@ def test_a_cancelled_watch_is_cancelled_on_the_server() -> None:
         assert await watcher.next() is None
         stream.answer(put(5, 11))
         await world.settle()
-        assert sum(one.cancel_request is not None for one in stream.sent) == 1
+        assert sum(request.cancel_request is not None for request in stream.sent) == 1
 
     run(world, main())
 
@@ -302,7 +302,7 @@ def test_a_watch_cancelled_before_its_answer_is_cancelled_after_it() -> None:
         first.cancel()
         stream.answer(created(1), created(2))
         await world.settle()
-        assert [one.cancel_request.watch_id for one in stream.sent if one.cancel_request] == [1]
+        assert [request.cancel_request.watch_id for request in stream.sent if request.cancel_request] == [1]
         stream.answer(put(2, 11))
         assert revisions(await second.next()) == [11]
 
@@ -320,16 +320,18 @@ def test_an_unread_watch_is_paused_and_resumes_when_read(monkeypatch: pytest.Mon
         assert stream.sent[-1].cancel_request.watch_id == 0
         seen: list[int] = []
         while not seen or seen[-1] < 30:
-            asked = [one.create_request.start_revision for one in stream.sent if one.create_request]
-            if len(asked) > 1:
+            start_revisions = [
+                request.create_request.start_revision for request in stream.sent if request.create_request
+            ]
+            if len(start_revisions) > 1:
                 break
             reader = world.channel.loop.create_task(watcher.next())
             await world.settle()
             if reader.done():
                 seen += revisions(await reader)
-        assert asked[1] == seen[-1] + 1
-        stream.answer(created(9), put(9, asked[1]))
-        assert revisions(await reader) == [asked[1]]
+        assert start_revisions[1] == seen[-1] + 1
+        stream.answer(created(9), put(9, start_revisions[1]))
+        assert revisions(await reader) == [start_revisions[1]]
 
     run(world, main())
 

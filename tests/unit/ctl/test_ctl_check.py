@@ -11,11 +11,11 @@ from tests.kit.processes.running_server import Running
 
 
 def test_truncated_metrics_end_the_check_with_an_error() -> None:
-    def break_off(_request: HttpRequest, answer: Any) -> None:
-        answer.start(200, {})
-        answer.write(b"half")
-        answer.connection.flush()
-        answer.connection.abort()
+    def break_off(_request: HttpRequest, response: Any) -> None:
+        response.start(200, {})
+        response.write(b"half")
+        response.connection.flush()
+        response.connection.abort()
 
     with Running() as running:
         running.server.unary("/etcdserverpb.KV/Range", lambda call, _body: call.respond(b""))

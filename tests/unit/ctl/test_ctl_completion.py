@@ -100,10 +100,12 @@ def test_bash_completes(line: list[str], found: list[str], tmp_path: Path) -> No
     tool.write_text(f'#!/bin/sh\nexec "{sys.executable}" -c "{code}" "$@"\n')
     tool.chmod(0o755)
     words = " ".join(f"'{word}'" for word in [str(tool), *line[1:]])
-    asked = f"COMP_WORDS=({words}); COMP_CWORD={len(line) - 1}; _{name}_complete; printf '%s\\n' \"${{COMPREPLY[@]}}\""
-
-    told = subprocess.run(
-        [bash, "-c", script("bash", name) + asked], cwd=tmp_path, capture_output=True, text=True, check=True
+    command = (
+        f"COMP_WORDS=({words}); COMP_CWORD={len(line) - 1}; _{name}_complete; printf '%s\\n' \"${{COMPREPLY[@]}}\""
     )
 
-    assert told.stdout.splitlines() == found
+    result = subprocess.run(
+        [bash, "-c", script("bash", name) + command], cwd=tmp_path, capture_output=True, text=True, check=True
+    )
+
+    assert result.stdout.splitlines() == found

@@ -14,8 +14,8 @@ ETCDUTL = "import sys; sys.argv[0] = 'etcdutl'; from balsad.ctl.etcdutl import m
 
 
 def etcdutl(*args: str) -> tuple[int, bytes, str]:
-    told = subprocess.run([sys.executable, "-c", ETCDUTL, *args], capture_output=True, check=False)
-    return told.returncode, told.stdout, told.stderr.decode()
+    result = subprocess.run([sys.executable, "-c", ETCDUTL, *args], capture_output=True, check=False)
+    return result.returncode, result.stdout, result.stderr.decode()
 
 
 def test_the_bytes_of_a_value(tmp_path: Path) -> None:

@@ -41,8 +41,8 @@ def test_a_restore_without_standard_streams_writes_the_same_database(tmp_path: P
     snapshot = make_snapshot(tmp_path / "snapshot.db")
     code = "from balsad.ctl.etcdutl import main; main()"
     for closed in ((), (2,), (0, 1, 2)):
-        folder = tmp_path / f"restored{len(closed)}"
-        assert run_without(closed, code, "snapshot", "restore", str(snapshot), "--data-dir", str(folder)) == 0
+        directory = tmp_path / f"restored{len(closed)}"
+        assert run_without(closed, code, "snapshot", "restore", str(snapshot), "--data-dir", str(directory)) == 0
 
     whole, without_errors, without_any = (
         (tmp_path / f"restored{count}/member/snap/db").read_bytes() for count in (0, 1, 3)

@@ -44,7 +44,7 @@ def test_keys(client: etcd3.Etcd3Client) -> None:
 
     assert (value, metadata.key, metadata.mod_revision, metadata.version) == (b"1", b"a", revision, 1)
     assert [value for value, _ in client.get_all(sort_order="descend")] == [b"2", b"1"]
-    assert [one.key for _, one in client.get_prefix("a", keys_only=True)] == [b"a"]
+    assert [meta.key for _, meta in client.get_prefix("a", keys_only=True)] == [b"a"]
     assert [value for value, _ in client.get_range("a", "b")] == [b"1"]
     assert client.put_if_not_exists("a", "x") is False
     assert client.replace("a", "1", "3") is True
@@ -55,16 +55,16 @@ def test_transactions(client: etcd3.Etcd3Client) -> None:
     client.put("a", "1")
     parts = client.transactions
 
-    succeeded, answers = client.transaction(
+    succeeded, responses = client.transaction(
         compare=[parts.value("a") == "1", parts.version("a") > 0, parts.create("none") == 0],
         success=[parts.put("b", "2"), parts.get("a"), parts.txn([], [parts.delete("a")], [])],
         failure=[],
     )
 
     assert succeeded is True
-    assert answers[0].response_put.header.revision > 0
-    assert [value for value, _ in answers[1]] == [b"1"]
-    assert [one.key for _, one in client.get_all()] == [b"b"]
+    assert responses[0].response_put.header.revision > 0
+    assert [value for value, _ in responses[1]] == [b"1"]
+    assert [metadata.key for _, metadata in client.get_all()] == [b"b"]
     with pytest.raises(ValueError, match="a condition needs one of"):
         client.transaction([parts.value("a")])
 
@@ -102,10 +102,10 @@ def test_leases(client: etcd3.Etcd3Client) -> None:
     client.put("a", "1", lease=lease)
 
     assert (lease.granted_ttl, lease.keys) == (100, [b"a"])
-    assert [one.TTL for one in lease.refresh()] == [100]
+    assert [response.TTL for response in lease.refresh()] == [100]
     lease.revoke()
     assert client.get("a") == (None, None)
-    assert [one.TTL for one in lease.refresh()] == [0]
+    assert [response.TTL for response in lease.refresh()] == [0]
 
 
 def test_locks(member: Member, client: etcd3.Etcd3Client) -> None:
@@ -130,11 +130,11 @@ def test_locks(member: Member, client: etcd3.Etcd3Client) -> None:
 
 
 def test_members_alarms_and_snapshots(client: etcd3.Etcd3Client) -> None:
-    (one,) = client.members
+    (member,) = client.members
     file = io.BytesIO()
     client.snapshot(file)
 
-    assert client.status().leader.id == one.id
+    assert client.status().leader.id == member.id
     assert [alarm.alarm_type for alarm in client.create_alarm()] == [etcd3.etcdrpc.NOSPACE]
     assert [alarm.member_id for alarm in client.list_alarms()] == [0]
     client.disarm_alarm()
@@ -175,8 +175,8 @@ def test_arguments_by_position(client: etcd3.Etcd3Client) -> None:
     client.put("b", "2")
 
     assert called.wait(60)
-    assert [one.key for one in client.get_range_response("0", "c", "descend").kvs] == [b"b", b"0"]
-    assert [one.value for one in client.get_all_response(None, "key", True).kvs] == [b"", b""]
+    assert [kv.key for kv in client.get_range_response("0", "c", "descend").kvs] == [b"b", b"0"]
+    assert [kv.value for kv in client.get_all_response(None, "key", True).kvs] == [b"", b""]
 
 
 def test_a_stub_is_called_as_python_etcd3_calls_it(client: etcd3.Etcd3Client) -> None:

@@ -65,8 +65,8 @@ def test_the_client_wheel_works_on_its_own(tmp_path: Path) -> None:
 
 
 def test_the_wheel_build_is_reproducible(tmp_path: Path) -> None:
-    found = source.read()
-    (first,) = client.build(found, tmp_path)
+    project = source.read()
+    (first,) = client.build(project, tmp_path)
     before = first.read_bytes()
 
-    assert client.build(found, tmp_path)[0].read_bytes() == before
+    assert client.build(project, tmp_path)[0].read_bytes() == before

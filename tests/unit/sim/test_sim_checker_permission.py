@@ -59,24 +59,24 @@ def test_valid_histories_pass(good: Operation) -> None:
     ids=["not granted yet", "revoked", "not enabled yet", "granted"],
 )
 def test_bad(bad: Operation, word: str) -> None:
-    found = check_permissions(history(bad))
-    assert len(found) == 1 and word in found[0]
+    violations = check_permissions(history(bad))
+    assert len(violations) == 1 and word in violations[0]
 
 
 def test_everything_is_allowed_after_auth_is_disabled_again() -> None:
-    told = history(op(52, 53, DONE))
-    told.permissions[-1] = PermissionStep("disable", 50.0, 51.0, DONE)
-    assert check_permissions(told) == []
-    told.operations.append(op(45, 46, DONE))
-    assert len(check_permissions(told)) == 1
+    recorded = history(op(52, 53, DONE))
+    recorded.permissions[-1] = PermissionStep("disable", 50.0, 51.0, DONE)
+    assert check_permissions(recorded) == []
+    recorded.operations.append(op(45, 46, DONE))
+    assert len(check_permissions(recorded)) == 1
 
 
 def test_a_change_with_an_unknown_outcome_may_take_effect_later() -> None:
     """For example, a paused leader holds the request while its successor executes it, and resumes last."""
-    told = history(op(32, 33, DONE), op(34, 35, REFUSED, DENIED))
-    told.permissions[1].is_tried_blindly = True  # the grant
-    assert check_permissions(told) == []
-    told.operations.append(op(22, 23, REFUSED, DENIED))
-    assert len(check_permissions(told)) == 1
-    told.permissions[2].is_tried_blindly = True  # the revocation, of what was not granted by then
-    assert len(check_permissions(told)) == 1
+    recorded = history(op(32, 33, DONE), op(34, 35, REFUSED, DENIED))
+    recorded.permissions[1].is_tried_blindly = True  # the grant
+    assert check_permissions(recorded) == []
+    recorded.operations.append(op(22, 23, REFUSED, DENIED))
+    assert len(check_permissions(recorded)) == 1
+    recorded.permissions[2].is_tried_blindly = True  # the revocation, of what was not granted by then
+    assert len(check_permissions(recorded)) == 1

@@ -30,28 +30,28 @@ pytestmark = pytest.mark.slow
 def test_any_client_reaches_a_member_on_its_port() -> None:
     with Member() as etcd, grpc.insecure_channel(etcd.endpoint) as channel:
         revision = etcd.put("greeting", "hello")
-        ask = channel.unary_unary(
+        range_call = channel.unary_unary(
             "/etcdserverpb.KV/Range",
             request_serializer=rpc_pb2.RangeRequest.SerializeToString,
             response_deserializer=rpc_pb2.RangeResponse.FromString,
         )
-        answer = ask(rpc_pb2.RangeRequest(key=b"greeting"), timeout=10)
+        response = range_call(rpc_pb2.RangeRequest(key=b"greeting"), timeout=10)
 
-        assert (answer.kvs[0].value, answer.kvs[0].mod_revision) == (b"hello", revision)
+        assert (response.kvs[0].value, response.kvs[0].mod_revision) == (b"hello", revision)
         etcd.clear()
         assert etcd.get("greeting") is None
 
 
 def test_a_stopped_member_comes_back_with_its_data_and_port_and_leaves_nothing() -> None:
     with Member("--max-txn-ops=7") as etcd:
-        url, folder = etcd.url, Path(etcd.data_dir)
+        url, directory = etcd.url, Path(etcd.data_dir)
         etcd.put("a", "1")
         etcd.stop()
         etcd.start()
 
         assert (etcd.get("a"), etcd.url) == (b"1", url)
-        assert folder.exists()
-    assert not folder.exists()
+        assert directory.exists()
+    assert not directory.exists()
 
 
 def test_a_startup_failure_is_raised(tmp_path: Path) -> None:
@@ -151,13 +151,13 @@ def test_tls_and_users_by_one_argument_each() -> None:
         cluster.leader().put("a", "1")
         # Not balsad's own client: others are stricter about certificates.
         url, context = cluster[1].url, ssl.create_default_context(cafile=cluster.ca_file)
-        with urllib.request.urlopen(f"{url}/health", context=context, timeout=10) as answer:
-            assert json.load(answer)["health"] == "true"
+        with urllib.request.urlopen(f"{url}/health", context=context, timeout=10) as response:
+            assert json.load(response)["health"] == "true"
         tls = client_context(cacert=cluster.ca_file)
         with Client([url], tls=tls, user="app", password="1234") as client:
             assert client.get("a") == b"1"
-        with Client([url], tls=tls) as nobody, pytest.raises(RequestError, match="user name is empty"):
-            nobody.get("a")
+        with Client([url], tls=tls) as anonymous, pytest.raises(RequestError, match="user name is empty"):
+            anonymous.get("a")
         cluster[1].kill()
         cluster[1].start()
         cluster.reset()
@@ -172,8 +172,8 @@ def test_a_container_with_a_network_of_its_own_reaches_a_member(tmp_path: Path) 
     if os.geteuid() != 0 or not all(map(shutil.which, ("podman", "runc", "slirp4netns"))):
         pytest.skip("needs root, podman, runc and slirp4netns")
     shutil.copy(etcd_351("etcdctl"), tmp_path)
-    for folder in ("dev", "etc", "proc", "sys"):
-        (tmp_path / folder).mkdir()
+    for directory in ("dev", "etc", "proc", "sys"):
+        (tmp_path / directory).mkdir()
     run = ["podman", "--runtime=runc", "--cgroup-manager=cgroupfs", "--storage-driver=vfs", "run", "--rm"]
     run += ["--ulimit=nofile=1024:1024", "--ulimit=nproc=4096:4096"]
     run += ["--network=slirp4netns:allow_host_loopback=true", "--add-host=host.docker.internal:10.0.2.2"]
@@ -190,8 +190,8 @@ def test_a_member_for_containers_listens_on_all_addresses() -> None:
         assert etcd.container_endpoint == f"host.docker.internal:{etcd.port}"
         with pytest.raises(ValueError, match="for_containers"):
             _ = private.container_endpoint
-        with urllib.request.urlopen(f"http://127.0.0.2:{etcd.port}/health", timeout=10) as answer:
-            assert json.load(answer)["health"] == "true"
+        with urllib.request.urlopen(f"http://127.0.0.2:{etcd.port}/health", timeout=10) as response:
+            assert json.load(response)["health"] == "true"
         with pytest.raises(OSError, match="refused"):
             urllib.request.urlopen(f"http://127.0.0.2:{private.port}/health", timeout=10)
 
@@ -216,7 +216,7 @@ def test_a_reset_undoes_whatever_a_test_did(change: Callable[[Member], None]) ->
         cluster.reset()
 
         assert etcd.get("a") is None
-        assert lease not in [one.ID for one in etcd.call(lambda client: client.lease.list()).leases]
+        assert lease not in [status.ID for status in etcd.call(lambda client: client.lease.list()).leases]
         etcd.put("a", "2")
 
 
