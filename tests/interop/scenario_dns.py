@@ -92,17 +92,17 @@ def wait_until_served(tool: tuple[str, ...], count: int, *flags: str) -> None:
 
 
 def founds(dns: DnsServer, members: Members, kinds: str, *, secure: bool = False, name: str = "") -> None:
-    """Members of these kinds found a cluster, and both tools find it."""
+    """Bootstrap a cluster of these kinds of members from SRV records, and check that both etcdctls discover it."""
     dns.zone = zone(len(kinds), secure=secure, name=name)
     flags = [f"--discovery-srv={DOMAIN}"]
-    authority = Authority(members.folder)
+    ca = Authority(members.folder)
     if name:
         flags.append(f"--discovery-srv-name={name.removeprefix('-')}")
     for at, kind in enumerate(kinds):
         more = list(flags)
         if secure:
-            cert, key = authority.issue(f"peer-{at}", (host(at), "127.0.0.1"))
-            more += [f"--peer-cert-file={cert}", f"--peer-key-file={key}", f"--peer-trusted-ca-file={authority.file}"]
+            cert, key = ca.issue(f"peer-{at}", (host(at), "127.0.0.1"))
+            more += [f"--peer-cert-file={cert}", f"--peer-key-file={key}", f"--peer-trusted-ca-file={ca.file}"]
             more.append("--peer-client-cert-auth")
         members.start(at, KINDS[kind](), *more, scheme="https" if secure else "http")
     for tool in ((real_etcdctl(),), OURS):
@@ -113,7 +113,7 @@ def founds(dns: DnsServer, members: Members, kinds: str, *, secure: bool = False
             peer_url = f"{'https' if secure else 'http'}://{host(at)}:{12380 + 1000 * at}"
             assert f"started, m{at + 1}, {peer_url}, http://{host(at)}:{12379 + 1000 * at}, false" in listed, listed
         assert ctl(tool, *flags, "put", "a", "1") == (0, "OK\n")
-        # These ask the addresses of --endpoints whatever DNS knows.
+        # These commands use --endpoints and ignore the SRV records.
         status, printed = ctl(tool, *flags, "endpoint", "health")
         assert status == 1 and "127.0.0.1:2379 is unhealthy" in printed, printed
         status, printed = ctl(tool, *flags, "endpoint", "status")
@@ -137,7 +137,7 @@ def secure(dns: DnsServer, members: Members) -> None:
 
 
 def long(dns: DnsServer, members: Members) -> None:
-    """Too many records for a datagram: both kinds ask again over TCP."""
+    """Too many records for a datagram: balsad and etcd both retry over TCP."""
     dns.zone = zone(2)
     dns.zone.udp_records_max = 1
     flags = f"--discovery-srv={DOMAIN}"
@@ -145,18 +145,18 @@ def long(dns: DnsServer, members: Members) -> None:
     members.start(1, real(), flags)
     for tool in ((real_etcdctl(),), OURS):
         wait_until_served(tool, 2, flags)
-    assert {way for way, _ in dns.asked} == {"udp", "tcp"}
+    assert {transport for transport, _ in dns.asked} == {"udp", "tcp"}
 
 
 def refusals(dns: DnsServer, members: Members) -> None:
-    """Starts that fail, and commands that find nothing: both kinds say the same."""
-    nobody = Zone(addresses=zone().addresses)
+    """balsad and etcd report the same errors for failed starts and for lookups that find no records."""
+    no_records = Zone(addresses=zone().addresses)
     others = zone()
     others.srv = {f"_etcd-server._tcp.{DOMAIN}": [(1, 1, 13380, host(1)), (1, 1, 14380, host(2))]}
     wrong_scheme = zone(1, secure=True)
     gone = Zone(srv=zone(1).srv, addresses={})
-    for records, words in (
-        (nobody, "error setting up initial cluster: error querying DNS SRV records for _etcd-server-ssl"),
+    for records, expected in (
+        (no_records, "error setting up initial cluster: error querying DNS SRV records for _etcd-server-ssl"),
         (others, 'error setting up initial cluster: cannot find local etcd member \\"m1\\" in SRV records'),
         (wrong_scheme, "has scheme mismatch with expected peer"),
         (gone, f"lookup {host(0)}"),
@@ -165,16 +165,16 @@ def refusals(dns: DnsServer, members: Members) -> None:
         for program in (real(), balsad()):
             process = members.start(0, program, f"--discovery-srv={DOMAIN}")
             assert process.wait(READY_S) == 1, members.said()
-            assert words in members.logs[-1].read_text(), (words, members.said())
+            assert expected in members.logs[-1].read_text(), (expected, members.said())
     dns.zone = zone(1)
-    said = []
+    results = []
     for tool in ((real_etcdctl(),), OURS):
         status, printed = ctl(tool, f"--discovery-srv={DOMAIN}", "--insecure-discovery=false", "get", "a")
         assert f'ignoring discovered insecure endpoint "http://{host(0)}.:12379"' in printed, printed
         status, printed = ctl(tool, "--discovery-srv=nowhere.org", "get", "a")
-        said.append((status, printed))
-    assert said[0] == said[1], said
-    assert "dns lookup errors" in said[0][1]
+        results.append((status, printed))
+    assert results[0] == results[1], results
+    assert "dns lookup errors" in results[0][1]
 
 
 STORIES = {story.__name__: story for story in (ooo, orr, named, secure, long, refusals)}

@@ -69,9 +69,9 @@ def serve(cluster: Cluster, config: str, members: Members) -> None:
 
     port = PORTS[cluster.name]
     first.run(f"iptables -A OUTPUT -d 10.0.0.33 -p tcp --dport {port} -j DROP")
-    said = first.run(f"{balsadm} guard --dry-run")
-    print(said, flush=True)
-    assert "the member may still be running" in said
+    output = first.run(f"{balsadm} guard --dry-run")
+    print(output, flush=True)
+    assert "the member may still be running" in output
     first.run("iptables -F OUTPUT")
 
     if cluster.name == "kube":
@@ -86,14 +86,14 @@ def serve(cluster: Cluster, config: str, members: Members) -> None:
 
 
 def start(cluster: Cluster, members: Members) -> None:
-    """An operator's machine does not know what runs a member that somebody stopped: a rehearsal asks its host."""
+    """For a stopped member, a dry run asks the member's host which service starts it."""
     second, unit = cluster.hosts[1], {"pg": "etcd", "kube": "kubelet"}[cluster.name]
     with members.hosts[1].ended():
         second.run(f"systemctl stop {unit}; systemctl stop {_SERVICES[cluster.name]}")
-    named = f"balsadm -C {cluster.name} recover member m2 --dry-run"
-    assert named in balsadm("-C", cluster.name, "status").out
-    said = balsadm(*named.split()[1:])
-    assert f"ssh {second.address} systemctl start {unit}\n" in said.out, said.out + said.error
+    command = f"balsadm -C {cluster.name} recover member m2 --dry-run"
+    assert command in balsadm("-C", cluster.name, "status").out
+    result = balsadm(*command.split()[1:])
+    assert f"ssh {second.address} systemctl start {unit}\n" in result.out, result.out + result.error
     second.run(f"systemctl start --no-block {unit}")
 
 
@@ -124,15 +124,15 @@ def wait_for(log: Path, text: str) -> None:
 
 
 def main() -> int:
-    name, folder = sys.argv[1], Path(sys.argv[2])
-    target = folder / "target"
+    name, directory = sys.argv[1], Path(sys.argv[2])
+    target = directory / "target"
     target.mkdir()
-    os.environ |= {"BALSAD_CONFIG": str(folder / "clusters.toml"), "BALSAD_STATE_DIR": str(folder / "state")}
+    os.environ |= {"BALSAD_CONFIG": str(directory / "clusters.toml"), "BALSAD_STATE_DIR": str(directory / "state")}
     os.environ["BALSAD_LANG"] = "en"
     try:
-        with systemd_hosts(folder, [str(target)]) as hosts:
+        with systemd_hosts(directory, [str(target)]) as hosts:
             install(hosts)
-            cluster = Cluster(name, hosts, folder)
+            cluster = Cluster(name, hosts, directory)
             cluster.put("kept/0")
             places = {"name": name, "endpoints": json.dumps(cluster.urls), "target": target}
             members = Members(cluster)

@@ -79,9 +79,9 @@ class World:
         shutil.rmtree(host.data_dir)
 
     def nothing_is_done(self, seconds: float = LONG_S) -> None:
-        did = self.guards.did()
+        actions_before = self.guards.did()
         time.sleep(seconds)
-        assert self.guards.did() == did, self.guards.told()
+        assert self.guards.did() == actions_before, self.guards.told()
 
     def wait_told(self, *texts: str) -> None:
         for text in texts:
@@ -136,8 +136,8 @@ def full_target(world: World) -> None:
 
 
 def two_that_act(world: World) -> None:
-    """A guard stands still in the middle of a repair, and is given up. Later it wakes, and still believes to act."""
-    host, did = world.cluster[2], world.guards.did()
+    """A guard freezes during a repair and is presumed dead. It later resumes and still considers itself active."""
+    host, actions_before = world.cluster[2], world.guards.did()
     world.lose(host)
     world.guards.wait(world.guards.in_exchange, "the middle of a repair")
     (at,) = world.guards.in_exchange()
@@ -149,18 +149,18 @@ def two_that_act(world: World) -> None:
     world.nothing_is_done()
     world.guards.signal(at, signal.SIGCONT)
     world.cluster.wait()
-    world.guards.wait(lambda: len(world.guards.did()) > len(did), "its end")
+    world.guards.wait(lambda: len(world.guards.did()) > len(actions_before), "its end")
 
 
 def by_hand(world: World) -> None:
-    """Somebody types the command while a guard does the same: one of the two repairs it."""
-    host, did, text = world.cluster[0], world.guards.did(), "It begins to replace m1"
+    """An operator and a guard start the same repair at the same time: one of them completes it."""
+    host, actions_before, text = world.cluster[0], world.guards.did(), "It begins to replace m1"
     count = world.guards.told().count(text)
     world.lose(host)
     world.guards.wait(lambda: world.guards.told().count(text) > count, text)
-    answer = balsadm("recover", "member", host.name, "--yes")
-    print(answer.code, answer.out, answer.error, flush=True)
-    world.guards.wait(lambda: len(world.guards.did()) > len(did), "its end")
+    result = balsadm("recover", "member", host.name, "--yes")
+    print(result.code, result.out, result.error, flush=True)
+    world.guards.wait(lambda: len(world.guards.did()) > len(actions_before), "its end")
     world.cluster.wait()
 
 
@@ -179,7 +179,7 @@ def slow_disk(world: World) -> None:
 
 
 def lost_majority(world: World) -> None:
-    """That needs a person, who pastes the command. The cluster has a new id then, and guards go on with it."""
+    """An operator must run the suggested command. The guards then continue with the cluster's new ID."""
     first = "Taking a full backup: this timeline has no usable one."
     leader, count = world.cluster.leader(), world.guards.told().count(first)
     others = [host for host in world.cluster.hosts if host is not leader]
@@ -188,8 +188,8 @@ def lost_majority(world: World) -> None:
     world.nothing_is_done()
     world.wait_told("balsadm -C prod recover quorum")
     leader.spoil()
-    answer = balsadm("-C", "prod", "recover", "quorum", "--yes")
-    assert answer.code == 0, answer.out + answer.error
+    result = balsadm("-C", "prod", "recover", "quorum", "--yes")
+    assert result.code == 0, result.out + result.error
     world.cluster.wait()
     world.guards.wait(lambda: world.guards.told().count(first) > count, "a backup of the new cluster")
     world.lose(others[0])

@@ -69,17 +69,17 @@ def auth_and_learner(directory: Path, program: Sequence[str]) -> None:
 def can_lose(directory: Path, program: Sequence[str]) -> None:
     """After random faults, kill as many healthy members as `status` allows. A write must still succeed."""
     cluster = start(directory, [program] * 5)
-    chance = random.Random(36)
+    rng = random.Random(36)
     kinds = (faults.stopped, faults.frozen, faults.partitioned, faults.partitioned_one_way)
     for count in (1, 0, 1, 2):
         wait_until(lambda: status()["result"].get("state") == "well", "the cluster is healthy", interval_s=0.5)
         with ExitStack() as stack:
-            for name in chance.sample(sorted(cluster.programs), count):
-                stack.enter_context(chance.choice(kinds)(cluster, name))
+            for name in rng.sample(sorted(cluster.programs), count):
+                stack.enter_context(rng.choice(kinds)(cluster, name))
             # The first report that promises anything counts: it must be true even before timeouts have expired.
             report = wait_until(lambda: (r := status()["result"]).get("may_fail", 0) >= 2 - count and r["leader"] and r)
             healthy = [member["name"] for member in report["members"] if member["health"] == "healthy"]
-            killed = chance.sample(healthy, report["may_fail"])
+            killed = rng.sample(healthy, report["may_fail"])
             print(f"{count} faults, healthy {healthy}, killing {killed}", flush=True)
             if killed:
                 stack.enter_context(faults.stopped(cluster, *killed))

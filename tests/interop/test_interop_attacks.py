@@ -202,22 +202,22 @@ GO_ON = {
 
 @pytest.mark.parametrize("name", GO_ON)
 def test_clients_are_served_while_others_flood_the_member(member: Member, name: str) -> None:
-    """Ten of each at a time."""
+    """Each kind of flood uses ten concurrent connections."""
     hello, make, reads = GO_ON[name]
     data = make()
     before = resident_mb(member)
     bystander = Bystander(member)
-    crowd = [dial(member, hello) for _ in range(10)]
-    threads = [threading.Thread(target=pour, args=(sock, data), kwargs={"reads": reads}) for sock in crowd]
+    sockets = [dial(member, hello) for _ in range(10)]
+    threads = [threading.Thread(target=pour, args=(sock, data), kwargs={"reads": reads}) for sock in sockets]
     for thread in threads:
         thread.start()
     for thread in threads:
         thread.join(120)
-    grown = resident_mb(member) - before
-    for sock in crowd:
+    growth_mb = resident_mb(member) - before
+    for sock in sockets:
         sock.close()
     bystander.stop()
-    assert grown < 450
+    assert growth_mb < 450
 
 
 @pytest.mark.parametrize(
@@ -225,33 +225,33 @@ def test_clients_are_served_while_others_flood_the_member(member: Member, name: 
 )
 def test_a_thousand_slow_connections(member: Member, hello: bytes) -> None:
     before = resident_mb(member)
-    crowd = [dial(member, hello) for _ in range(1000)]
+    sockets = [dial(member, hello) for _ in range(1000)]
     bystander = Bystander(member)
     time.sleep(0.3)
     bystander.stop()
     assert resident_mb(member) - before < 60
-    for sock in crowd:
+    for sock in sockets:
         sock.close()
 
 
 def test_watchers_that_never_read(member: Member) -> None:
     create = message(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"flood")).SerializeToString())
     before = resident_mb(member)
-    crowd = [dial(member, HELLO + opened("Watch/Watch") + frame(DATA, 0, 1, create)) for _ in range(10)]
+    sockets = [dial(member, HELLO + opened("Watch/Watch") + frame(DATA, 0, 1, create)) for _ in range(10)]
     with connect(member.address) as client:
         for _ in range(300):
             client.put(b"flood", bytes(100_000))
     assert resident_mb(member) - before < 250
-    for sock in crowd:
+    for sock in sockets:
         sock.close()
 
 
 def test_an_oversized_message_is_rejected_from_its_first_bytes(member: Member) -> None:
     with dial(member, HELLO + opened("KV/Put") + frame(DATA, 0, 1, pack(">BI", 0, 0xFFFFFFFF))) as sock:
         sock.settimeout(120)
-        told = b""
-        while b"larger than max" not in told:
+        received = b""
+        while b"larger than max" not in received:
             piece = sock.recv(65536)
             assert piece
-            told += piece
-    assert b"grpc: received message larger than max (4294967295 vs. 2097152)" in told
+            received += piece
+    assert b"grpc: received message larger than max (4294967295 vs. 2097152)" in received

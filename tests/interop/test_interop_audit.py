@@ -159,8 +159,8 @@ def test_denied_requests_log_the_user_and_no_password(tmp_path: Path, path: Path
         _refuse_token(member)
     text = path.read_text()
     assert SECRET not in text and "wr0ng" not in text
-    told = [entry for entry in entries(path) if entry["call"] != "Authenticate"]
-    assert [(entry["call"], entry.get("user"), entry.get("key"), entry["result"]) for entry in told][-6:] == [
+    requests = [entry for entry in entries(path) if entry["call"] != "Authenticate"]
+    assert [(entry["call"], entry.get("user"), entry.get("key"), entry["result"]) for entry in requests][-6:] == [
         ("Put", "ann", "/ann/a", "OK"),
         ("Put", "ann", "/bob/b", "PermissionDenied"),
         ("Range", "ann", "/bob/b", "PermissionDenied"),
@@ -188,8 +188,8 @@ def test_reads_are_audited_when_enabled(tmp_path: Path, path: Path) -> None:
     with start(balsad(), tmp_path / "data", *flags(path, "--audit-log-reads")) as member:
         member.etcdctl("get", "/a")
         member.etcdctl("get", "/a", "--prefix")
-    told = [facts(entry) for entry in entries(path) if entry["call"] == "Range"]
-    assert told == [
+    reads = [facts(entry) for entry in entries(path) if entry["call"] == "Range"]
+    assert reads == [
         {"call": "Range", "key": "/a", "before": 1, "after": 1, "result": "OK"},
         {"call": "Range", "key": "/a", "range_end": "/b", "before": 1, "after": 1, "result": "OK"},
     ]
@@ -211,8 +211,8 @@ def _metrics(member: Member) -> str:
     import urllib.request
 
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"{member.client_url}/metrics", timeout=10) as answer:
-        return str(answer.read().decode())
+    with opener.open(f"{member.client_url}/metrics", timeout=10) as response:
+        return str(response.read().decode())
 
 
 def test_an_unwritable_audit_path_prevents_startup(tmp_path: Path) -> None:

@@ -27,11 +27,11 @@ def addresses(made: Cluster) -> list[str]:
 @pytest.mark.real
 @pytest.mark.parametrize("leader", ["ours", "theirs"])
 def test_a_token_is_immediately_valid_on_every_member(leader: str, tmp_path: Path) -> None:
-    """A member that has not applied the login yet lets the request wait for it."""
+    """A member that has not applied the login yet delays the request until it has."""
     programs = {"ours": balsad(), "theirs": real(recent=True), "another": balsad()}
-    with cluster(tmp_path, programs, "--bcrypt-cost=4") as made, contextlib.ExitStack() as opened:
-        made.make_leader(leader)
-        sides: list[AuthCalls] = [opened.enter_context(connect(address)) for address in addresses(made)]
+    with cluster(tmp_path, programs, "--bcrypt-cost=4") as members, contextlib.ExitStack() as opened:
+        members.make_leader(leader)
+        sides: list[AuthCalls] = [opened.enter_context(connect(address)) for address in addresses(members)]
         sides[0].add_role("r", auth_pb2.Permission(permType=READWRITE, key=b"a"))
         sides[1].add_user("u", "pw", "r")
         sides[2].enable()
@@ -46,7 +46,7 @@ def test_a_token_is_immediately_valid_on_every_member(leader: str, tmp_path: Pat
                 assert side.outcome("KV/Txn", txn, token) == DENIED
                 assert not side.watch(rpc.WatchCreateRequest(key=b"a"), token).canceled
 
-        # What one changes, all know: a changed password ends every token, wherever it is shown.
+        # A password change on one member invalidates the user's tokens on every member.
         root = sides[1].login("root", "rpw")
         request = rpc.AuthUserChangePasswordRequest(name="u", password="new")
         sides[0].call("Auth/UserChangePassword", request, root)
@@ -58,18 +58,20 @@ def test_a_token_is_immediately_valid_on_every_member(leader: str, tmp_path: Pat
             )
             status = side.call("Auth/AuthStatus", rpc.AuthStatusRequest(), root)
             assert (status.enabled, status.authRevision) == (True, 8)
-            # A follower asks its leader, which wants to know the user, too.
+            # A follower forwards this request to the leader, which also authenticates the user.
             voter = rpc.MemberPromoteRequest(ID=status.header.member_id)
             assert side.outcome("Cluster/MemberPromote", voter, root) == NO_LEARNER
 
-        # Nobody has changed what the others have not; and leases run out, though nobody but root may revoke them.
+        # Leases expire although only root may revoke them, and all members end with the same data.
         side = sides[2]
         side.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=1), root)
         side.call("KV/Put", rpc.PutRequest(key=b"leased", lease=7), root)
-        made.until("the lease ran out", lambda: side.call("KV/Range", rpc.RangeRequest(key=b"leased"), root).count == 0)
+        members.until(
+            "the lease ran out", lambda: side.call("KV/Range", rpc.RangeRequest(key=b"leased"), root).count == 0
+        )
         revision = side.call("KV/Put", rpc.PutRequest(key=b"end"), root).header.revision
         hash_kv = rpc.HashKVRequest(revision=revision)
-        made.until(
+        members.until(
             "equal HashKV",
-            lambda: len({each.call("Maintenance/HashKV", hash_kv, root).hash for each in sides}) == 1,
+            lambda: len({calls.call("Maintenance/HashKV", hash_kv, root).hash for calls in sides}) == 1,
         )

@@ -72,52 +72,52 @@ def check(calls: AuthCalls, *, no_password: bool = True) -> None:
 
 
 def status(calls: AuthCalls) -> tuple[bool, int]:
-    answer = calls.call("Auth/AuthStatus", rpc.AuthStatusRequest(), calls.login("root", "rpw"))
-    return answer.enabled, answer.authRevision
+    response = calls.call("Auth/AuthStatus", rpc.AuthStatusRequest(), calls.login("root", "rpw"))
+    return response.enabled, response.authRevision
 
 
 def rows(data_dir: Path) -> dict[bytes, list[tuple[bytes, bytes]]]:
     """The auth buckets, with the hash of each password replaced by its cost."""
     backend = Backend.open(real_env().disk, str(data_dir / "member" / "snap" / "db"))
     try:
-        found = {
+        buckets = {
             bucket: backend.scan(bucket, b"", None) for bucket in (schema.AUTH, schema.AUTH_USERS, schema.AUTH_ROLES)
         }
     finally:
         backend.close()
     users = []
-    for name, row in found[schema.AUTH_USERS]:
+    for name, row in buckets[schema.AUTH_USERS]:
         user = auth_pb2.User.FromString(row)
         assert len(user.password) in (0, 60)
         user.password = user.password[:7] + bytes(len(user.password[7:]))
         users.append((name, user.SerializeToString()))
-    return {**found, schema.AUTH_USERS: users}
+    return {**buckets, schema.AUTH_USERS: users}
 
 
 @pytest.mark.real
 def test_the_same_requests_leave_the_same_rows(tmp_path: Path) -> None:
-    found = []
-    for each in (balsad(), real()):
-        data_dir = tmp_path / each.name.replace(" ", "-")
-        with start(each, data_dir, "--bcrypt-cost=5") as member, connect(member.address) as calls:
+    results = []
+    for server in (balsad(), real()):
+        data_dir = tmp_path / server.name.replace(" ", "-")
+        with start(server, data_dir, "--bcrypt-cost=5") as member, connect(member.address) as calls:
             furnish(calls)
             metrics = fetch(member.client_url + "/metrics")[1].decode().splitlines()
         revision = [line for line in metrics if line.startswith("etcd_debugging_auth_revision ")]
-        found.append((rows(data_dir), revision))
+        results.append((rows(data_dir), revision))
 
-    assert found[0] == found[1]
-    assert found[0][1] == ["etcd_debugging_auth_revision 16"]
+    assert results[0] == results[1]
+    assert results[0][1] == ["etcd_debugging_auth_revision 16"]
 
 
 @pytest.mark.real
 @pytest.mark.parametrize("killed", [False, True], ids=["from its db", "from its log"])
 @pytest.mark.parametrize("first", programs())
 def test_an_auth_enabled_data_dir_moves_between_balsad_and_etcd(first: str, killed: bool, tmp_path: Path) -> None:
-    """Killed before its backend commits, all is in the log alone: the next one applies every entry itself."""
-    one = program(first)
+    """If the first server is killed before a backend commit, the second applies every entry from the WAL."""
+    original = program(first)
     other = real() if first == "balsad" else balsad()
     slow = ("--backend-batch-interval=1h", "--backend-batch-limit=1000000") if killed else ()
-    with start(one, tmp_path / "data", "--bcrypt-cost=4", *slow) as member:
+    with start(original, tmp_path / "data", "--bcrypt-cost=4", *slow) as member:
         with connect(member.address) as calls:
             furnish(calls)
             before = status(calls)
@@ -128,7 +128,7 @@ def test_an_auth_enabled_data_dir_moves_between_balsad_and_etcd(first: str, kill
         check(calls)
         calls.call("Auth/AuthDisable", rpc.AuthDisableRequest(), calls.login("root", "rpw"))
         assert calls.call("KV/Range", rpc.RangeRequest(key=b"a")).count == 1
-    with start(one, tmp_path / "data", "--bcrypt-cost=4", like=member) as member, connect(member.address) as calls:
+    with start(original, tmp_path / "data", "--bcrypt-cost=4", like=member) as member, connect(member.address) as calls:
         assert calls.outcome("Auth/Authenticate", rpc.AuthenticateRequest(name="root", password="rpw")) == (
             "FAILED_PRECONDITION",
             "etcdserver: authentication is not enabled",
@@ -156,8 +156,8 @@ def test_a_wal_with_plaintext_passwords_from_etcd_is_replayed(tmp_path: Path) ->
 @pytest.mark.real
 @pytest.mark.parametrize("name", programs())
 def test_no_password_is_in_the_log(name: str, tmp_path: Path) -> None:
-    each: Program = program(name)
-    with start(each, tmp_path / "data", "--bcrypt-cost=4") as member, connect(member.address) as calls:
+    server: Program = program(name)
+    with start(server, tmp_path / "data", "--bcrypt-cost=4") as member, connect(member.address) as calls:
         calls.add_user("u", "so very secret")
         calls.call("Auth/UserChangePassword", rpc.AuthUserChangePasswordRequest(name="u", password="even more secret"))
         calls.enable()

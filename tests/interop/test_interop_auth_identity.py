@@ -140,9 +140,9 @@ def test_a_simple_token_stays_valid_while_it_is_used(name: str, tmp_path: Path) 
 @pytest.mark.real
 @pytest.mark.parametrize("name", subjects())
 def test_a_certificate_identifies_a_client_without_a_token(name: str, tmp_path: Path) -> None:
-    authority = Authority()
-    certificate, key = authority.issue_pem("server")
-    (tmp_path / "ca.crt").write_bytes(authority.pem)
+    ca = Authority()
+    certificate, key = ca.issue_pem("server")
+    (tmp_path / "ca.crt").write_bytes(ca.pem)
     (tmp_path / "server.crt").write_bytes(certificate)
     (tmp_path / "server.key").write_bytes(key)
     with start(program(name), tmp_path / "data", "--bcrypt-cost=4") as member, connect(member.address) as calls:
@@ -159,10 +159,10 @@ def test_a_certificate_identifies_a_client_without_a_token(name: str, tmp_path: 
     with (
         start(program(name), tmp_path / "data", "--bcrypt-cost=4", *flags, like=member) as member,
         connect(member.address) as plain,
-        connect(secure, authority.credentials("u")) as user,
-        connect(secure, authority.credentials("root")) as root,
-        connect(secure, authority.credentials("nosuch")) as stranger,
-        connect(secure, authority.credentials("")) as nameless,
+        connect(secure, ca.credentials("u")) as user,
+        connect(secure, ca.credentials("root")) as root,
+        connect(secure, ca.credentials("nosuch")) as stranger,
+        connect(secure, ca.credentials("")) as nameless,
     ):
         for calls in (user, root):
             assert calls.outcome("KV/Put", PUT).header.revision > 1
@@ -176,7 +176,7 @@ def test_a_certificate_identifies_a_client_without_a_token(name: str, tmp_path: 
         assert nameless.outcome("Maintenance/HashKV", rpc.HashKVRequest()) == ("UNKNOWN", "auth: user name is empty")
         assert plain.outcome("KV/Put", PUT) == NOBODY
 
-        # A token speaks louder than the certificate, a bad one too; and a gateway's certificate says nothing.
+        # A token, even an invalid one, overrides the certificate. A gateway's certificate identifies no user.
         token = user.login("u", "pw")
         assert root.outcome("KV/Put", rpc.PutRequest(key=b"b"), token) == DENIED
         assert root.outcome("KV/Put", PUT, "abcdefghijklmnop.1") == BAD_TOKEN
@@ -186,29 +186,31 @@ def test_a_certificate_identifies_a_client_without_a_token(name: str, tmp_path: 
         assert (watched.created, watched.canceled) == (True, False)
         assert user.watch(rpc.WatchCreateRequest(key=b"b")).canceled
 
-        # The JSON gateway would not see the name, and says so; the other pages ask nobody's.
+        # The JSON gateway rejects a certificate with a common name. The other endpoints ignore the name.
         ignored = "CommonName of client sending a request against gateway will be ignored and not used as expected\n"
         for path in ("/v3/kv/range", "/v3beta/kv/range", "/v3/nosuch"):
-            assert web(authority, tmp_path, "root", f"https://{secure}{path}") == (400, ignored)
-        nobody = '{"error":"etcdserver: user name is empty","code":3,"message":"etcdserver: user name is empty"}'
-        assert web(authority, tmp_path, "", f"https://{secure}/v3/kv/range") == (400, nobody)
-        assert web(authority, tmp_path, "root", f"https://{secure}/version")[0] == 405
+            assert web(ca, tmp_path, "root", f"https://{secure}{path}") == (400, ignored)
+        empty_name_error = (
+            '{"error":"etcdserver: user name is empty","code":3,"message":"etcdserver: user name is empty"}'
+        )
+        assert web(ca, tmp_path, "", f"https://{secure}/v3/kv/range") == (400, empty_name_error)
+        assert web(ca, tmp_path, "root", f"https://{secure}/version")[0] == 405
         root.outcome("Auth/AuthDisable", rpc.AuthDisableRequest())
-        assert web(authority, tmp_path, "root", f"https://{secure}/v3/kv/range")[0] == 200
+        assert web(ca, tmp_path, "root", f"https://{secure}/v3/kv/range")[0] == 200
 
 
 def web(authority: Authority, folder: Path, name: str, url: str) -> tuple[int, str]:
-    """Status and body of a JSON request that shows a certificate of this name."""
+    """Status and body of a JSON request that presents a certificate with this common name."""
     certificate, key = authority.issue_pem(name)
     (folder / "web.crt").write_bytes(certificate)
     (folder / "web.key").write_bytes(key)
     context = ssl.create_default_context(cafile=str(folder / "ca.crt"))
     context.load_cert_chain(folder / "web.crt", folder / "web.key")
-    # Without this header the real one takes its own certificate's name for the user's.
+    # Without this header etcd uses the common name of its own certificate as the user name.
     request = urllib.request.Request(url, b'{"key":"YQ=="}', {"Accept": "*/*"})
     try:
-        with urllib.request.urlopen(request, timeout=30, context=context) as answer:
-            return answer.status, answer.read().decode()
+        with urllib.request.urlopen(request, timeout=30, context=context) as response:
+            return response.status, response.read().decode()
     except urllib.error.HTTPError as refusal:
         with refusal:
             return refusal.code, refusal.read().decode()
@@ -221,7 +223,7 @@ def web(authority: Authority, folder: Path, name: str, url: str) -> tuple[int, s
 def test_a_watch_requires_read_permission_at_creation(name: str, tmp_path: Path) -> None:
     who = balsad() if name == "balsad" else newest(name)
     denied = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
-    nobody = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty"
+    empty_name_error = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty"
     unknown = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
     with start(who, tmp_path / "data", "--bcrypt-cost=4") as member, connect(member.address) as calls:
         furnish(calls)
@@ -232,7 +234,7 @@ def test_a_watch_requires_read_permission_at_creation(name: str, tmp_path: Path)
         for key, end, shown, reason in (
             (b"b", b"", token, denied),
             (b"a", b"c", token, denied),
-            (b"a", b"", None, nobody),
+            (b"a", b"", None, empty_name_error),
             (b"a", b"", "x.1", unknown),
         ):
             refused = calls.watch(rpc.WatchCreateRequest(key=key, range_end=end), shown)

@@ -93,7 +93,7 @@ def test_permission_matrix(name: str, line: str, tmp_path: Path) -> None:
     with askers(balsad() if name == "balsad" else newest(line), tmp_path, *flags) as (_, who, calls):
         token = calls.login(*ROOT)
 
-        found = matrix(who, lambda: prepare(calls, token))
+        actual = matrix(who, lambda: prepare(calls, token))
 
     lacks_stream = name == "real" and line != "3.7"
-    assert found == EXPECTED[line] | ({"KV/RangeStream": "......."} if lacks_stream else {})
+    assert actual == EXPECTED[line] | ({"KV/RangeStream": "......."} if lacks_stream else {})

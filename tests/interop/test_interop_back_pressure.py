@@ -29,18 +29,18 @@ CONNECTIONS = 16
 VALUE_BYTES = 1_400_000
 CALLS = int(CLIENT_BYTES / 4 * 2.2 / VALUE_BYTES / CONNECTIONS)
 MEMORY_MIB_MAX = 900
-"""What waits is there as a request and as an entry: about 600. All that is pushed would be half as much again."""
+"""Admitted puts are held twice, as requests and as raft entries: about 600 MiB. Admitting all would exceed this."""
 
 REFUSALS = {TooManyRequestsError().text, "context deadline exceeded"}
-"""The second for those that waited for a leader until their time was over."""
+"""The expected errors. The second ends admitted requests that time out while they wait for a leader."""
 
 
 class Pusher(Connection):
-    """Counts how its calls end; a repeated end, being a number in a header table, not always."""
+    """Records which errors end its calls. The counts are lower bounds: identical trailers are checked only once."""
 
     def __init__(self, path: str, authority: str, ends: Counter[str]) -> None:
         super().__init__(path, authority)
-        self._ends = ends
+        self._errors = ends
         self.left = CALLS
 
     def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
@@ -48,12 +48,12 @@ class Pusher(Connection):
 
     def on_connection_failed(self, reason: str) -> None:
         self.left = 0
-        self._ends[f"connection: {reason}"] += 1
+        self._errors[f"connection: {reason}"] += 1
 
     def _check_trailers(self, block: bytes) -> bool:
         for text in REFUSALS:
             if text.encode() in block:
-                self._ends[text] += 1
+                self._errors[text] += 1
         return super()._check_trailers(block)
 
 
@@ -65,55 +65,55 @@ def resident_mib(member: Member) -> int:
 def put_by_gateway(member: Member) -> tuple[int, Any]:
     request = urllib.request.Request(f"{member.client_url}/v3/kv/put", b'{"key": "aw==", "value": "dg=="}')
     try:
-        with urllib.request.urlopen(request, timeout=20) as answer:
-            return answer.status, json.load(answer)
+        with urllib.request.urlopen(request, timeout=20) as response:
+            return response.status, json.load(response)
     except urllib.error.HTTPError as error:
         with error:
             return error.code, json.load(error)
 
 
 async def push(member: Member, path: str, request: bytes) -> tuple[Counter[str], int, tuple[int, Any]]:
-    """How the calls ended, the most memory the member had, in MiB, and what its gateway said when it was full."""
-    ends: Counter[str] = Counter()
-    pushers = [await connect(member.address, Pusher(path, member.address, ends)) for _ in range(CONNECTIONS)]
+    """Flood the member. Return the errors, its peak RSS in MiB, and the gateway's response to a put during overload."""
+    errors: Counter[str] = Counter()
+    pushers = [await connect(member.address, Pusher(path, member.address, errors)) for _ in range(CONNECTIONS)]
     message = grpc_message(request)
     for pusher in pushers:
         for _ in range(CALLS):
             pusher.begin_call(message, 0.0)
         pusher.flush()
-    most = 0
+    peak_mib = 0
     gateway: tuple[int, Any] = (0, None)
 
     async def sample_until_done() -> bool:
-        nonlocal most, gateway
-        most = max(most, resident_mib(member))
+        nonlocal peak_mib, gateway
+        peak_mib = max(peak_mib, resident_mib(member))
         is_done = not any(pusher.left for pusher in pushers)
-        if not is_done and TooManyRequestsError().text in ends and path == PUT and gateway[0] == 0:
+        if not is_done and TooManyRequestsError().text in errors and path == PUT and gateway[0] == 0:
             gateway = await asyncio.to_thread(put_by_gateway, member)
         return is_done
 
-    await async_wait_until(sample_until_done, lambda: f"all calls end: {ends}", interval_s=0.05)
+    await async_wait_until(sample_until_done, lambda: f"all calls end: {errors}", interval_s=0.05)
     for pusher in pushers:
         pusher.close()
-    return ends, most, gateway
+    return errors, peak_mib, gateway
 
 
 @pytest.mark.long
 def test_a_partitioned_member_rejects_requests_before_its_memory_is_full(tmp_path: Path) -> None:
-    """etcd lets all of it wait: with a few times as much it takes gigabytes."""
-    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), balsad())) as one:
-        alone = one.members["m0"]
-        one.make_leader("m1")
-        others = [one.members["m1"].process.pid, one.members["m2"].process.pid]
+    """etcd queues all such requests: with a few times this load it uses gigabytes of memory."""
+    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), balsad())) as members:
+        isolated = members.members["m0"]
+        members.make_leader("m1")
+        others = [members.members["m1"].process.pid, members.members["m2"].process.pid]
         for pid in others:
             os.kill(pid, signal.SIGSTOP)
-        with connect_v3(alone.address) as v3:
-            one.until("nobody leads", lambda: v3.status().leader == 0)
+        with connect_v3(isolated.address) as v3:
+            members.until("nobody leads", lambda: v3.status().leader == 0)
 
         def push_puts() -> tuple[int, Any] | None:
-            ends, most, gateway = run_loop(push(alone, PUT, put_request(b"k", b"v" * VALUE_BYTES)))
-            assert set(ends) == REFUSALS
-            assert most < MEMORY_MIB_MAX
+            errors, peak_mib, gateway = run_loop(push(isolated, PUT, put_request(b"k", b"v" * VALUE_BYTES)))
+            assert set(errors) == REFUSALS
+            assert peak_mib < MEMORY_MIB_MAX
             # Waiting puts may time out and free the budget just before the gateway's put arrives.
             return gateway if gateway[0] not in (0, 504) else None
 
@@ -122,15 +122,15 @@ def test_a_partitioned_member_rejects_requests_before_its_memory_is_full(tmp_pat
         assert (gateway[0], gateway[1]["code"], gateway[1]["message"]) == (500, refusal.code, refusal.text)
 
         large_read = rpc_pb2.RangeRequest(key=b"k" * VALUE_BYTES).SerializeToString()
-        ends, most, _ = run_loop(push(alone, RANGE, large_read))
+        errors, peak_mib, _ = run_loop(push(isolated, RANGE, large_read))
 
-        assert refusal.text in ends
-        assert most < MEMORY_MIB_MAX
+        assert refusal.text in errors
+        assert peak_mib < MEMORY_MIB_MAX
         for pid in others:
             os.kill(pid, signal.SIGCONT)
-        one.until("it serves again", lambda: one.ctl("put", "k", "v", at="m0").strip() == "OK")
-        assert rpc_pb2.RangeResponse.FromString(call(alone.address, RANGE, large_read)).count == 0
-        one.assert_equal()
+        members.until("it serves again", lambda: members.ctl("put", "k", "v", at="m0").strip() == "OK")
+        assert rpc_pb2.RangeResponse.FromString(call(isolated.address, RANGE, large_read)).count == 0
+        members.assert_equal()
 
 
 KEYS = 60_000
@@ -139,14 +139,14 @@ UNAPPLIED = 8000
 
 
 def slow_txn() -> bytes:
-    """It counts all keys a hundred times, which takes etcd a while, and writes, so that it goes through the log."""
+    """A txn that is slow to apply: it counts all keys 100 times. Its put makes it go through the raft log."""
     count = rpc_pb2.RequestOp(request_range=rpc_pb2.RangeRequest(key=b"k", range_end=b"l", count_only=True))
     put = rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"slow", value=b"v"))
     return rpc_pb2.TxnRequest(success=[put, *[count] * 100]).SerializeToString()
 
 
 class Silent(Connection):
-    """How its calls end is of no interest."""
+    """A connection that ignores the results of its calls."""
 
     def on_call_done(self, stream: int, is_ok: bool, started: float, now: float) -> None:
         pass
@@ -156,7 +156,7 @@ class Silent(Connection):
 
 
 async def fall_behind(member: Member) -> tuple[grpc.RpcError, tuple[int, Any]]:
-    """Have it commit more than it can apply; what it says then to a put, and to one by the gateway."""
+    """Make the member commit faster than it applies. Return its errors for a gRPC put and for a gateway put."""
     slow = await connect(member.address, Silent(TXN, member.address))
     quick = [await connect(member.address, Silent(PUT, member.address)) for _ in range(20)]
     for _ in range(SLOW_TXNS):

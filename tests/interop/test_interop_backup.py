@@ -52,9 +52,11 @@ def check(member: Member, count: int, *, has_v3: bool) -> None:
     assert [get_v2(member, f"test{number}") for number in range(count)] == [f"wzxmt{number}" for number in range(count)]
     with connect(member.address) as v3:
         assert v3.range(b"key", range_end=b"kez").count == (count if has_v3 else 0)
-        # It serves, alone, under the name and URLs it was started with.
+        # It is the only member, with the name and URLs that it was started with.
         v3.put(b"after", b"1")
-        assert [(one.name, list(one.clientURLs)) for one in v3.members().members] == [("default", [member.client_url])]
+        assert [(listed.name, list(listed.clientURLs)) for listed in v3.members().members] == [
+            ("default", [member.client_url])
+        ]
 
 
 # Any two of these four are there in each of their mixtures.
@@ -76,10 +78,10 @@ def test_a_backup_made_by_balsad_is_usable(
         fill(member, 15)
         if not with_v3:
             # The log is read beside a member that writes it.
-            our_etcdutl(*_folders(tmp_path), "--with-v3=false")
+            our_etcdutl(*_backup_arguments(tmp_path), "--with-v3=false")
             set_v2(member, "late", "x")
     if with_v3:
-        our_etcdutl(*_folders(tmp_path))
+        our_etcdutl(*_backup_arguments(tmp_path))
     again = tmp_path / "again"
     with start(program(reader), tmp_path / "backup", "--enable-v2", "--force-new-cluster") as member:
         check(member, 15, has_v3=with_v3)
@@ -89,17 +91,17 @@ def test_a_backup_made_by_balsad_is_usable(
 
 
 def test_a_write_acknowledged_just_before_a_kill_is_committed(tmp_path: Path) -> None:
-    """Its log says so at once: --force-new-cluster, which forgets what is not, and a backup lose nothing of it."""
+    """The WAL records the commit at once, so neither a backup nor --force-new-cluster discards the write."""
     with start(balsad(), tmp_path / "data", "--enable-v2") as member:
         fill(member, 3)
         member.kill()
-    our_etcdutl(*_folders(tmp_path))
-    for folder in ("backup", "data"):
-        with start(balsad(), tmp_path / folder, "--enable-v2", "--force-new-cluster") as member:
+    our_etcdutl(*_backup_arguments(tmp_path))
+    for directory in ("backup", "data"):
+        with start(balsad(), tmp_path / directory, "--enable-v2", "--force-new-cluster") as member:
             check(member, 3, has_v3=True)
 
 
-def _folders(tmp_path: Path) -> tuple[str, ...]:
+def _backup_arguments(tmp_path: Path) -> tuple[str, ...]:
     return ("backup", f"--data-dir={tmp_path / 'data'}", f"--backup-dir={tmp_path / 'backup'}")
 
 
@@ -107,7 +109,7 @@ def _folders(tmp_path: Path) -> tuple[str, ...]:
 def test_a_backup_made_by_etcd_is_usable_by_balsad(with_v3: bool, tmp_path: Path) -> None:
     with start(balsad(), tmp_path / "data", "--snapshot-count=10") as member:
         fill(member, 15)
-    etcdutl(*_folders(tmp_path), f"--with-v3={str(with_v3).lower()}")
+    etcdutl(*_backup_arguments(tmp_path), f"--with-v3={str(with_v3).lower()}")
     with start(balsad(), tmp_path / "backup", "--force-new-cluster") as member:
         check(member, 15, has_v3=with_v3)
 
@@ -119,26 +121,26 @@ def test_the_backup_commands_and_cron_script_of_the_guide_work(who: str, tmp_pat
     tool = command()
     with start(balsad(), tmp_path / "data") as member:
         fill(member, 3)
-        words = ("backup", "--data-dir", f"{tmp_path / 'data'}/", "-backup-dir", str(tmp_path / "dir/etcd-1"))
-        assert run_tool(*tool, *words, env={"ETCDCTL_API": "2"}) == ""
+        arguments = ("backup", "--data-dir", f"{tmp_path / 'data'}/", "-backup-dir", str(tmp_path / "dir/etcd-1"))
+        assert run_tool(*tool, *arguments, env={"ETCDCTL_API": "2"}) == ""
     with start(balsad(), tmp_path / "dir/etcd-1", "--force-new-cluster") as member:
         check(member, 3, has_v3=False)
 
 
 def test_backup_failures_are_reported(tmp_path: Path) -> None:
     env = {"ETCDCTL_API": "2"}
-    for words, begins, text in (
+    for arguments, prefix, text in (
         (("--data-dir", str(tmp_path / "none"), "--backup-dir", str(tmp_path / "b")), "Error: ", "no such directory"),
         (("--data-dir", str(tmp_path / "none")), "Error: ", "--backup-dir is required"),
         (("--nonsense",), "Incorrect Usage: ", "flag provided but not defined: -nonsense"),
     ):
-        status, said = finish(*OUR_ETCDCTL, "backup", *words, env=env)
-        assert status == 1 and said.startswith(begins) and text in said, said
-        assert "Traceback" not in said
+        status, output = finish(*OUR_ETCDCTL, "backup", *arguments, env=env)
+        assert status == 1 and output.startswith(prefix) and text in output, output
+        assert "Traceback" not in output
     with start(balsad(), tmp_path / "data") as member:
         fill(member, 1)
-        said = our_etcdutl(*_folders(tmp_path), check=False)
-        assert "timed out waiting to acquire lock on" in said
+        output = our_etcdutl(*_backup_arguments(tmp_path), check=False)
+        assert "timed out waiting to acquire lock on" in output
         assert not (tmp_path / "backup").exists()
-    our_etcdutl(*_folders(tmp_path))
-    assert "to be empty" in our_etcdutl(*_folders(tmp_path), check=False)
+    our_etcdutl(*_backup_arguments(tmp_path))
+    assert "to be empty" in our_etcdutl(*_backup_arguments(tmp_path), check=False)

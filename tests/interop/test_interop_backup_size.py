@@ -31,14 +31,14 @@ def run(*command: str, **environment: str) -> tuple[float, int]:
 
 
 def family(pid: int) -> list[int]:
-    """A process and all below it."""
-    found = [pid]
+    """The PIDs of a process and its descendants."""
+    pids = [pid]
     for children in Path(f"/proc/{pid}/task").glob("*/children"):
         try:
-            found += [one for child in children.read_text().split() for one in family(int(child))]
+            pids += [descendant for child in children.read_text().split() for descendant in family(int(child))]
         except OSError:
             continue  # that thread has ended
-    return found
+    return pids
 
 
 def resident_mib(pid: int) -> int:
@@ -61,12 +61,12 @@ def test_a_million_keys_are_verified_in_bounded_memory(tmp_path: Path) -> None:
     with start(real(), tmp_path / "data", healthy=False) as member:
         member.wait_healthy(300)
         plain_s, _ = run(real_etcdctl(), f"--endpoints={member.client_url}", "snapshot", "save", f"{tmp_path}/plain.db")
-        proven_s, peak = run(
+        verified_s, peak = run(
             *(sys.executable, "-c", BALSADM, "--endpoints", member.client_url),
             *("backup", "run", "--target", f"{tmp_path}/target"),
             BALSAD_STATE_DIR=str(tmp_path / "state"),
             BALSAD_CONFIG=str(tmp_path / "clusters.toml"),
         )
-    print(f"snapshot save {plain_s:.1f} s; backup run, with its proof, {proven_s:.1f} s, {peak} MiB at most")
+    print(f"snapshot save {plain_s:.1f} s; backup run, with its proof, {verified_s:.1f} s, {peak} MiB at most")
     assert len(list((tmp_path / "target").glob("*/proof-*.json"))) == 1
     assert peak < PEAK_MIB

@@ -47,28 +47,28 @@ class Asker:
 
     def ask(self, method: str, request: Any, response: Any) -> tuple[str, str]:
         try:
-            answer = self.v3.call(method, request, response)
+            result = self.v3.call(method, request, response)
         except grpc.RpcError as error:
             return error.code().name, error.details() or ""
-        if answer.HasField("header"):
-            answer.header.cluster_id = answer.header.member_id = answer.header.raft_term = 0
-        return "OK", str(answer)
+        if result.HasField("header"):
+            result.header.cluster_id = result.header.member_id = result.header.raft_term = 0
+        return "OK", str(result)
 
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Asker, Asker]]:
-    """Ours and the real one, which hear the same all the time."""
-    folder = tmp_path_factory.mktemp("pair")
+    """A balsad and an etcd member that always receive the same requests."""
+    directory = tmp_path_factory.mktemp("pair")
     with contextlib.ExitStack() as stack:
         askers = []
         for name, who in (("ours", balsad()), ("theirs", real())):
-            member = stack.enter_context(start(who, folder / name, *QUICK))
+            member = stack.enter_context(start(who, directory / name, *QUICK))
             askers.append(Asker(member, stack.enter_context(connect(member.address))))
         yield askers[0], askers[1]
 
 
 def same(pair: tuple[Asker, Asker], question: Callable[[Asker], Any]) -> Any:
-    """What both answer."""
+    """Assert that both members give the same response, and return it."""
     ours, theirs = (question(asker) for asker in pair)
     assert ours == theirs
     return ours
@@ -86,7 +86,7 @@ GARBAGE = [
 
 @pytest.mark.parametrize("method", ["KV/Range", "KV/Put", "KV/DeleteRange", "KV/Txn", "Lease/LeaseGrant"])
 def test_a_malformed_message_gives_an_internal_error(pair: tuple[Asker, Asker], method: str) -> None:
-    """Code and the words of grpc-go; what its decoder says after the colon is its own."""
+    """The code and message match grpc-go's, except for the decoder's details after the colon."""
     for garbage in GARBAGE:
 
         def question(asker: Asker, garbage: bytes = garbage) -> tuple[str, str]:
@@ -292,7 +292,7 @@ ODD_WATCHES: list[list[rpc.WatchRequest]] = [
 
 @pytest.mark.parametrize("number", range(len(ODD_WATCHES)))
 def test_unusual_watches(pair: tuple[Asker, Asker], number: int) -> None:
-    """All that is answered up to a last watch that marks the end."""
+    """Compares all responses up to the creation of a final sentinel watch."""
     if any(request.HasField("progress_request") for request in ODD_WATCHES[number]):
         need_recent()
 
@@ -301,15 +301,15 @@ def test_unusual_watches(pair: tuple[Asker, Asker], number: int) -> None:
         for request in ODD_WATCHES[number]:
             watch.send(request)
         watch.send(create(b"end", watch_id=1000))
-        answers = []
+        responses = []
         while True:
-            answer = watch.next()
-            answer.header.cluster_id = answer.header.member_id = answer.header.raft_term = 0
-            if answer.watch_id == 1000:
+            response = watch.next()
+            response.header.cluster_id = response.header.member_id = response.header.raft_term = 0
+            if response.watch_id == 1000:
                 break
-            answers.append(str(answer))
+            responses.append(str(response))
         watch.close()
-        return sorted(answers)
+        return sorted(responses)
 
     same(pair, question)
 
@@ -326,7 +326,7 @@ def test_a_malformed_message_ends_a_stream(pair: tuple[Asker, Asker], path: str)
 
 
 def test_unusual_lease_renewals(pair: tuple[Asker, Asker]) -> None:
-    """Leases that are not there are answered with a TTL of 0, in the order asked."""
+    """Unknown leases get a TTL of 0, and responses come in request order."""
     for asker in pair:
         asker.ask("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=70, TTL=1000), rpc.LeaseGrantResponse)
 
@@ -337,7 +337,7 @@ def test_unusual_lease_renewals(pair: tuple[Asker, Asker]) -> None:
             response_deserializer=rpc.LeaseKeepAliveResponse.FromString,
         )
         requests = [rpc.LeaseKeepAliveRequest(ID=lease) for lease in (404, 70, 0, -1, 70)]
-        return [(answer.ID, answer.TTL) for answer in stub(iter(requests), timeout=10)]
+        return [(response.ID, response.TTL) for response in stub(iter(requests), timeout=10)]
 
     assert same(pair, question) == [(404, 0), (70, 1000), (0, 0), (-1, 0), (70, 1000)]
 
@@ -366,10 +366,10 @@ EVERY_KIND: list[tuple[str, Any, Any]] = [
 @pytest.mark.parametrize("kind", [1, 2], ids=["nospace", "corrupt"])
 def test_requests_served_under_an_alarm(tmp_path: Path, kind: int) -> None:
     """Every kind of request under either alarm, and again after it was disarmed; the alarm outlives a restart."""
-    answers: list[list[Any]] = []
+    results: list[list[Any]] = []
     for name, who in (("ours", balsad()), ("theirs", real(recent=kind == 1))):
-        seen: list[Any] = []
-        answers.append(seen)
+        responses: list[Any] = []
+        results.append(responses)
         like = None
         for _life in range(2):
             with start(who, tmp_path / name, like=like) as member, connect(member.address) as client:
@@ -379,19 +379,19 @@ def test_requests_served_under_an_alarm(tmp_path: Path, kind: int) -> None:
                     client.put(b"b", b"1")
                     client.lease_grant(3, 500)
                     client.alarm(rpc.AlarmRequest(action=1, memberID=7, alarm=kind))  # type: ignore[arg-type]
-                seen += [asker.ask(*request) for request in EVERY_KIND]
-                seen.append(asker.ask("Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse))
-                seen.append(list(client.status().errors))
-                seen.append(member.get("/health"))
+                responses += [asker.ask(*request) for request in EVERY_KIND]
+                responses.append(asker.ask("Maintenance/Alarm", rpc.AlarmRequest(), rpc.AlarmResponse))
+                responses.append(list(client.status().errors))
+                responses.append(member.get("/health"))
                 if like is not None:
                     off = rpc.AlarmRequest(action=2, memberID=7, alarm=kind)  # type: ignore[arg-type]
-                    seen.append(asker.ask("Maintenance/Alarm", off, rpc.AlarmResponse))
-                    seen += [asker.ask(*request) for request in EVERY_KIND]
-                    seen.append(member.get("/health"))
+                    responses.append(asker.ask("Maintenance/Alarm", off, rpc.AlarmResponse))
+                    responses += [asker.ask(*request) for request in EVERY_KIND]
+                    responses.append(member.get("/health"))
                 like = member
 
-    assert answers[0] == answers[1]
-    assert "database space exceeded" in str(answers[0]) or "corrupt cluster" in str(answers[0])
+    assert results[0] == results[1]
+    assert "database space exceeded" in str(results[0]) or "corrupt cluster" in str(results[0])
 
 
 # Space
@@ -479,26 +479,26 @@ def last_words(lines: list[dict[str, Any]]) -> str:
 
 @pytest.fixture
 def listening() -> Iterator[int]:
-    """A port where somebody listens."""
-    with socket.socket() as somebody:
-        somebody.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        somebody.bind(("127.0.0.1", 0))
-        somebody.listen()
-        yield somebody.getsockname()[1]
+    """A port that is in use."""
+    with socket.socket() as listener:
+        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        listener.bind(("127.0.0.1", 0))
+        listener.listen()
+        yield listener.getsockname()[1]
 
 
 @pytest.mark.parametrize("flag", ["client", "peer"])
 def test_a_port_in_use(tmp_path: Path, listening: int, flag: str) -> None:
     """The error is reported before anything is written."""
     url = f"--listen-{flag}-urls=http://127.0.0.1:{listening}"
-    words = []
+    messages = []
     for name, who in (("ours", balsad()), ("theirs", real())):
         code, lines = try_to_start(who, tmp_path / name, url)
         assert code == 1
         assert not (tmp_path / name).exists()
-        words.append(last_words(lines))
+        messages.append(last_words(lines))
 
-    assert words[0] == words[1] == f"listen tcp 127.0.0.1:{listening}: bind: address already in use"
+    assert messages[0] == messages[1] == f"listen tcp 127.0.0.1:{listening}: bind: address already in use"
 
 
 @pytest.mark.parametrize("holder", ["balsad", "real"])

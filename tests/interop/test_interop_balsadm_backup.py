@@ -39,10 +39,10 @@ def places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def ask(*args: object) -> Any:
-    """A command that must work; its JSON."""
-    answer = balsadm("-w", "json", *args)
-    assert answer.code == 0, answer.error + answer.out
-    return answer.json["result"]
+    """Run a command that must succeed, and return its JSON result."""
+    result = balsadm("-w", "json", *args)
+    assert result.code == 0, result.error + result.out
+    return result.json["result"]
 
 
 @pytest.mark.real
@@ -55,10 +55,10 @@ def test_a_backup_of_each_release_is_verified_and_restores(release: str, tmp_pat
         member.etcdctl("del", "/registry/pods/3")
         member.etcdctl("compact", "9")
         ask("cluster", "add", "prod", "--endpoints", member.client_url)
-        made = ask("backup", "run")
-        assert (made["proven"], made["keys"], made["stores"]) == (True, 19, ["v3"])
-        drilled = ask("backup", "verify", "--read-all")
-        assert drilled["keys"] == 19
+        backup = ask("backup", "run")
+        assert (backup["proven"], backup["keys"], backup["stores"]) == (True, 19, ["v3"])
+        verified = ask("backup", "verify", "--read-all")
+        assert verified["keys"] == 19
     ask("restore", "latest", "--to-dir", tmp_path / "restored", "--members", f"default={member.peer_url}")
     with start(server, tmp_path / "restored", like=member) as restored:
         assert restored.etcdctl("get", "/registry/pods/7", "--print-value-only") == "value 7\n"
@@ -69,11 +69,11 @@ def test_a_backup_of_each_release_is_verified_and_restores(release: str, tmp_pat
 def test_omitted_v2_keys_are_reported(tmp_path: Path) -> None:
     with start(program("3.5"), tmp_path / "data", "--enable-v2") as member:
         assert fetch(f"{member.client_url}/v2/keys/old", "PUT", b"value=1")[0] == 201
-        answer = balsadm("-w", "json", "--endpoints", member.client_url, "backup", "run")
+        result = balsadm("-w", "json", "--endpoints", member.client_url, "backup", "run")
 
-    assert answer.code == 0
-    assert (answer.json["result"]["stores"], answer.json["result"]["left_out"]) == (["v3"], ["v2"])
-    assert "v2-keys" in [finding["id"] for finding in answer.json["findings"]]
+    assert result.code == 0
+    assert (result.json["result"]["stores"], result.json["result"]["left_out"]) == (["v3"], ["v2"])
+    assert "v2-keys" in [finding["id"] for finding in result.json["findings"]]
 
 
 SERVE = """
@@ -136,15 +136,15 @@ def test_the_printed_scripts_restore_a_whole_cluster(release: str, tmp_path: Pat
         ask("restore", "latest", "--print", tmp_path / "hosts")
         for step in ("stop", "start"):
             for name in trio.names:
-                status, said = finish("sh", str(tmp_path / "hosts" / f"{name}.sh"), step)
-                assert status == 0, said
+                status, output = finish("sh", str(tmp_path / "hosts" / f"{name}.sh"), step)
+                assert status == 0, output
         trio.wait()
 
         state = ask("--endpoints", trio.endpoints[1], "status")
         assert state["revision"] >= revision + 1_000_000_000
-        assert [member["name"] for member in sorted(state["members"], key=lambda one: one["name"])] == trio.names
+        assert [member["name"] for member in sorted(state["members"], key=lambda listed: listed["name"])] == trio.names
         assert len(list((tmp_path / "m1").glob("member.*"))) == 1, "the old data is kept"
-        # Another cluster answers at the noted addresses: nothing is put into it before somebody says that it is right.
+        # The endpoints now serve another cluster ID: restoring is refused until the cluster file records it.
         refused = balsadm("-w", "json", "restore", "latest", "--prefix", "", "--yes")
         assert (refused.code, refused.json["findings"][0]["id"]) == (3, "other-cluster")
         facts = refused.json["findings"][0]["facts"]
@@ -191,8 +191,8 @@ def test_a_full_disk_gives_one_error_and_leaves_no_backup(tmp_path: Path) -> Non
 
 def test_unreachable_and_refusing_members_are_reported(tmp_path: Path) -> None:
     port = HeldPort()
-    answer = balsadm("--endpoints", f"http://127.0.0.1:{port.number}", "backup", "run")
+    result = balsadm("--endpoints", f"http://127.0.0.1:{port.number}", "backup", "run")
 
-    assert answer.code == 1
-    assert f"Cannot connect to http://127.0.0.1:{port.number}: connection refused" in answer.error
+    assert result.code == 1
+    assert f"Cannot connect to http://127.0.0.1:{port.number}: connection refused" in result.error
     assert not list(tmp_path.glob("state/backups/*/2*"))

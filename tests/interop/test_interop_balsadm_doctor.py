@@ -34,10 +34,10 @@ def machine(folder: Path) -> Path:
 
 
 def found(root: Path, *ids: str) -> dict[str, dict[str, str]]:
-    """Findings by id; who they are about, too."""
-    answer = balsadm("doctor", *ids, f"--root={root}", "-w=json")
-    whole = answer.json
-    assert answer.code == int(bool(whole["findings"])), answer.error
+    """Run `doctor` and return its findings by ID."""
+    result = balsadm("doctor", *ids, f"--root={root}", "-w=json")
+    whole = result.json
+    assert result.code == int(bool(whole["findings"])), result.error
     assert all(finding["remedy"] for finding in whole["findings"]), whole["findings"]
     return {finding["id"]: finding for finding in whole["findings"]}
 
@@ -90,8 +90,11 @@ def test_an_endpoint_of_another_cluster_is_reported(tmp_path: Path, monkeypatch:
     root = machine(tmp_path)
     for name in ("a", "b"):
         (tmp_path / name).mkdir()
-    with operated(tmp_path / "a", "balsad", monkeypatch) as one, operated(tmp_path / "b", "balsad", monkeypatch) as two:
-        urls = [one[0].client_url, two[0].client_url]
+    with (
+        operated(tmp_path / "a", "balsad", monkeypatch) as first,
+        operated(tmp_path / "b", "balsad", monkeypatch) as second,
+    ):
+        urls = [first[0].client_url, second[0].client_url]
         config = tmp_path / "both.toml"
         config.write_text(f"[clusters.prod]\nendpoints = {json.dumps(urls)}\n")
         monkeypatch.setenv("BALSAD_CONFIG", str(config))
@@ -123,7 +126,7 @@ def test_certificate_problems_are_found_and_their_remedies_fix_them(
         (tmp_path / name).write_bytes(data)
 
     def ask(name: str, *wanted: str) -> dict[str, dict[str, str]]:
-        """What is found at a member with this certificate, once it serves."""
+        """The findings for a member with this certificate, once it is serving."""
         ports = Ports()
         url = f"https://127.0.0.1:{ports.client_port.number}"
         flags = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
@@ -133,11 +136,11 @@ def test_certificate_problems_are_found_and_their_remedies_fix_them(
 
             def complete_findings() -> Any:
                 checks = ("cert-expiry", "cert-names")
-                answer = balsadm(
+                result = balsadm(
                     f"--endpoints={url}", f"--cacert={tmp_path}/ca.pem", "doctor", *checks, f"--root={root}", "-w=json"
                 )
-                findings = {one["id"]: one for one in answer.json["findings"]}
-                is_complete = findings.keys() == set(wanted) and not answer.json["result"]["unread"]
+                findings = {finding["id"]: finding for finding in result.json["findings"]}
+                is_complete = findings.keys() == set(wanted) and not result.json["result"]["unread"]
                 return [findings] if is_complete else None
 
             return wait_until(complete_findings, member.logs, interval_s=0.2)[0]
@@ -173,12 +176,12 @@ def test_the_local_machine_and_a_learner_are_checked(tmp_path: Path, monkeypatch
         members.add("m3", balsad(), learner=True)
 
         learner = wait_found(root, "learner-stuck")
-        seen = found(root)
+        findings = found(root)
 
-        assert seen.keys() == {"learner-stuck", "name-mismatch", "url-scheme", "stale-dirs"}
+        assert findings.keys() == {"learner-stuck", "name-mismatch", "url-scheme", "stale-dirs"}
         assert learner["remedy"].endswith(f" etcdctl member promote {members.id_of('m3')}")
-        assert f"m2={other.peer_url}" in seen["name-mismatch"]["remedy"]
-        assert seen["stale-dirs"]["remedy"] == f"rm -r {root}/data/etcd.20200101-0000"
+        assert f"m2={other.peer_url}" in findings["name-mismatch"]["remedy"]
+        assert findings["stale-dirs"]["remedy"] == f"rm -r {root}/data/etcd.20200101-0000"
 
         # The shell into which the command is pasted may point at another cluster.
         other_cluster = HeldPort()
@@ -251,10 +254,10 @@ def test_clock_skew_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
 
 
 def odd_clocks(root: Path) -> list[str]:
-    """Who has a wrong one, once all members answer."""
-    answer = balsadm("doctor", "clock-differs", "member-down", f"--root={root}", "-w=json").json
-    assert not answer["result"]["unread"], answer
-    return [finding["about"] for finding in answer["findings"]]
+    """The subjects of the clock and member-down findings. Asserts that no check was skipped."""
+    report = balsadm("doctor", "clock-differs", "member-down", f"--root={root}", "-w=json").json
+    assert not report["result"]["unread"], report
+    return [finding["about"] for finding in report["findings"]]
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -29,9 +29,9 @@ def places(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def ask(*args: object) -> Any:
-    answer = balsadm("-w", "json", *args)
-    assert answer.code == 0, answer.error + answer.out
-    return answer.json["result"]
+    result = balsadm("-w", "json", *args)
+    assert result.code == 0, result.error + result.out
+    return result.json["result"]
 
 
 def wait_for(what: Any, about: str) -> Any:
@@ -54,7 +54,7 @@ def follower(log: Path) -> Iterator[subprocess.Popen[bytes]]:
 def reach() -> int:
     """The newest revision that can be restored."""
     changes = ask("backup", "list").get("changes", [])
-    return max((one["last"] for one in changes), default=0)
+    return max((span["last"] for span in changes), default=0)
 
 
 @pytest.mark.slow
@@ -75,8 +75,11 @@ def test_every_version_of_a_key_is_archived_and_restorable(tmp_path: Path) -> No
         etcd.call(lambda client: client.kv.compact(last))
 
         versions = ask("history", "app/a")["versions"]
-        assert [(one["revision"], one["deleted"]) for one in versions[:2]] == [(deleted, True), (deleted - 1, False)]
-        assert all("time" in one for one in versions[:2])
+        assert [(version["revision"], version["deleted"]) for version in versions[:2]] == [
+            (deleted, True),
+            (deleted - 1, False),
+        ]
+        assert all("time" in version for version in versions[:2])
         assert ask("get", "app/a", "--at", deleted - 1)["value"] == "two"
         assert ask("rollback", "app/a", "--to", deleted - 1, "--yes")["missing"] == 1
 
@@ -99,8 +102,8 @@ def test_every_version_of_a_key_is_archived_and_restorable(tmp_path: Path) -> No
         (segment,) = (tmp_path / "target" / "changes").rglob("*-*-*Z")
         data = segment.read_bytes()
         segment.write_bytes(data[:-5])
-        found = balsadm("backup", "verify")
-        assert found.code == 1 and segment.name in found.out
+        verified = balsadm("backup", "verify")
+        assert verified.code == 1 and segment.name in verified.out
         segment.unlink()
-        found = balsadm("backup", "verify", "--changes")
-        assert found.code == 0 and "has no change segments" in found.out
+        verified = balsadm("backup", "verify", "--changes")
+        assert verified.code == 0 and "has no change segments" in verified.out

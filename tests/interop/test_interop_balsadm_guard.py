@@ -67,7 +67,7 @@ def append(path, text):
 
 
 def states(hook, id):
-    return [state for found, _, state in hook.events() if found == id]
+    return [state for event_id, _, state in hook.events() if event_id == id]
 
 
 def test_a_reload_adds_channels_and_an_invalid_file_is_one_alert_over_a_restart(config, hook, tmp_path):

@@ -83,7 +83,9 @@ def test_a_fresh_environment_gets_all_dependencies(wheel: Path, tmp_path: Path) 
     pip(python, "wheel", "--no-deps", "-w", tmp_path, ROOT, BALSAD_COMPILE="0")
     pip(python, "install", "--find-links", tmp_path, wheel)
 
-    said = subprocess.run([python, "-c", "import obstore, pyrage, zstandard, asyncssh"], capture_output=True, text=True)
-    assert said.returncode == 0, said.stderr
+    imported = subprocess.run(
+        [python, "-c", "import obstore, pyrage, zstandard, asyncssh"], capture_output=True, text=True
+    )
+    assert imported.returncode == 0, imported.stderr
     done = subprocess.run([python.with_name("balsadm"), "help"], env=clean_environment(), capture_output=True)
     assert done.returncode == 0, done.stderr

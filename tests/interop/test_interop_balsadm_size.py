@@ -76,8 +76,8 @@ class Commands:
                 sampler.join()
                 process.kill()
         self.peaks_mib[name] = peak_mib
-        figures = {"seconds": time.monotonic() - began, "cpu_s": cpu_s, "peak_anon_mib": peak_mib}
-        print(json.dumps({"command": name} | {key: round(value) for key, value in figures.items()}), flush=True)
+        measurements = {"seconds": time.monotonic() - began, "cpu_s": cpu_s, "peak_anon_mib": peak_mib}
+        print(json.dumps({"command": name} | {key: round(value) for key, value in measurements.items()}), flush=True)
 
     def run(self, name: str, *arguments: str) -> str:
         """The standard output of a command that must succeed."""
@@ -91,7 +91,7 @@ class Commands:
 
 def stored_revision(target: Path) -> int:
     """The last revision that the archiver has stored."""
-    return max(one.reached for one in load_catalog(Archive(DirectoryTarget(str(target)))).timelines)
+    return max(timeline.reached for timeline in load_catalog(Archive(DirectoryTarget(str(target)))).timelines)
 
 
 def test_backups_are_taken_read_and_restored(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

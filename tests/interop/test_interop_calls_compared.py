@@ -59,25 +59,25 @@ def scalar(dice: random.Random, field: Any) -> Any:
 
 
 def requests(seed: int) -> list[tuple[str, Any]]:
-    dice = random.Random(seed)
-    found = []
+    rng = random.Random(seed)
+    calls = []
     for _ in range(CALLS):
-        method = dice.choice(METHODS)
+        method = rng.choice(METHODS)
         service, name = method.split("/")
-        request = filled(dice, rpc.DESCRIPTOR.services_by_name[service].methods_by_name[name].input_type)
+        request = filled(rng, rpc.DESCRIPTOR.services_by_name[service].methods_by_name[name].input_type)
         if isinstance(request, rpc.CompactionRequest) and request.revision == 0:
-            request.revision = 1  # of revision 0 etcd keeps a hash that it then takes for the newest
-        found.append((method, request))
+            request.revision = 1  # etcd would cache a hash for revision 0 and return it as the latest
+        calls.append((method, request))
         if isinstance(request, rpc.AlarmRequest) and request.action == rpc.AlarmRequest.ACTIVATE:
-            # Or nearly all calls from here on would be refused for it.
+            # Otherwise the alarm would make nearly all later calls fail.
             off: Any = rpc.AlarmRequest.DEACTIVATE
-            found += [found[0], (method, rpc.AlarmRequest(action=off, memberID=request.memberID, alarm=request.alarm))]
-    return found
+            calls += [calls[0], (method, rpc.AlarmRequest(action=off, memberID=request.memberID, alarm=request.alarm))]
+    return calls
 
 
 def told(calls: AuthCalls, method: str, request: Any) -> str:
-    answer = calls.outcome(method, request)
-    text = OWN.sub(r"\1: OWN", str(answer))
+    response = calls.outcome(method, request)
+    text = OWN.sub(r"\1: OWN", str(response))
     text = re.sub(r"\b\d{16,20}\b|127.0.0.1:\d+", "ID", text)
     in_any_order = method in ("Lease/LeaseLeases", "Maintenance/Status", "Maintenance/Alarm", "Auth/UserList")
     return "\n".join(sorted(text.splitlines())) if in_any_order else text
@@ -93,8 +93,8 @@ def test_seeded_calls_get_the_same_responses_as_from_etcd(line: str, tmp_path: P
     ):
         different = []
         for method, request in requests(seed=int(line[-1])):
-            found, wanted = told(our_calls, method, request), told(their_calls, method, request)
-            if found != wanted:
-                different.append(f"{method} {request}:\n  ours   {found}\n  theirs {wanted}")
+            actual, expected = told(our_calls, method, request), told(their_calls, method, request)
+            if actual != expected:
+                different.append(f"{method} {request}:\n  ours   {actual}\n  theirs {expected}")
 
     assert not different, "\n".join(different)

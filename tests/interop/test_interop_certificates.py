@@ -33,11 +33,11 @@ def is_served(port: int, chain: str, key: str) -> bool:
 
 
 def served(who: str, folder: Path, *more: str) -> dict[str, bool]:
-    """Of each kind, whether a member that trusts them all takes a client with it."""
+    """For each kind of certificate, whether a member that trusts all their CAs accepts a client with it."""
     program = balsad() if who == "balsad" else Program(f"etcd {who}", (judge(who),))
     files = {name: make().write(folder / name) for name, make in KINDS.items()}
     trust = folder / "trust.pem"
-    trust.write_bytes(b"".join([Path(each[2]).read_bytes() for each in files.values()]))
+    trust.write_bytes(b"".join([Path(paths[2]).read_bytes() for paths in files.values()]))
     chain, key, _ = files["ordinary"]
     port = HeldPort()
     url = f"https://{ADDRESS}:{port.number}"
@@ -46,7 +46,7 @@ def served(who: str, folder: Path, *more: str) -> dict[str, bool]:
 
     with start(program, folder / "data", *flags, *more, healthy=False) as member:
         wait_until(lambda: is_served(port.number, chain, key), member.logs, interval_s=0.1)
-        taken = {name: is_served(port.number, each[0], each[1]) for name, each in files.items()}
+        taken = {name: is_served(port.number, paths[0], paths[1]) for name, paths in files.items()}
 
     port.release()
     return taken

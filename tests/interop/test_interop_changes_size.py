@@ -69,6 +69,6 @@ def test_a_million_changes_are_restored_in_a_minute(tmp_path: Path, monkeypatch:
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     used = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
     print(f"{used:.1f} s of CPU time, {time.monotonic() - begin:.1f} s in all, {after.ru_maxrss >> 10} MiB")
-    found = balsadm("-w", "json", "ls", "--limit", "1", "--at", f"file:{tmp_path / 'data'}").json["result"]
-    assert (found["revision"], found["count"]) == (last, 50_000)
+    listing = balsadm("-w", "json", "ls", "--limit", "1", "--at", f"file:{tmp_path / 'data'}").json["result"]
+    assert (listing["revision"], listing["count"]) == (last, 50_000)
     assert used < 60

@@ -76,18 +76,18 @@ def test_keys(run: Callable[[Main], None]) -> None:
         assert again.prev_kv is not None
         assert again.prev_kv.value == b"1"
         await kv.put("a/b", "2", timeout=TIMEOUT)
-        assert [one.key for one in (await kv.get("a", prefix=True)).kvs] == [b"a", b"a/b"]
+        assert [item.key for item in (await kv.get("a", prefix=True)).kvs] == [b"a", b"a/b"]
         assert (await kv.get("a", revision=first.header.revision)).kvs[0].value == b"1"
         assert (await kv.get("a", prefix=True, count_only=True)).count == 2
-        assert [one.value for one in (await kv.get("a", prefix=True, keys_only=True)).kvs] == [b"", b""]
+        assert [item.value for item in (await kv.get("a", prefix=True, keys_only=True)).kvs] == [b"", b""]
         order = await kv.get("a", prefix=True, sort_target=m.RangeRequest.KEY, sort_order=m.RangeRequest.DESCEND)
-        assert [one.key for one in order.kvs] == [b"a/b", b"a"]
+        assert [item.key for item in order.kvs] == [b"a/b", b"a"]
         limited = await kv.get("", from_key=True, limit=1)
         assert (limited.more, limited.count) == (True, 2)
         with pytest.raises(FutureRevError):
             await kv.get("a", revision=1 << 40)
         deleted = await kv.delete("a", prefix=True, prev_kv=True)
-        assert (deleted.deleted, [one.key for one in deleted.prev_kvs]) == (2, [b"a", b"a/b"])
+        assert (deleted.deleted, [item.key for item in deleted.prev_kvs]) == (2, [b"a", b"a/b"])
         await kv.compact(deleted.header.revision, physical=True)
         with pytest.raises(CompactedError):
             await kv.get("a", revision=first.header.revision)
@@ -129,7 +129,7 @@ def test_watches(run: Callable[[Main], None]) -> None:
         assert (await anext(watcher)).events[0].type == m.Event.DELETE
         assert (await anext(quiet)).events[0].type == m.Event.DELETE
         watcher.cancel()
-        assert [one async for one in watcher] == []
+        assert [remaining async for remaining in watcher] == []
 
     run(main)
 
@@ -166,7 +166,7 @@ def test_leases(run: Callable[[Main], None]) -> None:
         await client.kv.put("leased", "", lease=lease.ID)
         left = await client.lease.time_to_live(lease.ID, keys=True)
         assert (left.grantedTTL, list(left.keys)) == (60, [b"leased"])
-        assert lease.ID in [one.ID for one in (await client.lease.list()).leases]
+        assert lease.ID in [listed.ID for listed in (await client.lease.list()).leases]
         assert (await client.lease.keep_alive_once(lease.ID)).TTL == 60
         kept = client.lease.keep_alive(lease.ID)
         assert (await anext(kept)).TTL == 60
@@ -284,13 +284,13 @@ def test_users_and_their_tokens(name: str, runner: Any, tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", programs())
 @pytest.mark.parametrize("runner", [on_small_loop, on_asyncio])
 def test_certificates(name: str, runner: Any, tmp_path: Path) -> None:
-    authority = Authority(tmp_path)
-    certificate, key = authority.issue("server")
-    client_certificate, client_key = authority.issue("client")
+    ca = Authority(tmp_path)
+    certificate, key = ca.issue("server")
+    client_certificate, client_key = ca.issue("client")
     other = tmp_path / "other"
     other.mkdir()
     other_ca = Authority(other).file
-    flags = [f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={authority.file}"]
+    flags = [f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={ca.file}"]
     flags.append("--client-cert-auth")
 
     async def main(client: Client) -> None:
@@ -307,9 +307,9 @@ def test_certificates(name: str, runner: Any, tmp_path: Path) -> None:
     url = plain.client_url.replace("http:", "https:")
     flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
     with start(program(name), tmp_path / "data2", *flags, like=plain, healthy=False):
-        good = client_context(cacert=authority.file, cert=client_certificate, key=client_key)
+        good = client_context(cacert=ca.file, cert=client_certificate, key=client_key)
         runner([url], main, tls=good)
         runner([plain.address], main, tls=good)
-        runner([url], refused, tls=client_context(cacert=authority.file))
+        runner([url], refused, tls=client_context(cacert=ca.file))
         runner([url], refused, tls=client_context(cacert=other_ca, cert=client_certificate, key=client_key))
         runner([plain.address], refused)

@@ -28,9 +28,13 @@ def examples() -> list[str]:
 
 def test_the_examples_work(capsys: pytest.CaptureFixture[str]) -> None:
     everyday, first, *others = examples()
-    with_client = [one for one in others if "balsad.client.sync" not in one and "tls" not in one and "etcd3" not in one]
-    (moved,) = (one for one in others if "etcd3" in one)
-    (blocking,) = (one for one in others if "balsad.client.sync" in one)
+    with_client = [
+        snippet
+        for snippet in others
+        if "balsad.client.sync" not in snippet and "tls" not in snippet and "etcd3" not in snippet
+    ]
+    (moved,) = (snippet for snippet in others if "etcd3" in snippet)
+    (blocking,) = (snippet for snippet in others if "balsad.client.sync" in snippet)
 
     async def scenario(url: str) -> None:
         async with Client([url], timeout=30) as client:
@@ -61,12 +65,12 @@ def test_the_examples_work(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_the_example_of_tls_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    authority = Authority(tmp_path)
-    certificate, key = authority.issue("server")
-    mine = authority.issue("client")
-    for path, name in zip((authority.file, *mine), ("ca.crt", "client.crt", "client.key"), strict=True):
+    ca = Authority(tmp_path)
+    certificate, key = ca.issue("server")
+    mine = ca.issue("client")
+    for path, name in zip((ca.file, *mine), ("ca.crt", "client.crt", "client.key"), strict=True):
         (tmp_path / name).write_bytes(Path(path).read_bytes())
-    (example,) = (one for one in examples() if "tls" in one)
+    (example,) = (snippet for snippet in examples() if "tls" in snippet)
 
     async def scenario(url: str) -> bytes:
         names: dict[str, object] = {}
@@ -81,7 +85,7 @@ def test_the_example_of_tls_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     with start(balsad(), tmp_path / "first", healthy=False) as plain:
         plain.kill()
     url = plain.client_url.replace("http:", "https:")
-    flags = [f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={authority.file}"]
+    flags = [f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={ca.file}"]
     flags += ["--client-cert-auth", f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
     with start(balsad(), tmp_path / "data", *flags, like=plain, healthy=False):
         assert asyncio.run(scenario(url)) == b"v"
@@ -96,14 +100,14 @@ def test_help_describes_every_part_of_the_api(kind: type) -> None:
     undocumented = [
         f"{part}.{name}"
         for part in PARTS
-        for name, method in inspect.getmembers(_part(kind, part))
+        for name, method in inspect.getmembers(_service_class(kind, part))
         if not name.startswith("_") and callable(method) and not inspect.getdoc(method)
     ]
     assert undocumented == []
 
 
-def _part(kind: type, name: str) -> type:
+def _service_class(kind: type, name: str) -> type:
     """The class of `client.NAME`."""
-    found = getattr(kind, name).func.__annotations__["return"]
-    module = sync if kind is sync.Client else __import__(f"balsad.client.{name}", fromlist=[found])
-    return getattr(module, found)
+    class_name = getattr(kind, name).func.__annotations__["return"]
+    module = sync if kind is sync.Client else __import__(f"balsad.client.{name}", fromlist=[class_name])
+    return getattr(module, class_name)

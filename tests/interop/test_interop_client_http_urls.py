@@ -35,16 +35,16 @@ def test_http_and_grpc_are_served_on_separate_urls(tmp_path: Path) -> None:
         code, printed = finish(real_etcdctl(), f"--endpoints={grpc_url}", "put", "k", "v")
         assert (code, printed) == (0, "OK\n")
 
-        status, answer, _ = member.http("POST", "/v3/kv/range", RANGE)
-        assert (status, answer["kvs"][0]["value"]) == (200, base64.b64encode(b"v").decode())
+        status, body, _ = member.http("POST", "/v3/kv/range", RANGE)
+        assert (status, body["kvs"][0]["value"]) == (200, base64.b64encode(b"v").decode())
         assert fetch(f"{url}/version")[0] == 200
         assert b"etcd_server_has_leader 1" in fetch(f"{url}/metrics")[1]
         assert fetch(f"{url}/v2/keys/a", "PUT", b"value=1")[0] == 201
 
-        # Whoever speaks HTTP/2 to a port of pages is hung up on, as cmux does.
+        # The HTTP-only port closes HTTP/2 connections, as cmux does.
         with socket.create_connection(("127.0.0.1", port.number), timeout=10) as client:
             client.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0")
-            assert _hung_up(client)
+            assert _is_closed(client)
         v3 = V3(f"127.0.0.1:{port.number}")
         with pytest.raises(grpc.RpcError) as refused:
             v3.call("KV/Range", rpc.RangeRequest(key=b"k"), rpc.RangeResponse)
@@ -65,11 +65,11 @@ def test_an_http_only_tls_port_gives_grpc_an_http_response(tmp_path: Path) -> No
         f"--listen-client-http-urls=https://127.0.0.1:{port.number}",
     )
     with start(balsad(), data, *flags, healthy=False) as member:
-        _until_serving(member, '"traffic":"http"')
+        _wait_for_log(member, '"traffic":"http"')
         trusted = data / "fixtures/client/cert.pem"
         context = ssl.create_default_context(cafile=trusted)
-        assert b'"health":"true"' in _page(port.number, context)
-        assert _page(probe.number, context) == b""
+        assert b'"health":"true"' in _fetch_health(port.number, context)
+        assert _fetch_health(probe.number, context) == b""
         ctl = (real_etcdctl(), f"--cacert={trusted}", "put", "k", "v")
         assert finish(*ctl, f"--endpoints={client_url}") == (0, "OK\n")
         code, printed = finish(*ctl, f"--endpoints=https://127.0.0.1:{port.number}")
@@ -92,19 +92,19 @@ def test_a_url_cannot_be_both_a_client_url_and_an_http_url(scheme: str, tmp_path
         assert expected in member.logs()
 
 
-def _hung_up(client: socket.socket) -> bool:
+def _is_closed(client: socket.socket) -> bool:
     try:
         return client.recv(1) == b""
     except ConnectionResetError:
         return True
 
 
-def _until_serving(member: Member, words: str) -> None:
-    wait_until(lambda: words in member.logs(400), member.logs, process=member.process)
+def _wait_for_log(member: Member, text: str) -> None:
+    wait_until(lambda: text in member.logs(400), member.logs, process=member.process)
 
 
-def _page(port: int, context: ssl.SSLContext) -> bytes:
-    """What GET /health gives over HTTP/1.1 and TLS; nothing when the server hangs up."""
+def _fetch_health(port: int, context: ssl.SSLContext) -> bytes:
+    """The raw response to GET /health over HTTP/1.1 and TLS; empty if the server closes the connection."""
     with (
         socket.create_connection(("127.0.0.1", port), timeout=10) as plain,
         context.wrap_socket(plain, server_hostname="127.0.0.1") as client,

@@ -20,12 +20,12 @@ pytestmark = pytest.mark.slow
 
 
 def test_unlock_through_a_gateway_does_not_use_its_certificate(tmp_path: Path) -> None:
-    authority = Authority(tmp_path)
-    cert, key = authority.issue("server")
-    flags = (f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={authority.file}", "--client-cert-auth")
+    ca = Authority(tmp_path)
+    cert, key = ca.issue("server")
+    flags = (f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={ca.file}", "--client-cert-auth")
     with (
         start(balsad(), tmp_path / "data", "--bcrypt-cost=4", *flags) as member,
-        grpc.secure_channel(member.address, authority.credentials("root"), [("grpc.enable_http_proxy", 0)]) as channel,
+        grpc.secure_channel(member.address, ca.credentials("root"), [("grpc.enable_http_proxy", 0)]) as channel,
     ):
         with connect(member.address) as v3:
             v3.put(b"lock", b"")
@@ -47,8 +47,8 @@ def test_large_gateway_requests_are_served_or_rejected_and_counted(tmp_path: Pat
     txn = {"success": [{"request_put": {"key": key, "value": value}} for key in keys]}
     with start(balsad(), tmp_path / "data") as member:
         assert member.http("POST", "/v3/kv/txn", json.dumps(txn).encode())[0] == 200
-        found = member.http("POST", "/v3/kv/range", b'{"key":"AA==","range_end":"AA=="}')[1]
-        assert [(kv["key"], kv["value"]) for kv in found["kvs"]] == [(key, value) for key in keys]
+        response = member.http("POST", "/v3/kv/range", b'{"key":"AA==","range_end":"AA=="}')[1]
+        assert [(kv["key"], kv["value"]) for kv in response["kvs"]] == [(key, value) for key in keys]
 
         assert member.http("POST", "/v3/kv/txn", b'{"success":[%b{}]}' % (b"{}," * 200_000))[0] == 429
         assert member.http("POST", "/v2/members", bytes(200_000))[0] == 413

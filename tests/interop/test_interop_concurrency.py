@@ -35,8 +35,8 @@ KINDS: dict[str, tuple[Any, Any]] = {
 
 @pytest.fixture(params=subjects())
 def member(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Member]:
-    with start(program(request.param), tmp_path / "data") as one:
-        yield one
+    with start(program(request.param), tmp_path / "data") as member:
+        yield member
 
 
 @pytest.fixture
@@ -72,21 +72,21 @@ def test_a_lock_passes_to_the_next_waiter(v3: V3) -> None:
         time.sleep(0.3)
         assert not second.done()
         assert call(v3, "Unlock", key=first.key).header.revision == 4
-        answer = second.result(120)
-    assert (answer.key, answer.header.revision) == (b"l/22", 4)
+        response = second.result(120)
+    assert (response.key, response.header.revision) == (b"l/22", 4)
 
 
 def test_a_cancelled_waiter_leaves_no_key(member: Member, v3: V3) -> None:
     v3.lease_grant(0x11, 100)
     v3.lease_grant(0x22, 100)
     call(v3, "Lock", name=b"l", lease=0x11)
-    code, words = refusal(lambda: call(v3, "Lock", timeout=0.5, name=b"l", lease=0x22))
-    # The caller's clock, in its own words, or the member's, which ends the call with UNKNOWN; today's etcd may also
+    code, details = refusal(lambda: call(v3, "Lock", timeout=0.5, name=b"l", lease=0x22))
+    # The deadline expires at the client, or at the member, which ends the call with UNKNOWN. Recent etcd may also
     # reset the stream.
     if code != grpc.StatusCode.DEADLINE_EXCEEDED and (
         member.program.name == "balsad" or code != grpc.StatusCode.CANCELLED
     ):
-        assert (code, words) == (grpc.StatusCode.UNKNOWN, "context deadline exceeded")
+        assert (code, details) == (grpc.StatusCode.UNKNOWN, "context deadline exceeded")
     wait_until(lambda: v3.range(b"l/", range_end=b"l0").count <= 1)
 
 
@@ -94,9 +94,9 @@ def test_a_lock_without_a_lease_gets_a_60_second_lease(v3: V3) -> None:
     key = call(v3, "Lock", name=b"l").key
     lease = int(key.removeprefix(b"l/"), 16)
     assert v3.leases() == [lease]
-    found = v3.lease_keys(lease)
-    assert found.grantedTTL == 60
-    assert list(found.keys) == [key]
+    response = v3.lease_keys(lease)
+    assert response.grantedTTL == 60
+    assert list(response.keys) == [key]
 
 
 def test_an_unknown_lease_is_refused(v3: V3) -> None:
@@ -114,21 +114,21 @@ def test_an_election_from_beginning_to_end(v3: V3) -> None:
     observed: queue.Queue[bytes] = queue.Queue()
     watching = threading.Thread(target=_observe, args=(v3, b"e", observed), daemon=True)
     watching.start()
-    one = call(v3, "Campaign", name=b"e", lease=0x11, value=b"one").leader
-    assert (one.name, one.key, one.rev, one.lease) == (b"e", b"e/11", 2, 0x11)
+    first = call(v3, "Campaign", name=b"e", lease=0x11, value=b"one").leader
+    assert (first.name, first.key, first.rev, first.lease) == (b"e", b"e/11", 2, 0x11)
     assert observed.get(timeout=120) == b"one"
     assert call(v3, "Leader", name=b"e").kv.value == b"one"
-    call(v3, "Proclaim", leader=one, value=b"more")
+    call(v3, "Proclaim", leader=first, value=b"more")
     assert observed.get(timeout=120) == b"more"
     with ThreadPoolExecutor(1) as pool:
         second: Future[Any] = pool.submit(call, v3, "Campaign", name=b"e", lease=0x22, value=b"two")
         time.sleep(0.3)
         assert not second.done()
-        call(v3, "Resign", leader=one)
+        call(v3, "Resign", leader=first)
         assert second.result(120).leader.key == b"e/22"
     assert observed.get(timeout=120) == b"two"
     assert call(v3, "Leader", name=b"e").kv.value == b"two"
-    assert refusal(lambda: call(v3, "Proclaim", leader=one, value=b"late")) == (
+    assert refusal(lambda: call(v3, "Proclaim", leader=first, value=b"late")) == (
         grpc.StatusCode.UNKNOWN,
         "election: not leader",
     )
@@ -137,23 +137,23 @@ def test_an_election_from_beginning_to_end(v3: V3) -> None:
     assert observed.get(timeout=120) == b"two again"
 
 
-def _observe(v3: V3, name: bytes, found: queue.Queue[bytes]) -> None:
+def _observe(v3: V3, name: bytes, values: queue.Queue[bytes]) -> None:
     stub = v3.channel.unary_stream(
         "/v3electionpb.Election/Observe",
         request_serializer=election.LeaderRequest.SerializeToString,
         response_deserializer=election.LeaderResponse.FromString,
     )
     try:
-        for answer in stub(election.LeaderRequest(name=name), timeout=60):
-            found.put(answer.kv.value)
+        for response in stub(election.LeaderRequest(name=name), timeout=60):
+            values.put(response.kv.value)
     except grpc.RpcError:
         pass
 
 
 def test_a_leader_key_must_be_given(v3: V3) -> None:
-    words = (grpc.StatusCode.UNKNOWN, '"leader" field must be provided')
-    assert refusal(lambda: call(v3, "Proclaim", value=b"x")) == words
-    assert refusal(lambda: call(v3, "Resign")) == words
+    expected = (grpc.StatusCode.UNKNOWN, '"leader" field must be provided')
+    assert refusal(lambda: call(v3, "Proclaim", value=b"x")) == expected
+    assert refusal(lambda: call(v3, "Resign")) == expected
 
 
 def test_the_services_use_the_permissions_of_the_caller(v3: V3) -> None:

@@ -22,17 +22,17 @@ def limited(who: Program, descriptors: int) -> Program:
 
 
 def crowd(port: HeldPort, count: int) -> list[socket.socket]:
-    """Clients that connect, as far as the kernel lets them, and say nothing."""
-    found = []
+    """Open up to `count` idle connections, as many as the kernel accepts."""
+    sockets = []
     for _ in range(count):
         sock = socket.socket()
         sock.settimeout(0.5)
-        found.append(sock)
+        sockets.append(sock)
         try:
             sock.connect(("127.0.0.1", port.number))
         except TimeoutError:
             break
-    return found
+    return sockets
 
 
 @pytest.mark.parametrize("name", ["balsad", "real"])
@@ -78,14 +78,16 @@ def test_excess_peer_connections_do_not_starve_files_or_clients(tmp_path: Path) 
 
 
 def test_too_few_file_descriptors_at_startup(tmp_path: Path) -> None:
-    """The same words as etcd's, which has them in fields of their own."""
-    words = []
+    """The message matches etcd's, which logs the limits as separate fields."""
+    messages = []
     for who in (balsad(), real()):
         code, lines = try_to_start(limited(who, 140), tmp_path / who.name.replace(" ", "-"))
         assert code == 1
         assert not (tmp_path / who.name.replace(" ", "-")).exists()
         fatal = next(line for line in lines if line["level"] == "fatal")
-        words.append(f"{fatal['msg']}: limit {fatal.get('limit')}, recommended-limit {fatal.get('recommended-limit')}")
+        messages.append(
+            f"{fatal['msg']}: limit {fatal.get('limit')}, recommended-limit {fatal.get('recommended-limit')}"
+        )
         if who.name == "balsad":
-            words[-1] = last_words(lines)
-    assert words[0] == words[1]
+            messages[-1] = last_words(lines)
+    assert messages[0] == messages[1]

@@ -77,13 +77,13 @@ def test_the_leader_detects_corruption(tmp_path: Path, kinds: str) -> None:
 
         members.until("the alarm", lambda: "CORRUPT" in members.ctl("alarm", "list", at="m1"))
 
-        # etcd 3.5 names nobody; later ones name who differs from the leader.
+        # etcd 3.5 names no member; later releases name the member that differs from the leader.
         wanted = f"memberID:{int(member_id, 16)} " if kinds[0] == "o" else ""
         assert members.ctl("alarm", "list", at="m1") == f"{wanted}alarm:CORRUPT \n"
-        for asked in ("m1", "m2", "m3"):
-            assert CORRUPT in members.ctl("put", "a", "b", at=asked, check=False)
-            assert CORRUPT in members.ctl("lease", "grant", "60", at=asked, check=False)
-        # What it holds it still tells, as etcd 3.5 does.
+        for name in ("m1", "m2", "m3"):
+            assert CORRUPT in members.ctl("put", "a", "b", at=name, check=False)
+            assert CORRUPT in members.ctl("lease", "grant", "60", at=name, check=False)
+        # Reads are still served, as in etcd 3.5.
         assert "honest" in members.ctl("get", "key", at="m2")
         members.members["m3"].stop()
         assert "alarm:CORRUPT" in members.ctl("alarm", "disarm", at="m1")
@@ -130,7 +130,7 @@ def test_consistent_members_raise_no_alarm(tmp_path: Path) -> None:
             members.ctl("put", "meanwhile", "x", at=other)
             members.start(behind, balsad())
             members.wait_healthy(behind)
-        told = "finished compaction hash check"
-        members.until(told, lambda: any(told in path.read_text() for path in members.folder.glob("*.log")))
+        message = "finished compaction hash check"
+        members.until(message, lambda: any(message in path.read_text() for path in members.folder.glob("*.log")))
         assert members.ctl("alarm", "list") == ""
         members.assert_equal()

@@ -39,13 +39,13 @@ class State:
 
 
 def state_of(client: V3) -> State:
-    answer = client.range(**ALL)
+    response = client.range(**ALL)
     hashed = client.hash_kv()
     alarms = client.alarm(rpc.AlarmRequest(action=rpc.AlarmRequest.GET)).alarms
     leases = client.leases()
     return State(
-        revision=answer.header.revision,
-        kvs=list(answer.kvs),
+        revision=response.header.revision,
+        kvs=list(response.kvs),
         hash=hashed.hash,
         compact_revision=hashed.compact_revision,
         leases=leases,
@@ -170,8 +170,8 @@ def test_raft_snapshots_move_between_balsad_and_etcd(first: str, tmp_path: Path)
             with connect(member.address) as client:
                 if state is not None:
                     assert_state(client, state)
-                for turn in range(35):
-                    client.put(b"k%d" % turn, b"%d" % number)
+                for round_number in range(35):
+                    client.put(b"k%d" % round_number, b"%d" % number)
                 state = state_of(client)
         assert len(list((data_dir / "member/snap").glob("*.snap"))) >= 2
 
@@ -230,11 +230,11 @@ def test_a_backup_moves_between_balsad_and_etcd(
 
 def assert_kept(client: V3, state: State, member: Member) -> None:
     """Keys, history and leases are there; the one member is the restored one, with this server's URLs."""
-    found = state_of(client)
-    assert (found.revision, found.kvs, found.hash) == (state.revision, state.kvs, state.hash)
-    assert (found.leases, found.lease_keys) == (state.leases, state.lease_keys)
-    assert [list(one.peerURLs) for one in found.members] == [[member.peer_url]]
-    assert [list(one.clientURLs) for one in found.members] == [[member.client_url]]
+    actual = state_of(client)
+    assert (actual.revision, actual.kvs, actual.hash) == (state.revision, state.kvs, state.hash)
+    assert (actual.leases, actual.lease_keys) == (state.leases, state.lease_keys)
+    assert [list(listed.peerURLs) for listed in actual.members] == [[member.peer_url]]
+    assert [list(listed.clientURLs) for listed in actual.members] == [[member.client_url]]
 
 
 @pytest.mark.parametrize(

@@ -46,12 +46,12 @@ def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, serve
 def processes_of(demo):
     """The processes that the demo has pointed at its cluster file: the guard and the web UI."""
     variable = f"BALSAD_CONFIG={demo.directory}/clusters.toml".encode()
-    found = []
+    pids = []
     for path in Path("/proc").glob("[0-9]*/environ"):
         with suppress(OSError):
             if variable in path.read_bytes():
-                found.append(int(path.parent.name))
-    return found
+                pids.append(int(path.parent.name))
+    return pids
 
 
 @pytest.mark.slow
@@ -80,6 +80,6 @@ def test_a_killed_demo_leaves_no_guard_and_the_next_one_starts(tmp_path):
 )
 def test_the_demo_refuses_invalid_arguments_and_leaves_no_files(tmp_path, monkeypatch, arguments, code, problem):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    answer = balsadm("demo", *arguments, "-w", "json")
-    assert (answer.code, answer.json["findings"][0]["id"]) == (code, problem)
+    result = balsadm("demo", *arguments, "-w", "json")
+    assert (result.code, result.json["findings"][0]["id"]) == (code, problem)
     assert list(tmp_path.iterdir()) == []

@@ -83,7 +83,7 @@ def test_three_members_from_one_backup(tmp_path: Path, utls: str, kinds: str) ->
 
 @pytest.mark.long
 def test_a_revision_bump_forces_clients_to_resync(tmp_path: Path) -> None:
-    """`--bump-revision` and `--mark-compacted` of 3.6: what a watcher saw of the lost future does not come back."""
+    """`--bump-revision` and `--mark-compacted` of 3.6: a watch from a revision before the restore is cancelled."""
     snapshot = backup(tmp_path, balsad())
     flags = ("--bump-revision=1000000", "--mark-compacted", "--initial-memory-map-size=1073741824")
     with restored(tmp_path, snapshot, "ooo", "oro", *flags) as members:
@@ -100,8 +100,8 @@ def test_a_revision_bump_forces_clients_to_resync(tmp_path: Path) -> None:
                     request_serializer=rpc.WatchRequest.SerializeToString,
                     response_deserializer=rpc.WatchResponse.FromString,
                 )
-                answers = stub(iter([watch]), timeout=10)
-                cancelled = next(answer for answer in answers if answer.canceled)
+                responses = stub(iter([watch]), timeout=10)
+                cancelled = next(response for response in responses if response.canceled)
                 assert cancelled.compact_revision > 1_000_000
         members.ctl("put", "more", "1", at="m2")
         members.assert_equal()

@@ -102,11 +102,11 @@ class Newcomers:
 @contextlib.contextmanager
 def newcomers(folder: Path) -> Iterator[Newcomers]:
     folder.mkdir()
-    made = Newcomers(folder)
+    group = Newcomers(folder)
     try:
-        yield made
+        yield group
     finally:
-        for member in made.all:
+        for member in group.all:
             member.close()
 
 
@@ -155,10 +155,10 @@ def test_the_first_members_to_register_form_the_cluster(tmp_path: Path, who: str
 
 def test_a_registry_with_users_and_certificates(tmp_path: Path) -> None:
     """All flags of the connection; then the same by a configuration file."""
-    authority = Authority(tmp_path)
-    cert, key = authority.issue("server", ("127.0.0.1",))
-    own_cert, own_key = authority.issue("newcomer")
-    tls = (f"--cert-file={cert}", f"--key-file={key}", "--client-cert-auth", f"--trusted-ca-file={authority.file}")
+    ca = Authority(tmp_path)
+    cert, key = ca.issue("server", ("127.0.0.1",))
+    own_cert, own_key = ca.issue("newcomer")
+    tls = (f"--cert-file={cert}", f"--key-file={key}", "--client-cert-auth", f"--trusted-ca-file={ca.file}")
     with start(real(), tmp_path / "registry", healthy=False) as plain:
         plain.wait_healthy()
         plain.etcdctl("put", f"{ROOT}t/_config/size", "1")
@@ -175,7 +175,7 @@ def test_a_registry_with_users_and_certificates(tmp_path: Path) -> None:
         common = (
             f"--discovery-endpoints={url}",
             "--discovery-insecure-transport=false",
-            f"--discovery-cacert={authority.file}",
+            f"--discovery-cacert={ca.file}",
             f"--discovery-cert={own_cert}",
             f"--discovery-key={own_key}",
             "--discovery-dial-timeout=3s",
@@ -203,7 +203,7 @@ def test_a_registry_with_users_and_certificates(tmp_path: Path) -> None:
                     "request-timeout": 4_000_000_000,
                     "secure": {
                         "insecure-transport": False,
-                        "cacert": authority.file,
+                        "cacert": ca.file,
                         "cert": own_cert,
                         "key": own_key,
                     },
@@ -270,8 +270,8 @@ def test_conflicting_discovery_flags(tmp_path: Path) -> None:
         )
         # All at the same time: most of it is starting Python.
         members = [new.start(f"m{at}", balsad(), *flags) for at, (flags, _) in enumerate(cases)]
-        for member, (_, words) in zip(members, cases, strict=True):
-            assert words in member.ends()
+        for member, (_, expected) in zip(members, cases, strict=True):
+            assert expected in member.ends()
 
 
 # By URL
@@ -352,12 +352,12 @@ def test_a_member_that_registers_too_late_becomes_a_proxy(tmp_path: Path, who: s
         first = new.start("m1", balsad(), "--enable-v2", f"--discovery={url}")
         new.wait(first)
         late = new.start("m2", program(who), f"--discovery={url}")
-        asked = new.start("m3", program(who), "--proxy=on", f"--discovery={url}")
-        for proxy in (late, asked):
+        explicit = new.start("m3", program(who), "--proxy=on", f"--discovery={url}")
+        for proxy in (late, explicit):
             assert passed_on(first, proxy)
         assert "discovery cluster is full, falling back to proxy" in late.said()
         if who == "balsad":
-            # The real one stumbles over the folder that it began to make for a member.
+            # etcd fails to restart because of the member directory that it had begun to create.
             late.process.terminate()
             late.process.wait()
             late.restart(program(who), f"--discovery={url}")

@@ -75,9 +75,9 @@ def test_downgrade_responses_of_later_releases(tmp_path: Path, line: str, who: s
 
 
 def wait_for_version(member: Member, version: str = "3.5.0") -> None:
-    """The leader decides it a moment after the start."""
-    made = Cluster(member.data_dir, [], ())
-    made.until("a cluster version", lambda: member.get("/version")["etcdcluster"] == version)
+    """Wait for the cluster version, which the leader sets shortly after startup."""
+    running = Cluster(member.data_dir, [], ())
+    running.until("a cluster version", lambda: member.get("/version")["etcdcluster"] == version)
 
 
 @pytest.mark.parametrize("kinds", ["oor", "orr"])

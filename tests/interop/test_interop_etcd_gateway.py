@@ -95,9 +95,9 @@ def gateway(name: str, folder: Path, *endpoints: str) -> Iterator[tuple[str, Cal
 @pytest.mark.parametrize("name", programs())
 def test_clients_reach_members_through_a_gateway(name: str, tmp_path: Path) -> None:
     kind = "ours" if name == "balsad" else "real"
-    nobody = HeldPort()
+    closed_port = HeldPort()
     with start(program(name), tmp_path / "one") as first, start(balsad(), tmp_path / "two") as second:
-        urls = (f"http://127.0.0.1:{nobody.number}", first.client_url, second.client_url)
+        urls = (f"http://127.0.0.1:{closed_port.number}", first.client_url, second.client_url)
         with gateway(kind, tmp_path, *urls) as (address, logged):
             env = {**clean_environment(), "ETCDCTL_ENDPOINTS": address}
             big = "x" * 1_000_000
@@ -106,18 +106,18 @@ def test_clients_reach_members_through_a_gateway(name: str, tmp_path: Path) -> N
                     [real_etcdctl(), "put", "k"], input=f"{step}{big}", text=True, env=env, timeout=30, check=True
                 )
                 assert done.returncode == 0
-            seen = [fetch(f"{url}/metrics")[1].count(b"\netcd_mvcc_put_total 2\n") for url in urls[1:]]
-            assert seen == [1, 1], "each had its turn"
+            counts = [fetch(f"{url}/metrics")[1].count(b"\netcd_mvcc_put_total 2\n") for url in urls[1:]]
+            assert counts == [1, 1], "each had its turn"
             second.kill()
             for _ in range(3):
-                found = subprocess.run(
+                value = subprocess.run(
                     [real_etcdctl(), "get", "k", "--print-value-only"],
                     capture_output=True,
                     text=True,
                     env=env,
                     check=True,
                 ).stdout
-                assert len(found) == len(big) + 2
+                assert len(value) == len(big) + 2
             until(lambda: logged().count("deactivated endpoint") == 2)
             with start(balsad(), tmp_path / "two", like=second):
                 until(lambda: "activated" in logged())

@@ -428,10 +428,10 @@ OLD_GROUPS = {
 
 @contextlib.contextmanager
 def pair(make: Program, folder: Path) -> Iterator[tuple[Member, Member]]:
-    """Two servers of the same make."""
+    """Two members that run the same program."""
     with contextlib.ExitStack() as stack:
-        made = [stack.enter_context(start(make, folder / name, *FLAGS)) for name in ("one", "two")]
-        yield made[0], made[1]
+        members = [stack.enter_context(start(make, folder / name, *FLAGS)) for name in ("one", "two")]
+        yield members[0], members[1]
 
 
 def newest(line: str) -> Program:

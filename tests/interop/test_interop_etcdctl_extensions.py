@@ -104,12 +104,12 @@ def test_a_blocked_command_reports_what_it_waits_for(command: str, tmp_path: Pat
             text=True,
         )
         assert process.stderr is not None
-        said = next(line for line in process.stderr if not line.startswith("{"))
+        message = next(line for line in process.stderr if not line.startswith("{"))
         silent.close()
         process.terminate()
         process.communicate()
 
-    assert said == f"Still waiting for {tool.endpoint} to respond. Press Ctrl+C to cancel.\n"
+    assert message == f"Still waiting for {tool.endpoint} to respond. Press Ctrl+C to cancel.\n"
 
 
 def test_member_add_is_retried_on_a_newly_started_cluster(tmp_path: Path) -> None:

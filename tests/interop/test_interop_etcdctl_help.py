@@ -63,9 +63,9 @@ etcdutl hash
 
 @pytest.fixture(scope="module")
 def tools(tmp_path_factory: pytest.TempPathFactory) -> tuple[Tool, Tool]:
-    folder = tmp_path_factory.mktemp("tools")
-    ours = Tool("ours", folder, ours_commands())
-    theirs = Tool("theirs", folder, {name: [judge("3.5", name)] for name in ("etcdctl", "etcdutl")})
+    directory = tmp_path_factory.mktemp("tools")
+    ours = Tool("ours", directory, ours_commands())
+    theirs = Tool("theirs", directory, {name: [judge("3.5", name)] for name in ("etcdctl", "etcdutl")})
     for tool in (ours, theirs):
         tool.mask = lambda data: without_additions(data.decode())  # type: ignore[method-assign]
     return ours, theirs

@@ -45,32 +45,35 @@ def test_authentication_output_matches_the_real_etcdctl(tmp_path: Path) -> None:
             ("lease", "revoke", "1234"),
             ("move-leader", "1234"),
         ]
-        told = {words: [said(tool, member, *words) for tool in (OURS, (judge("3.5", "etcdctl"),))] for words in without}
-        for words in (("user", "add", "root:pw"), ("user", "add", "u:pw"), ("auth", "enable")):
-            member.etcdctl(*words)
+        outputs = {
+            arguments: [said(tool, member, *arguments) for tool in (OURS, (judge("3.5", "etcdctl"),))]
+            for arguments in without
+        }
+        for arguments in (("user", "add", "root:pw"), ("user", "add", "u:pw"), ("auth", "enable")):
+            member.etcdctl(*arguments)
         for user in ("root:pw", "u:pw", "root:wrong"):
             for line in ("defrag", "defrag --cluster", "endpoint hashkv", "endpoint status", "member list", "get a"):
-                asked = (*line.split(), f"--user={user}")
-                told[asked] = [said(tool, member, *asked) for tool in (OURS, (judge("3.5", "etcdctl"),))]
-        asked = ("snapshot", "save", str(tmp_path / "copy.db"), "--user=u:pw")
-        told[asked] = [said(tool, member, *asked) for tool in (OURS, (judge("3.5", "etcdctl"),))]
+                command = (*line.split(), f"--user={user}")
+                outputs[command] = [said(tool, member, *command) for tool in (OURS, (judge("3.5", "etcdctl"),))]
+        command = ("snapshot", "save", str(tmp_path / "copy.db"), "--user=u:pw")
+        outputs[command] = [said(tool, member, *command) for tool in (OURS, (judge("3.5", "etcdctl"),))]
 
-    assert {words: ours for words, (ours, _real) in told.items()} == {
-        words: real for words, (_ours, real) in told.items()
+    assert {arguments: ours for arguments, (ours, _real) in outputs.items()} == {
+        arguments: real for arguments, (_ours, real) in outputs.items()
     }
-    assert told[("defrag", "--user=root:pw")][0] == (
+    assert outputs[("defrag", "--user=root:pw")][0] == (
         0,
         f"Finished defragmenting etcd member[{member.client_url}]\n",
         "",
     )
-    assert "retrying of unary invoker failed" in told[("put", "a", "1", "--user=root:pw")][0][2]
+    assert "retrying of unary invoker failed" in outputs[("put", "a", "1", "--user=root:pw")][0][2]
 
 
 def test_a_server_that_hangs_up_does_not_end_etcdctl_by_a_signal(tmp_path: Path) -> None:
-    """What it still writes then finds a broken pipe, which is no reason to die of SIGPIPE without a word."""
-    authority = Authority(tmp_path)
+    """Writing to the closed connection must end in an error message, not in SIGPIPE."""
+    ca = Authority(tmp_path)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(*authority.issue("server"))
+    tls.load_cert_chain(*ca.issue("server"))
     tls.set_alpn_protocols(["h2"])
     with socket.create_server(("127.0.0.1", 0)) as server:
 
@@ -78,7 +81,7 @@ def test_a_server_that_hangs_up_does_not_end_etcdctl_by_a_signal(tmp_path: Path)
             while True:
                 try:
                     accepted, _ = server.accept()
-                    # Over before the client, which has said its last word of the handshake, writes its first request.
+                    # Close after the handshake, before the client writes its first request.
                     tls.wrap_socket(accepted, server_side=True).close()
                 except ssl.SSLError:
                     continue
@@ -88,15 +91,15 @@ def test_a_server_that_hangs_up_does_not_end_etcdctl_by_a_signal(tmp_path: Path)
         threading.Thread(target=hang_up, daemon=True).start()
         endpoint = f"--endpoints=https://127.0.0.1:{server.getsockname()[1]}"
         for _ in range(5):
-            words = (*OURS, endpoint, f"--cacert={authority.file}", "--command-timeout=1s", "put", "a", "1")
-            done = subprocess.run(words, capture_output=True, text=True, timeout=60, check=False)
+            command = (*OURS, endpoint, f"--cacert={ca.file}", "--command-timeout=1s", "put", "a", "1")
+            done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
             assert (done.returncode, done.stderr.splitlines()[-1:]) == (1, ["Error: context deadline exceeded"])
         server.shutdown(socket.SHUT_RDWR)
 
 
 def test_a_closed_output_pipe_ends_etcdctl_by_a_signal(tmp_path: Path) -> None:
-    words = " ".join(shlex.quote(word) for word in (*OURS, "help"))
+    command = " ".join(shlex.quote(word) for word in (*OURS, "help"))
     done = subprocess.run(
-        ["bash", "-c", f"{{ sleep 0.5; {words}; echo $? >&2; }} | true"], capture_output=True, check=True
+        ["bash", "-c", f"{{ sleep 0.5; {command}; echo $? >&2; }} | true"], capture_output=True, check=True
     )
     assert done.stderr.split() == [b"141"]

@@ -313,9 +313,9 @@ def test_v2_tls_to_a_plain_port_fails_as_with_3_5_1(tools: tuple[Tool, Tool], tm
 @pytest.mark.parametrize("name", programs() if os.environ.get("BALSAD_SOAK") else ["balsad"])
 @pytest.mark.long
 def test_v2_users_and_roles_on_either_server(name: str, tmp_path: Path) -> None:
-    """3.4 says the same of them as 3.5."""
-    judge = etcdctl_34() if name == "balsad" else real_etcdctl()
-    with two_members(name, tmp_path, *pair(tmp_path / "tools", judge)) as (ours, theirs):
+    """etcdctl 3.4 and 3.5 print the same output for these commands."""
+    reference = etcdctl_34() if name == "balsad" else real_etcdctl()
+    with two_members(name, tmp_path, *pair(tmp_path / "tools", reference)) as (ours, theirs):
         for line in AUTH:
             compare(ours, theirs, line)
 
@@ -334,15 +334,15 @@ def test_v2_watches_print_events_and_exit_cleanly_when_interrupted(tools: tuple[
             wait_for_watchers(tool, len(lines))
             tool.run("etcdctl set /w/a 1; sleep 0.3; etcdctl mkdir /w/dir; sleep 0.3; etcdctl rm /w/a")
         time.sleep(0.5)
-        said = {}
+        outputs = {}
         for tool in tools:
             for process in waiting[tool.name]:
                 process.send_signal(signal.SIGINT)
-            said[tool.name] = [tool.finish(process) for process in waiting[tool.name]]
+            outputs[tool.name] = [tool.finish(process) for process in waiting[tool.name]]
 
-    assert said["ours"] == said["theirs"]
-    assert [printed.status for printed in said["ours"]] == [0, 0, 0]
-    assert said["ours"][1].out == "1\n"
+    assert outputs["ours"] == outputs["theirs"]
+    assert [printed.status for printed in outputs["ours"]] == [0, 0, 0]
+    assert outputs["ours"][1].out == "1\n"
 
 
 def wait_for_watchers(tool: Tool, count: int) -> None:

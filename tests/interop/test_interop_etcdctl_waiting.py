@@ -97,53 +97,53 @@ class Waiting:
     ],
 )
 def test_watch_prints_events(pair: list[Tool], options: str, lines: tuple[int, ...]) -> None:
-    seen = []
+    outputs = []
     for tool in pair:
         tool.run("etcdctl put w/0 before")
         watch = Waiting(tool, f"etcdctl watch {options} --rev 2")
         watch.wait_for(lines[0])
-        # One by one, because a response tells the store's revision, which may be ahead of its events.
+        # One by one, because a response carries the store's revision, which may be ahead of its events.
         for line, count in zip(("put w/1 1", "put w/1 2", "del w/1"), lines[1:], strict=True):
             tool.run(f"etcdctl {line}")
             watch.wait_for(count)
-        seen.append(watch.end())
+        outputs.append(watch.end())
 
-    assert seen[0] == seen[1]
-    assert seen[0].status == -signal.SIGINT
+    assert outputs[0] == outputs[1]
+    assert outputs[0].status == -signal.SIGINT
 
 
 def test_watch_runs_a_command_for_each_event(pair: list[Tool]) -> None:
-    told = '"$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE $ETCD_WATCH_REVISION"'
-    seen = []
+    variables = '"$ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE $ETCD_WATCH_REVISION"'
+    outputs = []
     for tool in pair:
         tool.run("etcdctl put k '1 \"q\"'; etcdctl del k")
-        watch = Waiting(tool, f"etcdctl watch k --rev 2 -- sh -c 'echo {told}'")
+        watch = Waiting(tool, f"etcdctl watch k --rev 2 -- sh -c 'echo {variables}'")
         watch.wait_for(8)
-        seen.append(watch.end())
+        outputs.append(watch.end())
 
-    assert seen[0] == seen[1]
-    assert '"PUT" "k" "1 \\"q\\"" 3' in seen[0].out
+    assert outputs[0] == outputs[1]
+    assert '"PUT" "k" "1 \\"q\\"" 3' in outputs[0].out
 
 
 @pytest.mark.parametrize("command", ["false", "sh -c 'exit 3'", "nosuchcommand x", "/no/such", "sh -c 'kill -9 $$'"])
 def test_watch_ends_when_its_command_fails(used_pair: list[Tool], command: str) -> None:
-    seen = []
+    outputs = []
     for tool in used_pair:
         tool.run("etcdctl put k 1")
-        seen.append(tool.run(f"timeout 10 etcdctl watch k --rev 1 -- {command}"))
+        outputs.append(tool.run(f"timeout 10 etcdctl watch k --rev 1 -- {command}"))
 
-    assert seen[0] == seen[1]
-    assert seen[0].status == 1
+    assert outputs[0] == outputs[1]
+    assert outputs[0].status == 1
 
 
 def test_watch_of_a_compacted_revision(pair: list[Tool]) -> None:
     for options in ("", "-w json"):
-        seen = []
+        outputs = []
         for tool in pair:
             tool.run("etcdctl put k 1; etcdctl put k 2; etcdctl put k 3; etcdctl compaction 3")
-            seen.append(tool.run(f"timeout 10 etcdctl watch k --rev 2 {options}"))
-        assert seen[0] == seen[1]
-        assert seen[0].status == 5
+            outputs.append(tool.run(f"timeout 10 etcdctl watch k --rev 2 {options}"))
+        assert outputs[0] == outputs[1]
+        assert outputs[0].status == 5
 
 
 @pytest.mark.parametrize(
@@ -169,19 +169,19 @@ def test_invalid_watches(used_pair: list[Tool], line: str) -> None:
 
 
 def test_watch_takes_its_key_from_the_environment(pair: list[Tool]) -> None:
-    seen = []
+    outputs = []
     for tool in pair:
         tool.run("etcdctl put a 1; etcdctl put b 2; etcdctl put c 3")
         tool.env |= {"ETCDCTL_WATCH_KEY": "a", "ETCDCTL_WATCH_RANGE_END": "c"}
         watch = Waiting(tool, "etcdctl watch --rev 1")
         watch.wait_for(6)
-        seen.append(watch.end())
+        outputs.append(watch.end())
 
-    assert seen[0] == seen[1]
+    assert outputs[0] == outputs[1]
 
 
 def test_several_watches_at_once_and_progress(pair: list[Tool]) -> None:
-    seen = []
+    outputs = []
     for tool in pair:
         tool.run("etcdctl put a 1; etcdctl put b 2")
         watch = Waiting(tool, "etcdctl watch -i")
@@ -195,10 +195,10 @@ def test_several_watches_at_once_and_progress(pair: list[Tool]) -> None:
         watch.process.stdin.write(b"progress\n")
         watch.process.stdin.flush()
         watch.wait_for(8)
-        seen.append(watch.end())
+        outputs.append(watch.end())
 
-    assert seen[0] == seen[1]
-    assert seen[0].out.endswith("progress notify: 3\nprogress notify: 3\n")
+    assert outputs[0] == outputs[1]
+    assert outputs[0].out.endswith("progress notify: 3\nprogress notify: 3\n")
 
 
 @pytest.mark.parametrize("name", programs())
@@ -215,7 +215,7 @@ def test_progress_is_reported_to_a_watch_from_the_next_revision(name: str, tmp_p
 
 def test_a_lock_waits_for_the_holder_and_is_held_until_a_signal(pair: list[Tool]) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
-        seen = []
+        outputs = []
         for tool in pair:
             first = Waiting(tool, "etcdctl lock mutex")
             first.wait_for(2)
@@ -223,14 +223,14 @@ def test_a_lock_waits_for_the_holder_and_is_held_until_a_signal(pair: list[Tool]
             time.sleep(0.3)
             assert second.poll() is None, "two hold the lock"
             held = tool.run("etcdctl get --prefix mutex/ --keys-only | grep -c mutex")
-            seen.append((held, first.end(number), tool.finish(second)))
-        assert seen[0] == seen[1]
-        assert seen[0][1].status == 0
-        assert seen[0][2].out == "mine\n"
+            outputs.append((held, first.end(number), tool.finish(second)))
+        assert outputs[0] == outputs[1]
+        assert outputs[0][1].status == 0
+        assert outputs[0][2].out == "mine\n"
 
 
 def test_a_lock_cancelled_while_waiting(pair: list[Tool]) -> None:
-    seen = []
+    outputs = []
     for tool in pair:
         first = Waiting(tool, "etcdctl lock mutex")
         first.wait_for(2)
@@ -239,28 +239,28 @@ def test_a_lock_cancelled_while_waiting(pair: list[Tool]) -> None:
         count = "etcdctl get --prefix mutex/ --keys-only | grep -c mutex"
         wait_until(lambda tool=tool, count=count: tool.run(count).out == "2\n", "the second client waits")
         os.kill(second.pid, signal.SIGINT)
-        seen.append((tool.finish(second), tool.run(count)))
+        outputs.append((tool.finish(second), tool.run(count)))
         first.end()
 
-    assert seen[0] == seen[1]
+    assert outputs[0] == outputs[1]
 
 
 def test_elect_and_its_observers(pair: list[Tool]) -> None:
-    seen = []
+    outputs = []
     for tool in pair:
         leader = Waiting(tool, "etcdctl elect race one")
         leader.wait_for(2)
         listener = Waiting(tool, "etcdctl elect -l race", "listener")
         listener.wait_for(2)
-        seen.append((listener.end(), leader.end(), tool.run("etcdctl get --prefix race/")))
+        outputs.append((listener.end(), leader.end(), tool.run("etcdctl get --prefix race/")))
 
-    assert seen[0] == seen[1]
-    assert seen[0][0].out.endswith("\none\n")
-    assert seen[0][2].out == ""
+    assert outputs[0] == outputs[1]
+    assert outputs[0][0].out.endswith("\none\n")
+    assert outputs[0][2].out == ""
 
 
 def test_keep_alive_continues_until_the_lease_is_gone(pair: list[Tool]) -> None:
-    seen = []
+    outputs = []
     for tool in pair:
         tool.run("etcdctl lease grant 3 | cut -d' ' -f2 > lease")
         kept = Waiting(tool, "etcdctl lease keep-alive $(cat lease)")
@@ -268,10 +268,10 @@ def test_keep_alive_continues_until_the_lease_is_gone(pair: list[Tool]) -> None:
         tool.run("etcdctl lease revoke $(cat lease)")
         printed = kept.ended()
         lines = printed.out.splitlines()
-        seen.append((printed.status, lines[0], lines[-1]))
+        outputs.append((printed.status, lines[0], lines[-1]))
 
-    assert seen[0] == seen[1]
-    assert "expired or revoked." in seen[0][2]
+    assert outputs[0] == outputs[1]
+    assert "expired or revoked." in outputs[0][2]
 
 
 def test_a_mirror_copies_and_follows(pair: list[Tool]) -> None:

@@ -74,7 +74,7 @@ def put_until_refused(client: V3, most: int = 500) -> tuple[int, str]:
     ],
 )
 def test_a_disk_that_fails(tmp_path: Path, op: str, part: str, number: int, flags: tuple[str, ...]) -> None:
-    """The member ends with 1 and names file and reason; on a disk that works again everything acknowledged is there."""
+    """The member exits with 1 and logs the file and the reason. After a restart all acknowledged writes exist."""
     trigger = tmp_path / "fail"
     data = tmp_path / "data"
     who = faulty(op=op, path=part, errno=number, when=str(trigger))
@@ -84,16 +84,16 @@ def test_a_disk_that_fails(tmp_path: Path, op: str, part: str, number: int, flag
         acknowledged, code = put_until_refused(client)
         assert code in ("UNAVAILABLE", "DEADLINE_EXCEEDED"), code
         assert member.process.wait(END_S) == 1
-        words = last_words(member)
-        assert part.strip("/") in words
-        assert os.strerror(number).lower() in words
+        message = last_words(member)
+        assert part.strip("/") in message
+        assert os.strerror(number).lower() in message
 
     with start(balsad(), data, like=member) as member, connect(member.address) as client:
         assert client.range(b"before").count == 1
-        found = [kv.key for kv in client.range(b"fault", range_end=b"faulu").kvs]
-        assert found[:acknowledged] == [b"fault%04d" % count for count in range(acknowledged)]
-        # The one that was refused may have happened, no other.
-        assert len(found) <= acknowledged + 1
+        keys = [kv.key for kv in client.range(b"fault", range_end=b"faulu").kvs]
+        assert keys[:acknowledged] == [b"fault%04d" % count for count in range(acknowledged)]
+        # Of the unacknowledged writes, only the failed one may have been applied.
+        assert len(keys) <= acknowledged + 1
 
 
 @pytest.mark.parametrize("kind", ["put", "txn"])
@@ -113,7 +113,7 @@ def test_unsynced_writes_are_never_visible(tmp_path: Path, kind: str) -> None:
         writer.put(b"before", b"1")
         time.sleep(0.3)  # committed
         trigger.touch()
-        seen = pool.submit(watch.next)
+        watched = pool.submit(watch.next)
         put = rpc.PutRequest(key=b"a", value=b"untold")
         if kind == "put":
             written = pool.submit(writer.call, "KV/Put", put, rpc.PutResponse)
@@ -123,9 +123,9 @@ def test_unsynced_writes_are_never_visible(tmp_path: Path, kind: str) -> None:
         time.sleep(0.2)  # the sync is under way
         read = [pool.submit(reader.range, b"a") for reader in readers]
 
-        for told in (written, seen, *read):
-            error = told.exception(END_S)
-            assert isinstance(error, grpc.RpcError), told.result()
+        for future in (written, watched, *read):
+            error = future.exception(END_S)
+            assert isinstance(error, grpc.RpcError), future.result()
             assert error.code() == grpc.StatusCode.UNAVAILABLE
         assert member.process.wait(END_S) == 1
         assert ".wal" in last_words(member)
@@ -149,16 +149,16 @@ def test_unsynced_writes_are_never_visible(tmp_path: Path, kind: str) -> None:
     ],
 )
 def test_a_disk_that_is_full_from_the_start(tmp_path: Path, op: str, part: str) -> None:
-    """Nothing half-made is in the way of the next start."""
+    """No partly created file prevents the next start."""
     trigger = tmp_path / "fail"
     data = tmp_path / "data"
     trigger.touch()
     who = faulty(op=op, path=part, errno=errno.ENOSPC, when=str(trigger))
     with start(who, data, healthy=False) as member:
         assert member.process.wait(END_S) == 1
-        words = last_words(member)
-        assert str(data) in words
-        assert "no space left on device" in words
+        message = last_words(member)
+        assert str(data) in message
+        assert "no space left on device" in message
     trigger.unlink()
     with start(who, data, like=member) as member, connect(member.address) as client:
         client.put(b"a", b"1")
@@ -351,7 +351,7 @@ def contents(data: Path) -> dict[str, bytes]:
 def test_corrupt_files_are_detected_at_startup(
     tmp_path: Path, plain: tuple[Member, Path], damage: Callable[[Path], int], part: str, says: str
 ) -> None:
-    """The line names file, offset, expected and found; only the free end of the log is ever touched."""
+    """The error names the file, offset, and expected and actual values. Only the WAL's zero padding may change."""
     member, source = plain
     data = copy_data_dir(source, tmp_path / "data")
     offset = damage(data)
@@ -359,12 +359,12 @@ def test_corrupt_files_are_detected_at_startup(
 
     with start(balsad(), data, like=member, healthy=False) as member:
         assert member.process.wait(END_S) == 1
-        words = last_words(member)
+        message = last_words(member)
 
-    assert part in words
-    assert says in words
+    assert part in message
+    assert says in message
     if offset >= 0:
-        assert f"at offset {offset}:" in words
+        assert f"at offset {offset}:" in message
     after = contents(data)
     assert after.keys() == before.keys()
     for path, content in before.items():
@@ -385,15 +385,15 @@ def test_a_db_that_does_not_match_the_snapshot(
 
     with start(balsad(), data, like=member, healthy=False) as member:
         assert member.process.wait(END_S) == 1
-        words = last_words(member)
+        message = last_words(member)
 
-    assert "member/snap/db" in words
-    assert says in words
+    assert "member/snap/db" in message
+    assert says in message
     assert contents(data) == before
 
 
 def test_a_corrupt_snap_file_is_moved_aside(tmp_path: Path, snapped: tuple[Member, Path]) -> None:
-    """As etcd does: the one before it serves as well, and the log is still there. Nothing is missing afterwards."""
+    """As in etcd, the member falls back to the previous snapshot and the WAL, and loses nothing."""
     member, source = snapped
     data = copy_data_dir(source, tmp_path / "data")
     newest = sorted((data / "member/snap").glob("*.snap"))[-1]
@@ -401,9 +401,9 @@ def test_a_corrupt_snap_file_is_moved_aside(tmp_path: Path, snapped: tuple[Membe
 
     with start(balsad(), data, like=member) as member, connect(member.address) as client:
         assert client.range(b"k", range_end=b"l").count == 40
-        told = [line for line in log_lines(member) if line["msg"] == "failed to read a snap file"]
-        assert "crc mismatch: expected" in told[0]["error"]
-        assert told[0]["path"] == str(newest)
+        warnings = [line for line in log_lines(member) if line["msg"] == "failed to read a snap file"]
+        assert "crc mismatch: expected" in warnings[0]["error"]
+        assert warnings[0]["path"] == str(newest)
     assert not newest.exists()
     assert Path(f"{newest}.broken").exists()
 
@@ -452,7 +452,7 @@ def fill(client: V3, count: int) -> None:
 
 @pytest.mark.parametrize("what", ["defragment", "compact"])
 def test_a_kill_during_a_db_rewrite_loses_nothing(tmp_path: Path, what: str) -> None:
-    """Whatever the file was just turned into, the next start finds all, and the real etcd finds the same."""
+    """Wherever the rewrite is interrupted, all keys survive, and balsad and etcd compute the same hash."""
     data = tmp_path / "data"
     like: Member | None = None
     for delay_s in (0.003, 0.04):
@@ -471,17 +471,17 @@ def test_a_kill_during_a_db_rewrite_loses_nothing(tmp_path: Path, what: str) -> 
             member.kill()
             pending.cancel()
     with start(balsad(), data, like=like) as member, connect(member.address) as client:
-        # A compaction that was begun goes on by itself; another one waits for it.
+        # An interrupted compaction resumes by itself; a new one waits for it.
         client.put(b"next", b"1")
         client.compact(client.range(b"none").header.revision)
         assert not list((data / "member/snap").glob("db.tmp*"))
-    found = []
+    hashes = []
     for who in (balsad(), real()):
         with start(who, data, like=like) as member, connect(member.address) as client:
             assert client.range(b"big", range_end=b"bih", count_only=True).count == 2_000
-            answer = client.hash_kv()
-            found.append((answer.header.revision, answer.compact_revision, answer.hash))
-    assert found[0] == found[1]
+            response = client.hash_kv()
+            hashes.append((response.header.revision, response.compact_revision, response.hash))
+    assert hashes[0] == hashes[1]
     etcdutl("snapshot", "status", str(db(data)))
 
 

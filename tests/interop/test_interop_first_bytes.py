@@ -47,7 +47,7 @@ def hello() -> bytes:
 
 
 def first_words() -> dict[str, bytes]:
-    words = {
+    payloads = {
         "get": GET,
         "half a get": GET[:10],
         "get of 1.0": b"GET /version HTTP/1.0\r\n\r\n",
@@ -69,12 +69,12 @@ def first_words() -> dict[str, bytes]:
         "options": b"OPTIONS * HTTP/1.1\r\nHost: x\r\n\r\n",
         "bad header": b"GET / HTTP/1.1\r\nHost: x\r\nbad header\r\n\r\n",
     }
-    return words | {f"preface cut at {cut}": PREFACE[:cut] for cut in (1, 3, 4, 14, 16, 18, 20, 23)}
+    return payloads | {f"preface cut at {cut}": PREFACE[:cut] for cut in (1, 3, 4, 14, 16, 18, 20, 23)}
 
 
 def say(port: int, data: bytes, half_closed: bool) -> tuple[bytes, bool]:
-    """What came back, and whether the connection was closed soon."""
-    answer = b""
+    """Send `data`. Return the response, and whether the connection ended before the timeout."""
+    received = b""
     ended = False
     with (
         contextlib.suppress(TimeoutError),
@@ -84,17 +84,17 @@ def say(port: int, data: bytes, half_closed: bool) -> tuple[bytes, bool]:
             sock.sendall(data)
             if half_closed:
                 sock.shutdown(socket.SHUT_WR)
-            while len(answer) < 5000 and (part := sock.recv(65536)):
-                answer += part
+            while len(received) < 5000 and (part := sock.recv(65536)):
+                received += part
             ended = True
         except OSError as error:
             if isinstance(error, TimeoutError):
                 raise
             ended = True
-    if answer[3:4] == b"\x04":
-        # SETTINGS come first; each has its own, and what was said before an end may be lost with it.
-        answer = b"HTTP/2"
-    return re.sub(rb"Date: [^\r]*", b"Date: X", answer), ended
+    if received[3:4] == b"\x04":
+        # HTTP/2 starts with SETTINGS, which differ between servers, and a reset may discard later frames.
+        received = b"HTTP/2"
+    return re.sub(rb"Date: [^\r]*", b"Date: X", received), ended
 
 
 @contextlib.contextmanager
@@ -134,40 +134,43 @@ def serves(port: int, *, secure: bool) -> bool:
 
 
 def test_first_bytes_get_the_same_response_as_from_etcd(tmp_path: Path) -> None:
-    words = first_words()
+    payloads = first_words()
     with (
         serving(balsad(), tmp_path / "ours") as (plain, secure, _),
         serving(real(recent=True), tmp_path / "theirs") as (their_plain, their_secure, _),
         ThreadPoolExecutor(32) as pool,
     ):
-        asked = [(name, tls, half) for name in words for tls in (False, True) for half in (False, True)]
+        cases = [(name, tls, half) for name in payloads for tls in (False, True) for half in (False, True)]
         # A hello to the plain port is served here: see the tests of the TLS relay.
-        asked = [each for each in asked if each[1] or "hello" not in each[0]]
-        ours = [pool.submit(say, secure if tls else plain, words[name], half) for name, tls, half in asked]
+        cases = [case for case in cases if case[1] or "hello" not in case[0]]
+        ours = [pool.submit(say, secure if tls else plain, payloads[name], half) for name, tls, half in cases]
         theirs = [
-            pool.submit(say, their_secure if tls else their_plain, words[name], half) for name, tls, half in asked
+            pool.submit(say, their_secure if tls else their_plain, payloads[name], half) for name, tls, half in cases
         ]
-        found = {each: (mine.result(), its.result()) for each, mine, its in zip(asked, ours, theirs, strict=True)}
+        results = {
+            case: (our_future.result(), their_future.result())
+            for case, our_future, their_future in zip(cases, ours, theirs, strict=True)
+        }
 
-    assert {each: pair for each, pair in found.items() if pair[0] != pair[1]} == {}
+    assert {case: pair for case, pair in results.items() if pair[0] != pair[1]} == {}
 
 
 def test_garbage_first_bytes_do_not_harm_the_member(tmp_path: Path) -> None:
-    chance = random.Random(11)
+    rng = random.Random(11)
     seeds = [hello(), PREFACE + EMPTY_SETTINGS, GET]
 
     def mutated() -> bytes:
-        data = bytearray(chance.choice(seeds))
-        for _ in range(chance.randrange(4)):
-            data[chance.randrange(len(data))] = chance.randrange(256)
-        return bytes(data[: chance.randrange(len(data) + 1)])
+        data = bytearray(rng.choice(seeds))
+        for _ in range(rng.randrange(4)):
+            data[rng.randrange(len(data))] = rng.randrange(256)
+        return bytes(data[: rng.randrange(len(data) + 1)])
 
     with serving(balsad(), tmp_path / "ours") as (plain, secure, member):
         for number in range(600):
             port = (plain, secure)[number % 2]
             with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=10) as sock:
                 sock.sendall(mutated())
-                if chance.randrange(3):
+                if rng.randrange(3):
                     sock.shutdown(socket.SHUT_WR)
                     sock.recv(100)
             if number % 100 == 0:
@@ -179,21 +182,21 @@ def test_garbage_first_bytes_do_not_harm_the_member(tmp_path: Path) -> None:
 
 
 def test_unfinished_handshakes_do_not_block_other_clients(tmp_path: Path) -> None:
-    """Others are served beside it, on old connections and new ones; when it goes, everything of it goes."""
+    """Other clients are served meanwhile, and the file descriptors are released when the connections close."""
     half = hello()[:150]
-    with serving(balsad(), tmp_path / "ours") as (plain, secure, member), contextlib.ExitStack() as crowd:
-        folder = Path(f"/proc/{member.process.pid}/fd")
-        before = len(os.listdir(folder))
+    with serving(balsad(), tmp_path / "ours") as (plain, secure, member), contextlib.ExitStack() as stack:
+        fd_dir = Path(f"/proc/{member.process.pid}/fd")
+        before = len(os.listdir(fd_dir))
         for number in range(CROWD):
-            sock = crowd.enter_context(socket.create_connection(("127.0.0.1", secure), timeout=10))
+            sock = stack.enter_context(socket.create_connection(("127.0.0.1", secure), timeout=10))
             sock.sendall(half)
             if number % 300 == 0:
                 assert serves(plain, secure=False)
                 assert serves(secure, secure=True)
         assert serves(secure, secure=True)
-        crowd.close()
-        wait_until(lambda: len(os.listdir(folder)) <= before + 20, interval_s=0.1)
+        stack.close()
+        wait_until(lambda: len(os.listdir(fd_dir)) <= before + 20, interval_s=0.1)
         assert serves(secure, secure=True)
-        told = member.log_path.read_text("utf-8", "replace").count("rejected connection")
-        # A hundred in each second, and one in a hundred of the others.
-        assert 0 < told < CROWD
+        logged = member.log_path.read_text("utf-8", "replace").count("rejected connection")
+        # The log is sampled: the first 100 lines in each second, then one in 100.
+        assert 0 < logged < CROWD

@@ -67,17 +67,17 @@ def follow(log: Path) -> subprocess.Popen[bytes]:
 
 
 def set_place(place: Place, path: Path) -> None:
-    """The target and its settings, in the cluster file."""
+    """Append the backup target and its settings to the cluster file."""
     settings = {"target": place[0], **place[1]}
     with open(path, "a") as file:
         file.write(
-            "\n[clusters.prod.backup]\n" + "".join(f"{key} = {json.dumps(it)}\n" for key, it in settings.items())
+            "\n[clusters.prod.backup]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items())
         )
 
 
 def has_backup(place: Place) -> bool:
     backups = Archive(open_target(*place, os.environ)).backups()
-    return any(one.state == "proven" for one in backups)
+    return any(backup.state == "proven" for backup in backups)
 
 
 def archived_revision(place: Place) -> int:
@@ -116,44 +116,44 @@ def secure(one: Cluster, folder: Path) -> tuple[list[str], Path]:
 def test_losing_all_disks_loses_at_most_the_last_second(release: str, rate: int, place: str, tmp_path: Path) -> None:
     seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
     print(f"SEED={seed}")
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     for number in range(ROUNDS):
-        folder = tmp_path / str(number)
-        folder.mkdir()
-        with PLACES[place](folder) as (url, settings), cluster(folder, members(release)) as one:
+        directory = tmp_path / str(number)
+        directory.mkdir()
+        with PLACES[place](directory) as (url, settings), cluster(directory, members(release)) as running:
             where = f"{url}/{number}", settings  # moto keeps its buckets for a later server
-            endpoints = [seat.client_url for seat in one.seats]
-            enable_users(one)
+            endpoints = [seat.client_url for seat in running.seats]
+            enable_users(running)
             (tmp_path / "clusters.toml").unlink(missing_ok=True)
-            urls, trusted = secure(one, folder)
+            urls, trusted = secure(running, directory)
             known = "--endpoints", ",".join(urls), "--cacert", trusted, "--user", PASSWORD
             added = balsadm("cluster", "add", "prod", *known)
             assert added.code == 0, added.error
             set_place(where, tmp_path / "clusters.toml")
-            follower = follow(folder / "follower.log")
+            follower = follow(directory / "follower.log")
             try:
-                with writing(endpoints, rate, folder / "written.log", PASSWORD) as writer:
-                    one.until("a full backup", partial(has_backup, where), 120)
-                    one.until("a segment", partial(archived_revision, where), 120)
-                    time.sleep(chance.uniform(2, 6))
+                with writing(endpoints, rate, directory / "written.log", PASSWORD) as writer:
+                    running.until("a full backup", partial(has_backup, where), 120)
+                    running.until("a segment", partial(archived_revision, where), 120)
+                    time.sleep(rng.uniform(2, 6))
                     stored = archived_revision(where)
                     ended = time.time()
-                    for process in (follower, writer, *(member.process for member in one.members.values())):
+                    for process in (follower, writer, *(member.process for member in running.members.values())):
                         os.killpg(process.pid, signal.SIGKILL) if process is not writer else process.kill()
             finally:
                 follower.kill()
                 follower.wait()
-            for member in one.members.values():
+            for member in running.members.values():
                 member.process.wait()
-            check(folder, one, written(folder / "written.log"), ended, chance, LOST_S[place], stored)
+            check(directory, running, written(directory / "written.log"), ended, rng, LOST_S[place], stored)
 
 
 def check(
     folder: Path, one: Cluster, writes: list[Write], ended: float, chance: random.Random, lost_s: float, stored: int
 ) -> None:
     data = folder / "restored"
-    found = balsadm("-C", "prod", "restore", "latest", "--to-dir", data)
-    assert found.code == 0, found.error + (folder / "follower.log").read_text()
+    result = balsadm("-C", "prod", "restore", "latest", "--to-dir", data)
+    assert result.code == 0, result.error + (folder / "follower.log").read_text()
     state = FileState(str(data))
     revision = state.revision
     state.close()
@@ -164,7 +164,7 @@ def check(
     assert not (SOAK and lost), f"{len(lost)} lost, the first {ended - lost[0].at:.2f} s before the end"
     check_keys(data, writes, revision)
 
-    # What the lost cluster says of that revision, as its disks were only put aside for the test.
+    # The original cluster's disks still exist, so compare its hash at that revision with the restored one.
     for name in ("m1", "m2"):
         one.start(name, one.members[name].program)
     one.wait_healthy("m1")

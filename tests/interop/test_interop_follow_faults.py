@@ -68,11 +68,11 @@ def followers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Follo
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
     monkeypatch.setenv("BALSAD_LANG", "en")
-    found = Followers(tmp_path)
+    group = Followers(tmp_path)
     try:
-        yield found
+        yield group
     finally:
-        found.stop()
+        group.stop()
 
 
 def killed(one: Cluster, followers: Followers, chance: random.Random) -> None:
@@ -146,40 +146,40 @@ FAULTS: tuple[Callable[[Cluster, Followers, random.Random], None], ...] = (
 def test_every_gap_is_reported(release: str, followers: Followers) -> None:
     seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
     print(f"SEED={seed}")
-    chance = random.Random(seed)
-    folder = followers.folder
+    rng = random.Random(seed)
+    directory = followers.folder
     program = balsad() if release == "balsad" else Program(f"etcd {release}", (judge(release),))
-    with cluster(folder, dict.fromkeys(("m1", "m2", "m3"), program)) as one:
-        endpoints = [seat.client_url for seat in one.seats]
+    with cluster(directory, dict.fromkeys(("m1", "m2", "m3"), program)) as running:
+        endpoints = [seat.client_url for seat in running.seats]
         assert balsadm("cluster", "add", "prod", "--endpoints", ",".join(endpoints)).code == 0
         for name in "ab":
             followers.start(name)
         archive = Archive(DirectoryTarget(str(followers.target)))
-        one.until("a full backup", lambda: bool(archive.backups()), 120)
-        with writing(endpoints, 300, folder / "written.log"):
+        running.until("a full backup", lambda: bool(archive.backups()), 120)
+        with writing(endpoints, 300, directory / "written.log"):
             faults = [*FAULTS, *FAULTS, *([upgraded] if release == "3.5" else [])]
-            chance.shuffle(faults)
+            rng.shuffle(faults)
             for fault in faults:
                 print(f"{time.strftime('%H:%M:%S')} {fault.__name__}", flush=True)
-                fault(one, followers, chance)
-                time.sleep(chance.uniform(0, 4))
-        writes = written(folder / "written.log")
+                fault(running, followers, rng)
+                time.sleep(rng.uniform(0, 4))
+        writes = written(directory / "written.log")
         last = writes[-1].revision
-        one.until("all is stored", lambda: reach(followers.target) >= last, 120)
+        running.until("all is stored", lambda: reach(followers.target) >= last, 120)
         followers.stop()
-        made = balsadm("backup", "run", "--target", followers.target)
-        assert made.code == 0, made.error
+        saved = balsadm("backup", "run", "--target", followers.target)
+        assert saved.code == 0, saved.error
 
-    told = re.findall(r"Revisions (\d+) to (\d+) (?:cannot|were not)", followers.log())
-    found = balsadm("-w", "json", "backup", "verify", "--target", followers.target).json
-    lost = [(one["facts"]["first"], one["facts"]["last"]) for one in found["findings"]]
-    print("told:", told, "lost:", lost, "full backups:", len(archive.backups()))
+    reported = re.findall(r"Revisions (\d+) to (\d+) (?:cannot|were not)", followers.log())
+    report = balsadm("-w", "json", "backup", "verify", "--target", followers.target).json
+    lost = [(finding["facts"]["first"], finding["facts"]["last"]) for finding in report["findings"]]
+    print("told:", reported, "lost:", lost, "full backups:", len(archive.backups()))
     for first, until in lost:
-        assert any(int(begin) <= first and until <= int(end) for begin, end in told), followers.log()
+        assert any(int(begin) <= first and until <= int(end) for begin, end in reported), followers.log()
     for backup in archive.backups():
-        proof = balsadm("backup", "verify", "--changes", "--target", followers.target, backup.name)
-        assert "does not give" not in proof.out, proof.out
-    check_moments(followers, writes, lost, chance)
+        verified = balsadm("backup", "verify", "--changes", "--target", followers.target, backup.name)
+        assert "does not give" not in verified.out, verified.out
+    check_moments(followers, writes, lost, rng)
 
 
 def reach(target: Path) -> int:
@@ -191,7 +191,7 @@ def check_moments(
     followers: Followers, writes: list[Write], lost: list[tuple[int, int]], chance: random.Random
 ) -> None:
     """Keys at random revisions are those that were written."""
-    first = min(one.manifest.revision for one in Archive(DirectoryTarget(str(followers.target))).backups())
+    first = min(backup.manifest.revision for backup in Archive(DirectoryTarget(str(followers.target))).backups())
     for _ in range(10):
         wanted = chance.randrange(first, writes[-1].revision + 1)
         if any(begin <= wanted <= end for begin, end in lost):

@@ -33,20 +33,20 @@ EVERY = "9m"
 def test_any_point_in_an_hour_is_restorable(tmp_path: Path) -> None:
     seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
     print(f"SEED={seed}")
-    chance = random.Random(seed)
+    rng = random.Random(seed)
     target, log = tmp_path / "target", tmp_path / "written.log"
     target.mkdir()
-    with cluster(tmp_path, dict.fromkeys(("m1", "m2", "m3"), Program("etcd 3.7", (judge("3.7"),)))) as one:
-        endpoints = [seat.client_url for seat in one.seats]
+    with cluster(tmp_path, dict.fromkeys(("m1", "m2", "m3"), Program("etcd 3.7", (judge("3.7"),)))) as running:
+        endpoints = [seat.client_url for seat in running.seats]
         assert balsadm("cluster", "add", "prod", "--endpoints", ",".join(endpoints)).code == 0
         set_place((str(target), {}), tmp_path / "clusters.toml")
         with follow_command(target, tmp_path / "follower.log", "--every", EVERY):
-            one.until("a full backup", lambda: bool(list(target.glob("*/proof-*"))), 120)
+            running.until("a full backup", lambda: bool(list(target.glob("*/proof-*"))), 120)
             with writing(endpoints, RATE, log):
                 end = time.monotonic() + SECONDS
                 while time.monotonic() < end:
                     time.sleep(min(60.0, max(0.0, end - time.monotonic())))
-                    maintain(one, chance)
+                    maintain(running, rng)
             time.sleep(3)
     writes = written(log)
     print(f"{len(writes)} acknowledged; {len(list(target.glob('*/proof-*')))} full backups")
@@ -54,9 +54,9 @@ def test_any_point_in_an_hour_is_restorable(tmp_path: Path) -> None:
     for number in range(MOMENTS):
         if number % 2:
             # A second may begin in the middle of the last writes.
-            check_time(tmp_path, writes, int(chance.uniform(writes[0].at + 2, writes[-1].at - 1)))
+            check_time(tmp_path, writes, int(rng.uniform(writes[0].at + 2, writes[-1].at - 1)))
             continue
-        wanted = chance.randrange(writes[0].revision, writes[-1].revision + 1)
+        wanted = rng.randrange(writes[0].revision, writes[-1].revision + 1)
         place = tmp_path / f"at-{number}"
         done = balsadm("restore", "--at", wanted, "--target", target, "--to-dir", place)
         assert done.code == 0, done.error

@@ -23,27 +23,27 @@ Answer = tuple[int, str, str | None, str | None]
 
 
 def ask(member: Member, path: str, body: str, method: str = "POST", **headers: str) -> Answer:
-    """Status, body without what is different by nature, and two headers."""
+    """Status, body with its variable fields masked, and two headers."""
     status, data, fields = fetch(member.client_url + path, method, body.encode("utf-8", "surrogateescape"), headers)
     text = data.decode("utf-8", "backslashreplace")
     text = re.sub(r'"(cluster_id|member_id|raft_term|ID|memberID|token|leader|version)":"[^"]*"', r'"\1":"X"', text)
     text = re.sub(r'"(raftIndex|raftAppliedIndex|raftTerm|dbSize|dbSizeInUse|hash)":"?\d+"?', r'"\1":X', text)
     text = re.sub(r"127\.0\.0\.1:\d+", "HOST", text)
-    # Since 3.6 a decoder with words of its own reads the requests.
+    # Since 3.6 etcd uses another JSON decoder, whose messages differ.
     text = re.sub(r'{"code":3,"message":"(?:[^"\\]|\\.)*?((?:, oneof [^"]*)?)"}', r'{"code":3,"message":"...\1"}', text)
-    # It follows the version of the cluster, as soon as the member next looks.
+    # The storage version follows the cluster version only at the member's next check.
     text = re.sub(r'"storageVersion":"[^"]*"', '"storageVersion":"X"', text)
     # Users and roles come in the order of a Go map.
-    text = re.sub(r'"(?:users|roles)":\[([^]]*)\]', lambda found: str(sorted(found[1].split(","))), text)
+    text = re.sub(r'"(?:users|roles)":\[([^]]*)\]', lambda match: str(sorted(match[1].split(","))), text)
     return status, text, fields.get("Content-Type"), fields.get("Grpc-Metadata-Content-Type")
 
 
 @pytest.fixture(scope="module", params=["3.5", "3.6", "3.7"])
 def pair(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Member, Member]]:
-    folder = tmp_path_factory.mktemp("gateway")
+    directory = tmp_path_factory.mktemp("gateway")
     with (
-        start(balsad(), folder / "ours", f"--etcd-level={request.param}") as ours,
-        start(newest(request.param), folder / "theirs") as theirs,
+        start(balsad(), directory / "ours", f"--etcd-level={request.param}") as ours,
+        start(newest(request.param), directory / "theirs") as theirs,
     ):
         yield ours, theirs
 
@@ -196,40 +196,40 @@ BROKEN = [
 def test_each_request_gets_the_same_response_as_from_etcd(pair: tuple[Member, Member]) -> None:
     different = []
     for path, body in STEPS:
-        found, wanted = (ask(member, path, body) for member in pair)
-        if path.endswith("keepalive") and wanted[1:] == ("", None, None):
-            # Since 3.6 etcd says nothing at all to one who sends no renewal; ours says what is wrong.
+        actual, expected = (ask(member, path, body) for member in pair)
+        if path.endswith("keepalive") and expected[1:] == ("", None, None):
+            # Since 3.6 etcd sends an empty response if the body has no renewal; balsad reports the error.
             continue
-        if found != wanted:
-            different.append(f"{path} {body}:\n  ours   {found}\n  theirs {wanted}")
+        if actual != expected:
+            different.append(f"{path} {body}:\n  ours   {actual}\n  theirs {expected}")
     for method in ("GET", "PUT", "DELETE"):
-        found, wanted = (ask(member, "/v3/kv/range", "{}", method) for member in pair)
-        if found != wanted:
-            different.append(f"{method}:\n  ours   {found}\n  theirs {wanted}")
+        actual, expected = (ask(member, "/v3/kv/range", "{}", method) for member in pair)
+        if actual != expected:
+            different.append(f"{method}:\n  ours   {actual}\n  theirs {expected}")
     assert not different, "\n".join(different)
 
 
 def test_invalid_json_gets_the_same_error_as_from_etcd(pair: tuple[Member, Member]) -> None:
     different = []
     for body in BROKEN:
-        found, wanted = (ask(member, "/v3/kv/range", body) for member in pair)
-        if found != wanted:
-            different.append(f"{body!r}:\n  ours   {found}\n  theirs {wanted}")
+        actual, expected = (ask(member, "/v3/kv/range", body) for member in pair)
+        if actual != expected:
+            different.append(f"{body!r}:\n  ours   {actual}\n  theirs {expected}")
     assert not different, "\n".join(different)
 
 
 @pytest.mark.parametrize("seed", range(2))
 def test_mutated_requests_get_the_same_responses_as_from_etcd(pair: tuple[Member, Member], seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     good = [body for path, body in STEPS if path == "/v3/kv/txn"]
     for _ in range(150):
-        body = list(dice.choice(good))
-        for _ in range(dice.randint(1, 3)):
-            at = dice.randrange(len(body))
-            body[at] = dice.choice(['"', "{", "}", "[", "]", ",", ":", "1", "x", "", " ", "null", "\\", "é"])
+        body = list(rng.choice(good))
+        for _ in range(rng.randint(1, 3)):
+            at = rng.randrange(len(body))
+            body[at] = rng.choice(['"', "{", "}", "[", "]", ",", ":", "1", "x", "", " ", "null", "\\", "é"])
         text = "".join(body)
-        found, wanted = (ask(member, "/v3/kv/txn", text) for member in pair)
-        assert found == wanted, text
+        actual, expected = (ask(member, "/v3/kv/txn", text) for member in pair)
+        assert actual == expected, text
 
 
 @pytest.mark.parametrize("who", subjects())
@@ -238,23 +238,23 @@ def test_a_watch_streams_one_json_line_per_response(who: str, tmp_path: Path) ->
         connection = http.client.HTTPConnection("127.0.0.1", member.client_port.number, timeout=20)
         create = {"create_request": {"key": b64("w"), "range_end": b64("x"), "prev_kv": True}}
         connection.request("POST", "/v3/watch", json.dumps(create))
-        answer = connection.getresponse()
-        assert answer.status == 200
-        assert answer.headers["Content-Type"] == "application/json"
-        created = json.loads(answer.readline())["result"]
+        response = connection.getresponse()
+        assert response.status == 200
+        assert response.headers["Content-Type"] == "application/json"
+        created = json.loads(response.readline())["result"]
         assert created["created"] is True and "watch_id" not in created
         for value in ("1", "2"):
             ask(member, "/v3/kv/put", json.dumps({"key": b64("w"), "value": b64(value)}))
-        first = json.loads(answer.readline())["result"]["events"]
-        second = json.loads(answer.readline())["result"]["events"]
+        first = json.loads(response.readline())["result"]["events"]
+        second = json.loads(response.readline())["result"]["events"]
         assert [event["kv"]["value"] for event in (first[0], second[0])] == [b64("1"), b64("2")]
         assert second[0]["prev_kv"]["value"] == b64("1")
         assert "type" not in first[0]
         connection.close()
-        _eventually(lambda: b"etcd_debugging_mvcc_watcher_total 0" in fetch(member.client_url + "/metrics")[1])
+        _wait_until(lambda: b"etcd_debugging_mvcc_watcher_total 0" in fetch(member.client_url + "/metrics")[1])
 
 
-def _eventually(holds: Any) -> None:
+def _wait_until(holds: Any) -> None:
     wait_until(holds)
 
 

@@ -86,7 +86,7 @@ def test_commands_give_the_same_output_through_both_proxies(tmp_path: Path) -> N
             printed = [
                 fetch(proxy.url + line)[:2]
                 if line.startswith("/")
-                else _blotted(proxy.etcdctl(*_words(line), check=False), proxy.port.number)
+                else _mask(proxy.etcdctl(*_split_arguments(line), check=False), proxy.port.number)
                 for line in TYPED
             ]
             assert fetch(f"{proxy.url}/health")[:2] == (200, b'{"health":"true","reason":""}')
@@ -103,11 +103,11 @@ def test_commands_give_the_same_output_through_both_proxies(tmp_path: Path) -> N
         assert ours == theirs, line
 
 
-def _words(line: str) -> list[str]:
+def _split_arguments(line: str) -> list[str]:
     return [word.strip("'") for word in line.split(" ")]
 
 
-def _blotted(text: str, port: int) -> str:
+def _mask(text: str, port: int) -> str:
     lines = [line for line in text.splitlines() if '"level":"warn"' not in line]
     text = "\n".join(lines).replace(str(port), "PORT")
     text = re.sub(r'"(cluster_id|member_id|raft_term)":\d+', r'"\1":N', text)
@@ -170,29 +170,29 @@ TXN = rpc.TxnRequest(
 def test_namespace_and_range_cache(tmp_path: Path) -> None:
     """Serializable ranges are cached until a write to the range passes through the same proxy."""
 
-    def typed(who: str) -> list[object]:
+    def run_commands(who: str) -> list[object]:
         with (
             start(real(), tmp_path / f"{who}-data") as member,
             start_proxy(program(who), tmp_path, member.address, "--namespace=ns/", healthy=False) as proxy,
         ):
             wait_until(lambda: proxy.etcdctl("member", "list", check=False).startswith("0, started"), proxy.logs)
-            found: list[object] = []
+            results: list[object] = []
             for line in NAMESPACED:
-                asked = member if line.startswith(":") else proxy
-                text = asked.etcdctl(*_words(line.lstrip(":")), check=False)
-                text = re.sub(r"lease [0-9a-f]{16}", "lease ID", _blotted(text, proxy.port.number))
-                numbers = [proxy.metric(f"etcd_grpc_proxy_cache_{each}_total") for each in CACHE_METRICS]
-                found.append((line, text, numbers))
+                target = member if line.startswith(":") else proxy
+                text = target.etcdctl(*_split_arguments(line.lstrip(":")), check=False)
+                text = re.sub(r"lease [0-9a-f]{16}", "lease ID", _mask(text, proxy.port.number))
+                numbers = [proxy.metric(f"etcd_grpc_proxy_cache_{name}_total") for name in CACHE_METRICS]
+                results.append((line, text, numbers))
             v3 = V3(proxy.address)
             for _ in range(2):
-                answer = v3.txn(TXN)
-                answer.header.Clear()
-                found.append(str(answer))
+                response = v3.txn(TXN)
+                response.header.Clear()
+                results.append(str(response))
             v3.close()
-            found.append(member.etcdctl("get", "", "--prefix"))
-            return found
+            results.append(member.etcdctl("get", "", "--prefix"))
+            return results
 
-    printed = at_once(typed)
+    printed = at_once(run_commands)
     for ours, theirs in zip(printed["balsad"], printed["real"], strict=True):
         assert ours == theirs
 
@@ -218,8 +218,8 @@ def test_namespace_and_range_cache(tmp_path: Path) -> None:
 )
 def test_command_lines_that_exit_without_starting_a_proxy(flags: tuple[str, ...]) -> None:
     newest = judge("3.5")
-    status, said = finish(*balsad().command, "grpc-proxy", "start", *flags)
-    assert (status, without_additions(said)) == finish(newest, "grpc-proxy", "start", *flags)
+    status, output = finish(*balsad().command, "grpc-proxy", "start", *flags)
+    assert (status, without_additions(output)) == finish(newest, "grpc-proxy", "start", *flags)
     assert finish(*balsad().command, "grpc-proxy") == finish(newest, "grpc-proxy")
 
 
@@ -227,16 +227,18 @@ def test_command_lines_that_exit_without_starting_a_proxy(flags: tuple[str, ...]
 def test_a_port_that_is_taken() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
-        said = [finish(*who.command, "grpc-proxy", "start", f"--listen-addr={address}") for who in (balsad(), real())]
-    assert said[0][0] == said[1][0] == 1
-    assert said[0][1].splitlines()[-1] == said[1][1].splitlines()[-1]
+        results = [
+            finish(*who.command, "grpc-proxy", "start", f"--listen-addr={address}") for who in (balsad(), real())
+        ]
+    assert results[0][0] == results[1][0] == 1
+    assert results[0][1].splitlines()[-1] == results[1][1].splitlines()[-1]
 
 
 @pytest.mark.real
 def test_status_codes_match_the_etcd_proxy(tmp_path: Path) -> None:
-    """What etcd's proxy asks by its own client comes back as Unknown, with etcd's words; the rest keeps its code."""
-    seen = {}
-    asked = (
+    """Errors of calls that etcd's proxy makes through its own client become Unknown; others keep their code."""
+    errors = {}
+    requests = (
         ("KV/Range", rpc.RangeRequest(key=b"a", revision=99), rpc.RangeResponse),
         ("KV/Put", rpc.PutRequest(), rpc.PutResponse),
         ("KV/Compact", rpc.CompactionRequest(revision=99), rpc.CompactionResponse),
@@ -251,12 +253,12 @@ def test_status_codes_match_the_etcd_proxy(tmp_path: Path) -> None:
         for who in programs():
             with start_proxy(program(who), tmp_path, member.address) as proxy:
                 v3 = V3(proxy.address)
-                seen[who] = [_refusal(v3, *question) for question in asked]
+                errors[who] = [_call_error(v3, *request) for request in requests]
                 v3.close()
-    assert seen["balsad"] == seen["real"]
+    assert errors["balsad"] == errors["real"]
 
 
-def _refusal(v3: V3, method: str, request: object, response: object) -> tuple[grpc.StatusCode, str]:
+def _call_error(v3: V3, method: str, request: object, response: object) -> tuple[grpc.StatusCode, str]:
     with pytest.raises(grpc.RpcError) as refused:
         v3.call(method, request, response)
     return refused.value.code(), refused.value.details() or ""
@@ -280,7 +282,7 @@ def test_the_proxy_survives_a_member_restart(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_malicious_clients_do_not_affect_others(tmp_path: Path) -> None:
-    """Garbage, calls begun and dropped, and a stream that says more than the member takes."""
+    """Garbage, cancelled calls, and a stream that sends faster than the member reads."""
     with start(real(), tmp_path / "data") as member, start_proxy(balsad(), tmp_path, member.address) as proxy:
         v3 = V3(proxy.address)
         v3.put(b"a", b"1")
@@ -289,7 +291,7 @@ def test_malicious_clients_do_not_affect_others(tmp_path: Path) -> None:
                 client.sendall(garbage)
         preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
         with socket.create_connection(("127.0.0.1", proxy.port.number), timeout=10) as client:
-            # Frames of all kinds on streams that nobody opened, of a size that nobody sends.
+            # Frames of every type, with an invalid size, on a stream that was never opened.
             client.sendall(
                 preface + b"".join(struct.pack(">IBI", 9 << 8 | kind, 0, 7) + b"\xff" * 9 for kind in range(12))
             )
@@ -313,8 +315,8 @@ def test_malicious_clients_do_not_affect_others(tmp_path: Path) -> None:
             with contextlib.suppress(grpc.RpcError):
                 list(v3.channel.stream_stream(path)(iter([random.randbytes(30) for _ in range(5)]), timeout=1))
         flood = v3.channel.stream_stream("/etcdserverpb.Lease/LeaseKeepAlive")
-        answers = flood(iter([b"\x08\x01"] * 5_000), timeout=120)
-        assert sum(1 for _ in answers) == 5_000
+        responses = flood(iter([b"\x08\x01"] * 5_000), timeout=120)
+        assert sum(1 for _ in responses) == 5_000
         wait_until(lambda: v3.range(b"a").kvs[0].value == b"1")
         assert proxy.process.poll() is None
         v3.close()
@@ -331,14 +333,14 @@ def test_proxies_of_a_prefix_list_each_other(tmp_path: Path) -> None:
         with start_proxy(real(), tmp_path, member.address, *flags) as theirs:
             both = sorted([ours.address, theirs.address])
             for proxy in (ours, theirs):
-                wait_until(lambda: _listed(proxy.etcdctl("member", "list")) == both, proxy.logs)
+                wait_until(lambda: _client_urls(proxy.etcdctl("member", "list")) == both, proxy.logs)
             kept = member.etcdctl("get", "--prefix", "___proxies").splitlines()
             assert {kept[0], kept[2]} == {f"___proxies/{address}" for address in both}
             assert kept[1].replace(both[0], "") == kept[3].replace(both[1], "")
-        wait_until(lambda: _listed(ours.etcdctl("member", "list")) == [ours.address], ours.logs, interval_s=0.1)
+        wait_until(lambda: _client_urls(ours.etcdctl("member", "list")) == [ours.address], ours.logs, interval_s=0.1)
 
 
-def _listed(printed: str) -> list[str]:
+def _client_urls(printed: str) -> list[str]:
     return sorted(line.split(", ")[4] for line in printed.splitlines())
 
 
@@ -371,7 +373,7 @@ def test_tls_towards_clients_and_members(tmp_path: Path) -> None:
 
 
 def test_ordered_ranges_never_return_an_older_revision(tmp_path: Path) -> None:
-    """Two members that know nothing of each other stand for one that is behind."""
+    """Two independent members simulate a cluster with a lagging member."""
     with start(real(), tmp_path / "far") as far, start(real(), tmp_path / "behind") as behind:
         for number in range(5):
             far.etcdctl("put", "a", str(number))
@@ -383,49 +385,49 @@ def test_ordered_ranges_never_return_an_older_revision(tmp_path: Path) -> None:
             start_proxy(balsad(), tmp_path, both, ordering) as ordered,
         ):
             v3 = V3(either.address)
-            seen: list[int] = []
+            unordered_revisions: list[int] = []
 
             def read_revisions() -> list[int]:
-                seen.append(v3.range(b"a").header.revision)
-                return seen
+                unordered_revisions.append(v3.range(b"a").header.revision)
+                return unordered_revisions
 
-            wait_until(lambda: read_revisions() != sorted(seen), "both members are asked", interval_s=0)
+            wait_until(lambda: read_revisions() != sorted(unordered_revisions), "both members are asked", interval_s=0)
             v3.close()
             v3 = V3(ordered.address)
-            found = [v3.range(b"a").header.revision for _ in range(12)]
+            ordered_revisions = [v3.range(b"a").header.revision for _ in range(12)]
 
             def reads_newest() -> bool:
-                found.append(v3.range(b"a").header.revision)
-                return found[-1] == 6
+                ordered_revisions.append(v3.range(b"a").header.revision)
+                return ordered_revisions[-1] == 6
 
-            if found[-1] != 6:
-                wait_until(reads_newest, lambda: found, interval_s=0)
-            found += [v3.range(b"a").header.revision for _ in range(12)]
-            assert found == sorted(found)
+            if ordered_revisions[-1] != 6:
+                wait_until(reads_newest, lambda: ordered_revisions, interval_s=0)
+            ordered_revisions += [v3.range(b"a").header.revision for _ in range(12)]
+            assert ordered_revisions == sorted(ordered_revisions)
             far.kill()
-            said = ""
+            details = ""
 
             def is_refused() -> bool:
-                nonlocal said
-                said = _refusal(v3, "KV/Range", rpc.RangeRequest(key=b"a"), rpc.RangeResponse)[1]
-                return "no cluster members have a revision higher" in said
+                nonlocal details
+                details = _call_error(v3, "KV/Range", rpc.RangeRequest(key=b"a"), rpc.RangeResponse)[1]
+                return "no cluster members have a revision higher" in details
 
-            wait_until(is_refused, lambda: said, interval_s=0)
+            wait_until(is_refused, lambda: details, interval_s=0)
             v3.close()
 
 
 def test_a_certificate_with_a_common_name_is_refused(tmp_path: Path) -> None:
-    """The same words, and for the same: members would take all clients for the proxy."""
+    """As in etcd: members would authenticate every client as the proxy's user."""
     pytest.importorskip("cryptography")
     path = tmp_path / "cert.pem"
-    _named_certificate(path)
+    _write_certificate_with_common_name(path)
     flags = ("grpc-proxy", "start", f"--cert={path}", f"--key={path}", "--listen-addr=127.0.0.1:0")
-    said = [finish(*who.command, *flags) for who in (balsad(), real())]
-    assert said[0][0] == said[1][0] == 1
-    assert said[0][1].splitlines()[-1] == said[1][1].splitlines()[-1]
+    results = [finish(*who.command, *flags) for who in (balsad(), real())]
+    assert results[0][0] == results[1][0] == 1
+    assert results[0][1].splitlines()[-1] == results[1][1].splitlines()[-1]
 
 
-def _named_certificate(path: Path) -> None:
+def _write_certificate_with_common_name(path: Path) -> None:
     import datetime
 
     from cryptography import x509

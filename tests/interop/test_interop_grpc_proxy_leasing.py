@@ -44,26 +44,28 @@ WRITES: dict[str, tuple[Write, bytes | None]] = {
 }
 
 
-def _until(holds: Callable[[], bool], logs: Callable[[], str]) -> None:
+def _wait_until(holds: Callable[[], bool], logs: Callable[[], str]) -> None:
     wait_until(holds, logs, timeout_s=WAIT_S, interval_s=0.02)
 
 
 def _value(v3: V3, key: bytes) -> bytes | None:
-    found = v3.range(key).kvs
-    return found[0].value if found else None
+    kvs = v3.range(key).kvs
+    return kvs[0].value if kvs else None
 
 
-def _owner(member: V3, key: bytes, namespace: bytes = b"") -> int:
-    """The lease of who has leased a key, or 0."""
-    found = member.range(namespace + b"lease/" + key).kvs
-    return found[0].lease if found else 0
+def _owner_lease(member: V3, key: bytes, namespace: bytes = b"") -> int:
+    """The lease ID of the proxy that owns a key, or 0."""
+    kvs = member.range(namespace + b"lease/" + key).kvs
+    return kvs[0].lease if kvs else 0
 
 
 @contextlib.contextmanager
-def _proxies(folder: Path, endpoints: str, programs: dict[str, Program], *flags: str) -> Iterator[dict[str, Proxy]]:
+def _start_proxies(
+    directory: Path, endpoints: str, programs: dict[str, Program], *flags: str
+) -> Iterator[dict[str, Proxy]]:
     with contextlib.ExitStack() as stack:
         yield {
-            name: stack.enter_context(start_proxy(program, folder, endpoints, LEASING, *flags))
+            name: stack.enter_context(start_proxy(program, directory, endpoints, LEASING, *flags))
             for name, program in programs.items()
         }
 
@@ -75,21 +77,22 @@ def test_a_write_is_immediately_visible_through_all_proxies(tmp_path: Path) -> N
     with (
         start(newest("3.7"), tmp_path / "data", "--unsafe-no-fsync") as member,
         connect(member.address) as direct,
-        _proxies(tmp_path, member.address, programs, "--namespace=ns/") as proxies,
+        _start_proxies(tmp_path, member.address, programs, "--namespace=ns/") as proxies,
         contextlib.ExitStack() as stack,
     ):
         clients = {name: stack.enter_context(connect(proxy.address)) for name, proxy in proxies.items()}
         for name, client in clients.items():
             first = name.encode()
-            _until(
-                lambda c=client, k=first: _value(c, k) is None and _owner(direct, k, b"ns/") != 0, proxies[name].logs
+            _wait_until(
+                lambda c=client, k=first: _value(c, k) is None and _owner_lease(direct, k, b"ns/") != 0,
+                proxies[name].logs,
             )
         pairs = [pair for pair in itertools.product(clients, clients) if "balsad" in pair]
         for (owner, writer), (kind, (write, written)) in itertools.product(pairs, WRITES.items()):
             key = f"{owner} {writer} {kind}".encode()
             direct.put(b"ns/" + key, b"old")
             assert _value(clients[owner], key) == b"old"
-            assert _owner(direct, key, b"ns/"), (key, proxies[owner].logs())
+            assert _owner_lease(direct, key, b"ns/"), (key, proxies[owner].logs())
             write(clients[writer], key)
             for name, client in clients.items():
                 assert _value(client, key) == written, (name, key)
@@ -102,41 +105,46 @@ def test_leases_that_are_lost(tmp_path: Path) -> None:
     with (
         start(newest("3.7"), tmp_path / "data", "--unsafe-no-fsync") as member,
         connect(member.address) as direct,
-        _proxies(tmp_path, member.address, programs) as proxies,
+        _start_proxies(tmp_path, member.address, programs) as proxies,
         connect(proxies["balsad"].address) as ours,
         connect(proxies["3.7"].address) as theirs,
     ):
         # A key is leased while there is none, and answered while no member does.
         assert _value(ours, b"away") is None
         ours.put(b"away", b"1")
-        _until(lambda: _value(ours, b"away") == b"1" and _answers_alone(member, ours, b"away"), proxies["balsad"].logs)
+        _wait_until(
+            lambda: _value(ours, b"away") == b"1" and _is_served_from_cache(member, ours, b"away"),
+            proxies["balsad"].logs,
+        )
         # Written behind its back it is late, but not for long.
         direct.put(b"away", b"2")
-        _until(lambda: _value(ours, b"away") == b"2", proxies["balsad"].logs)
+        _wait_until(lambda: _value(ours, b"away") == b"2", proxies["balsad"].logs)
         # Its lease is revoked: another proxy leases the key, and then ours again.
-        lease = _owner(direct, b"away")
+        lease = _owner_lease(direct, b"away")
         direct.lease_revoke(lease)
         theirs.put(b"away", b"3")
-        _until(lambda: _value(ours, b"away") == b"3", proxies["balsad"].logs)
-        _until(lambda: _value(ours, b"again") is None and _owner(direct, b"again") not in (0, lease), member.logs)
+        _wait_until(lambda: _value(ours, b"away") == b"3", proxies["balsad"].logs)
+        _wait_until(
+            lambda: _value(ours, b"again") is None and _owner_lease(direct, b"again") not in (0, lease), member.logs
+        )
         # A proxy is killed while it has a key.
         theirs.put(b"killed", b"1")
-        _until(lambda: _value(theirs, b"killed") == b"1" and _owner(direct, b"killed") != 0, member.logs)
+        _wait_until(lambda: _value(theirs, b"killed") == b"1" and _owner_lease(direct, b"killed") != 0, member.logs)
         proxies["3.7"].close()
         writing = threading.Thread(target=ours.put, args=(b"killed", b"2"))
         writing.start()
-        _until(lambda: direct.range(b"lease/killed").kvs[0].value == b"REVOKE", proxies["balsad"].logs)
+        _wait_until(lambda: direct.range(b"lease/killed").kvs[0].value == b"REVOKE", proxies["balsad"].logs)
         assert _value(ours, b"killed") == b"1"
-        direct.lease_revoke(_owner(direct, b"killed"))
+        direct.lease_revoke(_owner_lease(direct, b"killed"))
         writing.join(WAIT_S)
         assert _value(ours, b"killed") == b"2"
         # Who is told to end gives its keys back.
         os.kill(proxies["balsad"].process.pid, signal.SIGTERM)
         assert proxies["balsad"].process.wait(WAIT_S) == -signal.SIGTERM
-        _until(lambda: not direct.range(b"lease/", range_end=b"lease0").kvs, member.logs)
+        _wait_until(lambda: not direct.range(b"lease/", range_end=b"lease0").kvs, member.logs)
 
 
-def _answers_alone(member: Member, v3: V3, key: bytes) -> bool:
+def _is_served_from_cache(member: Member, v3: V3, key: bytes) -> bool:
     os.kill(member.process.pid, signal.SIGSTOP)
     try:
         v3.call("KV/Range", rpc.RangeRequest(key=key), rpc.RangeResponse, timeout=2)
@@ -187,7 +195,7 @@ def test_no_read_is_older_than_an_acknowledged_write(tmp_path: Path) -> None:
                 try:
                     _write(clients[name], kind, numbers)
                 except grpc.RpcError:
-                    # It may come late, over what is written next: let it.
+                    # The failed write may still be applied: wait, so that it does not overwrite the next one.
                     time.sleep(1)
                     continue
                 writes[name] += 1
@@ -207,19 +215,19 @@ def test_no_read_is_older_than_an_acknowledged_write(tmp_path: Path) -> None:
                     if not keys[chosen].may_be(value, floor):
                         late.append((name, chosen, value, floor, keys[chosen].is_there[floor:]))
 
-    with cluster(tmp_path, members) as made:
-        endpoints = ",".join(seat.client_url for seat in made.seats)
-        with _proxies(tmp_path, endpoints, programs) as proxies:
+    with cluster(tmp_path, members) as running:
+        endpoints = ",".join(seat.client_url for seat in running.seats)
+        with _start_proxies(tmp_path, endpoints, programs) as proxies:
             addresses = {name: proxy.address for name, proxy in proxies.items()}
             threads = [threading.Thread(target=write, args=(addresses, seed)) for seed in range(3)]
             threads += [threading.Thread(target=read, args=(*item, 7)) for item in addresses.items()]
             for thread in threads:
                 thread.start()
             for name, program in members.items():
-                made.members[name].kill()
+                running.members[name].kill()
                 is_over.wait(5)
-                made.start(name, program)
-                made.wait_healthy(name)
+                running.start(name, program)
+                running.wait_healthy(name)
                 is_over.wait(5)
             is_over.set()
             for thread in threads:

@@ -83,7 +83,7 @@ class Watching:
         self.v3.close()
 
 
-def _until(holds: Callable[[], bool], proxy: Proxy | None = None) -> None:
+def _wait_until(holds: Callable[[], bool], proxy: Proxy | None = None) -> None:
     wait_until(holds, lambda: "" if proxy is None else proxy.logs(), timeout_s=WAIT_S, interval_s=0.02)
 
 
@@ -95,27 +95,27 @@ def test_watchers_of_a_key_share_one_upstream_watch(tmp_path: Path) -> None:
         for stream in streams:
             for _ in range(5):
                 stream.create(b"k")
-        _until(lambda: all(stream.created() == 5 for stream in streams))
+        _wait_until(lambda: all(stream.created() == 5 for stream in streams))
         for number in range(10):
             writer.put(b"k", b"%d" % number)
-        _until(lambda: all(len(stream.told(watch_id)) == 10 for stream in streams for watch_id in range(5)), proxy)
+        _wait_until(lambda: all(len(stream.told(watch_id)) == 10 for stream in streams for watch_id in range(5)), proxy)
         # Those of five watchers and more stay apart.
-        shared = _watchers_at(member.client_url)
+        shared = _watcher_count(member.client_url)
         assert 1 <= shared <= 4
         assert proxy.metric("etcd_grpc_proxy_watchers_coalescing_total") == 20 - shared
         assert proxy.metric("etcd_grpc_proxy_events_coalescing_total") >= (20 - shared) * 9
         # One leaves: it is told so, and the others stay.
         streams[0].cancel(3)
-        _until(lambda: any(response.canceled and response.watch_id == 3 for response in streams[0].responses))
+        _wait_until(lambda: any(response.canceled and response.watch_id == 3 for response in streams[0].responses))
         assert 18 >= proxy.metric("etcd_grpc_proxy_watchers_coalescing_total") >= 15
         for stream in streams:
             stream.close()
-        _until(lambda: _watchers_at(member.client_url) == 0)
-        _until(lambda: proxy.metric("etcd_grpc_proxy_watchers_coalescing_total") == 0)
+        _wait_until(lambda: _watcher_count(member.client_url) == 0)
+        _wait_until(lambda: proxy.metric("etcd_grpc_proxy_watchers_coalescing_total") == 0)
         writer.close()
 
 
-def _watchers_at(url: str) -> int:
+def _watcher_count(url: str) -> int:
     lines = fetch(f"{url}/metrics")[1].decode().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("etcd_debugging_mvcc_watcher_total "))
 
@@ -123,10 +123,10 @@ def _watchers_at(url: str) -> int:
 @pytest.mark.real
 @pytest.mark.long
 def test_every_watcher_gets_each_event_exactly_once(tmp_path: Path) -> None:
-    """From any revision, with any filters, while others come and go, the member is away, and one does not read."""
+    """From any revision, with any filters, while others come and go, the member restarts, and one does not read."""
     random.seed(7)
     data = tmp_path / "data"
-    asked: list[tuple[Watching, int, int, list[int]]] = []
+    watches: list[tuple[Watching, int, int, list[int]]] = []
     history: list[Told] = []
     with start(real(), data) as member, start_proxy(balsad(), tmp_path, member.address) as proxy:
         writer = V3(member.address)
@@ -135,9 +135,9 @@ def test_every_watcher_gets_each_event_exactly_once(tmp_path: Path) -> None:
             for _ in range(count):
                 key = b"k%d" % random.randrange(3)
                 if random.random() < 0.2:
-                    answer = writer.delete(key)
-                    if answer.deleted:
-                        history.append((answer.header.revision, kv.Event.DELETE, key, b""))
+                    response = writer.delete(key)
+                    if response.deleted:
+                        history.append((response.header.revision, kv.Event.DELETE, key, b""))
                 else:
                     value = random.randbytes(size)
                     history.append((writer.put(key, value).header.revision, kv.Event.PUT, key, value))
@@ -147,8 +147,8 @@ def test_every_watcher_gets_each_event_exactly_once(tmp_path: Path) -> None:
             revision = random.choice([0, 0, 2, history[random.randrange(len(history))][0]])
             number = stream.created()
             stream.create(b"k", range_end=b"l", start_revision=revision, filters=filters, prev_kv=random.random() < 0.5)
-            _until(lambda: stream.created() > number, proxy)
-            asked.append((stream, number, revision or history[-1][0] + 1, filters))
+            _wait_until(lambda: stream.created() > number, proxy)
+            watches.append((stream, number, revision or history[-1][0] + 1, filters))
 
         write(50)
         streams = [Watching(proxy.address) for _ in range(3)]
@@ -158,26 +158,28 @@ def test_every_watcher_gets_each_event_exactly_once(tmp_path: Path) -> None:
             write(5)
         slow = Watching(proxy.address, reads=False)
         slow.create(b"k", range_end=b"l", start_revision=2)
-        asked.append((slow, 0, 2, []))
+        watches.append((slow, 0, 2, []))
         write(60, 300_000)
-        # Who reads has it all although somebody does not.
-        _all_is_told(asked[:-1], history, proxy)
+        # The watchers that read receive every event although one watcher is stalled.
+        _assert_all_delivered(watches[:-1], history, proxy)
         writer.close()
         member.kill()
         with start(real(), data, like=member) as again:
             writer = V3(again.address)
             write(20)
             slow.read()
-            _all_is_told(asked, history, proxy)
+            _assert_all_delivered(watches, history, proxy)
             writer.close()
         for stream in (*streams, slow):
             stream.close()
 
 
-def _all_is_told(asked: list[tuple[Watching, int, int, list[int]]], history: list[Told], proxy: Proxy) -> None:
-    for stream, watch_id, revision, filters in asked:
-        wanted = [told for told in history if told[0] >= revision and told[1] not in filters]
-        _until(lambda s=stream, i=watch_id, w=wanted: len(s.told(i)) >= len(w), proxy)  # type: ignore[misc]
+def _assert_all_delivered(
+    watches: list[tuple[Watching, int, int, list[int]]], history: list[Told], proxy: Proxy
+) -> None:
+    for stream, watch_id, revision, filters in watches:
+        wanted = [event for event in history if event[0] >= revision and event[1] not in filters]
+        _wait_until(lambda s=stream, i=watch_id, w=wanted: len(s.told(i)) >= len(w), proxy)  # type: ignore[misc]
         assert stream.told(watch_id) == wanted
 
 
@@ -218,9 +220,9 @@ def test_watch_output_is_the_same_through_both_proxies(tmp_path: Path) -> None:
             proxy.etcdctl("put", "ab", "y")
             proxy.etcdctl("del", "a")
             time.sleep(1.0)
-            for each in watching:
-                each.terminate()
-            return [each.communicate()[0] for each in watching]
+            for process in watching:
+                process.terminate()
+            return [process.communicate()[0] for process in watching]
 
     printed = at_once(watched)
     for line, ours, theirs in zip(WATCHED, printed["balsad"], printed["real"], strict=True):
@@ -240,7 +242,7 @@ def test_watches_fail_over_between_members_without_loss_or_duplicates(tmp_path: 
         with start_proxy(balsad(), tmp_path, endpoints) as proxy:
             stream = Watching(proxy.address)
             stream.create(b"k")
-            _until(lambda: stream.created() == 1, proxy)
+            _wait_until(lambda: stream.created() == 1, proxy)
             writer = V3(proxy.address)
             acknowledged: list[bytes] = []
             number = 0
@@ -254,11 +256,11 @@ def test_watches_fail_over_between_members_without_loss_or_duplicates(tmp_path: 
                 members.start(name, balsad())
                 members.wait_healthy(name)
             writer.put(b"k", b"last")
-            _until(lambda: stream.told()[-1:] != [] and stream.told()[-1][3] == b"last", proxy)
-            told = [value for _, _, _, value in stream.told()]
+            _wait_until(lambda: stream.told()[-1:] != [] and stream.told()[-1][3] == b"last", proxy)
+            values = [value for _, _, _, value in stream.told()]
             revisions = [revision for revision, _, _, _ in stream.told()]
             assert revisions == sorted(set(revisions))
-            assert set(acknowledged) <= set(told)
+            assert set(acknowledged) <= set(values)
             assert len(acknowledged) >= 60
             writer.close()
             stream.close()
@@ -278,7 +280,7 @@ def test_a_progress_request_gets_the_current_revision_after_all_events(tmp_path:
         stream.create(b"k", start_revision=1)
         stream.request_progress()
 
-        _until(lambda: any(response.watch_id == -1 for response in stream.responses), proxy)
+        _wait_until(lambda: any(response.watch_id == -1 for response in stream.responses), proxy)
 
         assert (stream.responses[-1].watch_id, stream.responses[-1].header.revision) == (-1, revision)
         assert len(stream.told()) == 3

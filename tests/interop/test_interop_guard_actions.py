@@ -42,7 +42,7 @@ def test_a_lost_member_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         guards.wait_for("member m2 done")
         cluster.wait()
         assert len(cluster.hashes()) == 1
-        (done,) = (one for one in guards.journal() if one["event"] == "end")
+        (done,) = (entry for entry in guards.journal() if entry["event"] == "end")
         assert "m2 has not responded" in done["reason"]
         (call,) = balsadm("-w", "json", "audit", "--call", "recover").json["result"]["entries"]
         assert (call["user"], call["request"]["member"], call["result"]) == ("guard", "m2", "OK")
@@ -96,10 +96,10 @@ class Sizes:
     has_ended: threading.Event = field(default_factory=threading.Event)
 
     def __post_init__(self) -> None:
-        self.thread = threading.Thread(target=self._look, daemon=True)
+        self.thread = threading.Thread(target=self._sample_sizes, daemon=True)
         self.thread.start()
 
-    def _look(self) -> None:
+    def _sample_sizes(self) -> None:
         loop, last = SmallLoop(), dict.fromkeys((host.name for host in self.cluster.hosts), 0)
         while not self.has_ended.wait(0.1):
             for host in self.cluster.hosts:
@@ -209,10 +209,10 @@ def test_two_guards_through_two_bad_weeks(kind: str, tmp_path: Path, monkeypatch
             _corrupt(cluster, cluster[2])
             guards.wait_for("member m3 done")
             cluster.wait()
-            _comes_and_goes(guards, cluster[0])
-            _is_paused(guards, cluster[0])
-            _is_repaired_by_hand(guards, cluster[1])
-            _has_no_majority(guards)
+            _check_rebooting_member(guards, cluster[0])
+            _check_paused_guard(guards, cluster[0])
+            _check_manual_repair(guards, cluster[1])
+            _check_lost_quorum(guards)
             assert {end.rpartition(" ")[2] for end in guards.did()} == {"done"}, guards.told()
         load.end()
         assert load.acknowledged <= keys_of(cluster)
@@ -229,48 +229,48 @@ def _corrupt(cluster: Hosts, host: Host) -> None:
     host.start()
 
 
-def _comes_and_goes(guards: Guards, host: Host) -> None:
+def _check_rebooting_member(guards: Guards, host: Host) -> None:
     """A machine that reboots every few minutes is no lost member: guards see it in between."""
-    did = guards.did()
+    actions_before = guards.did()
     for _ in range(5):
         host.kill()
         time.sleep(0.3 * PACE.member_s)
         host.start()
         guards.cluster.wait(host)
         guards.wait(lambda: not guards.lost(), "a look")
-    assert guards.did() == did
+    assert guards.did() == actions_before
 
 
-def _is_paused(guards: Guards, host: Host) -> None:
-    did = guards.did()
+def _check_paused_guard(guards: Guards, host: Host) -> None:
+    actions_before = guards.did()
     assert balsadm("guard", "pause", "1h").code == 0
     lose(host)
     time.sleep(3 * PACE.member_s)
-    assert guards.did() == did
+    assert guards.did() == actions_before
     assert balsadm("guard", "resume").code == 0
     guards.wait_for(f"member {host.name} done")
     guards.cluster.wait()
 
 
-def _is_repaired_by_hand(guards: Guards, host: Host) -> None:
-    """Somebody is faster, on another machine."""
-    did = guards.did()
+def _check_manual_repair(guards: Guards, host: Host) -> None:
+    """An operator repairs the member first, so the guards do nothing."""
+    actions_before = guards.did()
     lose(host)
     done = balsadm("recover", "member", host.name, "--yes")
     assert done.code == 0, done.error
     time.sleep(2 * PACE.member_s)
-    assert guards.did() == did
+    assert guards.did() == actions_before
     guards.cluster.wait()
 
 
-def _has_no_majority(guards: Guards) -> None:
-    """That needs a person, who gets the command."""
-    did, hosts = guards.did(), guards.cluster.hosts[1:]
+def _check_lost_quorum(guards: Guards) -> None:
+    """The guards do not repair a lost quorum: they send the command to the operator."""
+    actions_before, hosts = guards.did(), guards.cluster.hosts[1:]
     for host in hosts:
         host.kill()
     guards.wait(lambda: "balsadm -C prod recover quorum" in guards.told(), "the command")
     time.sleep(2 * PACE.member_s)
-    assert guards.did() == did
+    assert guards.did() == actions_before
     for host in hosts:
         host.start()
     guards.cluster.wait()

@@ -33,8 +33,8 @@ class TlsHosts(Hosts):
             )
             own = f"cert-file={folder}/{host.name}.pem", f"key-file={folder}/{host.name}-key.pem"
             host.flags = [
-                *(f"--{one}" for one in own),
-                *(f"--peer-{one}" for one in own),
+                *(f"--{flag}" for flag in own),
+                *(f"--peer-{flag}" for flag in own),
                 f"--peer-trusted-ca-file={self.ca}",
                 "--peer-client-cert-auth",
             ]

@@ -21,16 +21,16 @@ def test_the_last_compaction_has_the_hash_of_a_restarted_etcd(tmp_path: Path) ->
         return run_tool(etcdctl, f"--endpoints={member.client_url}", *command)
 
     def hash_at(member: Member, revision: int) -> tuple[Any, Any]:
-        (found,) = json.loads(ask(member, "endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
-        return found["HashKV"]["hash"], found["HashKV"]["compact_revision"]
+        (status,) = json.loads(ask(member, "endpoint", "hashkv", f"--rev={revision}", "-w", "json"))
+        return status["HashKV"]["hash"], status["HashKV"]["compact_revision"]
 
     with start(balsad(), tmp_path / "data") as ours:
         for number in range(6):
             ask(ours, "put", f"key{number % 3}", str(number))
         ask(ours, "del", "key1")
         ask(ours, "compact", "5", "--physical")
-        told = hash_at(ours, 5)
+        our_hash = hash_at(ours, 5)
 
     with start(Program("etcd 3.5", (judge("3.5"),)), tmp_path / "data", like=ours) as theirs:
-        assert hash_at(theirs, 5) == told
-        assert told[1] == 5
+        assert hash_at(theirs, 5) == our_hash
+        assert our_hash[1] == 5

@@ -55,14 +55,14 @@ def restore(members: Cluster, name: str, snapshot: Path) -> None:
 
 @pytest.mark.parametrize("kinds", ["ooo", "oro"])
 def test_hosts_restored_from_different_backups_are_reported(tmp_path: Path, kinds: str) -> None:
-    one, other = backup(tmp_path, "one", "a", "b"), backup(tmp_path, "other", "a", "c")
-    with restored(tmp_path, kinds, [one, one, other]) as members:
+    first, other = backup(tmp_path, "one", "a", "b"), backup(tmp_path, "other", "a", "c")
+    with restored(tmp_path, kinds, [first, first, other]) as members:
         members.until("the difference", lambda: FOREIGN in members.members["m3"].logs(1000))
 
 
 def test_hosts_restored_from_one_backup_are_not_reported(tmp_path: Path) -> None:
-    one = backup(tmp_path, "one", "a", "b")
-    with restored(tmp_path, "oro", [one] * 3) as members:
+    snapshot = backup(tmp_path, "one", "a", "b")
+    with restored(tmp_path, "oro", [snapshot] * 3) as members:
         members.wait_healthy()
         for name in ("m1", "m3"):
             members.until("the comparison", lambda name=name: SAME in members.members[name].logs(1000))

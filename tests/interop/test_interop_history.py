@@ -109,11 +109,11 @@ class Pair:
         """Start with two new servers on two new data dirs."""
         self._stack.close()
         self._lives += 1
-        folder = self._folder / str(self._lives)
-        folder.mkdir()
+        directory = self._folder / str(self._lives)
+        directory.mkdir()
         enter = self._stack.enter_context
-        self.ours = enter(connect(enter(start(balsad(), folder / "ours")).address))
-        self.theirs = enter(connect(enter(start(real(), folder / "theirs")).address))
+        self.ours = enter(connect(enter(start(balsad(), directory / "ours")).address))
+        self.theirs = enter(connect(enter(start(real(), directory / "theirs")).address))
         self.revision = 1
         self.deleting: set[int] = set()
         """Revisions that deleted something."""
@@ -136,12 +136,12 @@ class Pair:
         return theirs
 
     def write(self, method: str, request: Any, response: Any) -> Any:
-        answer = self.ask(method, request, response)
-        if answer is not None:
-            if answer.header.revision > self.revision and deletes_something(answer):
-                self.deleting.add(answer.header.revision)
-            self.revision = answer.header.revision
-        return answer
+        result = self.ask(method, request, response)
+        if result is not None:
+            if result.header.revision > self.revision and deletes_something(result):
+                self.deleting.add(result.header.revision)
+            self.revision = result.header.revision
+        return result
 
 
 def one_answer(client: V3, method: str, request: Any, response: Any) -> Any:
@@ -155,7 +155,10 @@ def deletes_something(answer: Any) -> bool:
     if isinstance(answer, rpc.DeleteRangeResponse):
         return answer.deleted > 0
     if isinstance(answer, rpc.TxnResponse):
-        return any(deletes_something(getattr(one, str(one.WhichOneof("response")))) for one in answer.responses)
+        return any(
+            deletes_something(getattr(operation, str(operation.WhichOneof("response"))))
+            for operation in answer.responses
+        )
     return isinstance(answer, rpc.LeaseRevokeResponse)
 
 
@@ -280,12 +283,12 @@ def watched(client: V3, request: rpc.WatchCreateRequest, last: int) -> Any:
             return "cancelled at once", created.compact_revision, created.cancel_reason
         events: list[Any] = []
         while not events or events[-1].kv.mod_revision < last:
-            answer = watch.next()
-            if answer.canceled:
-                return "cancelled", answer.compact_revision, answer.cancel_reason
+            response = watch.next()
+            if response.canceled:
+                return "cancelled", response.compact_revision, response.cancel_reason
             before = events[-1].kv.mod_revision if events else 0
-            assert all(event.kv.mod_revision > before for event in answer.events), "half a revision"
-            events += answer.events
+            assert all(event.kv.mod_revision > before for event in response.events), "half a revision"
+            events += response.events
         return events
     finally:
         watch.close()

@@ -62,13 +62,13 @@ def test_the_history_of_a_key_does_not_scan_other_keys(tmp_path: Path) -> None:
                 live = await LiveState.at(client, key)
                 begin = cpu_seconds(os.getpid()) + cpu_seconds(member.process.pid)
                 for _ in range(ROUNDS):
-                    found = await live.history(key, 100)
+                    versions = await live.history(key, 100)
                 end = cpu_seconds(os.getpid()) + cpu_seconds(member.process.pid)
-                return found, (end - begin) / ROUNDS
+                return versions, (end - begin) / ROUNDS
 
         live, live_s = asyncio.run(ask())
     print(f"{len(live)} versions: {1000 * live_s:.0f} ms live, of both sides' CPU; {cpu_s:.2f} s from the file")
-    assert [one.revision for one in live] == [one.revision for one in from_file]
+    assert [version.revision for version in live] == [version.revision for version in from_file]
     assert len(live) >= 7
     assert live_s < 0.1
     assert cpu_s < 1

@@ -51,8 +51,8 @@ def unpacked_sdist(checkout: Path, tmp_path: Path) -> Path:
     (packed,) = (checkout / "dist").glob("*.tar.gz")
     with tarfile.open(packed) as archive:
         archive.extractall(tmp_path / "sdist", filter="data")
-    (folder,) = (tmp_path / "sdist").iterdir()
-    return folder
+    (directory,) = (tmp_path / "sdist").iterdir()
+    return directory
 
 
 class Venv:
@@ -91,8 +91,8 @@ class Venv:
         return tag.removeprefix("Tag: ")
 
     def form(self) -> str:
-        status, told = finish(*self.command("etcd"), "--version")
-        lines = told.splitlines()
+        status, output = finish(*self.command("etcd"), "--version")
+        lines = output.splitlines()
         assert status == 0
         assert lines[0] == f"etcd Version: {ETCD_VERSION}"
         return lines[4]
@@ -130,9 +130,9 @@ def test_compiled_install_from_a_checkout_with_all_extras(checkout: Path, tmp_pa
     venv = Venv(tmp_path / "venv")
     (tmp_path / "key").write_text("a secret of some length, as HS256 has\n" * 2)
 
-    told = venv.pip("install", "-v", f"{checkout}[jwt,auto-tls]")
+    output = venv.pip("install", "-v", f"{checkout}[jwt,auto-tls]")
 
-    assert "balsad: compiling " in told
+    assert "balsad: compiling " in output
     assert '"compiled":true' in venv.form()
     assert venv.tag() == "cp{0}{1}-cp{0}{1}-{2}".format(
         *sys.version_info[:2], sysconfig.get_platform().replace("-", "_").replace(".", "_")
@@ -162,9 +162,9 @@ def test_pure_python_install_from_the_sdist(how: str, unpacked_sdist: Path, tmp_
         failing.chmod(0o755)
         environ, why = {"CC": str(failing)}, "tiring-cc"
 
-    told = venv.pip("install", "-v", str(unpacked_sdist), **environ)
+    output = venv.pip("install", "-v", str(unpacked_sdist), **environ)
 
-    assert "balsad: installed without compiled modules: " in told
+    assert "balsad: installed without compiled modules: " in output
     assert venv.tag() == "py3-none-any"
     assert '"compiled":false' in venv.form() and why in venv.form()
     assert not list(venv.folder.glob("lib/python*/site-packages/balsad/**/*.so"))

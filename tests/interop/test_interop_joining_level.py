@@ -23,8 +23,8 @@ def test_balsad_joins_a_newer_cluster(line: str, tmp_path: Path) -> None:
             members.until("m2 starts", lambda: members.ctl("member", "list", at="m1").count(", started,") == 2)
             members.wait_healthy("m2")
 
-            (told,) = json.loads(members.ctl("endpoint", "status", "-w", "json", at="m2"))
+            (status,) = json.loads(members.ctl("endpoint", "status", "-w", "json", at="m2"))
 
-            assert told["Status"]["version"].startswith(f"{line}.")
+            assert status["Status"]["version"].startswith(f"{line}.")
             assert joiner.get("/version")["etcdcluster"] == f"{line}.0"
             joiner.stop()

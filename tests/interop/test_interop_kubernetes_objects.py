@@ -34,33 +34,33 @@ class Cluster:
 
     def k8s(self, *args: str) -> Any:
         """The result of a command that must work."""
-        answer = balsadm("-w", "json", "k8s", *args, "--endpoints", self.etcd)
-        assert answer.code == 0, answer.error + answer.out
-        return answer.json["result"]
+        result = balsadm("-w", "json", "k8s", *args, "--endpoints", self.etcd)
+        assert result.code == 0, result.error + result.out
+        return result.json["result"]
 
     def yaml(self, *args: str) -> str:
-        answer = balsadm("k8s", "get", *args, "--endpoints", self.etcd)
-        assert answer.code == 0, answer.error
-        return answer.out
+        result = balsadm("k8s", "get", *args, "--endpoints", self.etcd)
+        assert result.code == 0, result.error
+        return result.out
 
     def content(self, name: str) -> dict[bytes, bytes]:
         """Keys and values of a namespace, without what controllers write all the time."""
 
         async def read() -> dict[bytes, bytes]:
             async with Client([self.etcd]) as client:
-                found = (await client.kv.get("/registry/", prefix=True)).kvs
-                return {kv.key: kv.value for kv in found if f"/{name}" in kv.key.decode() and b"/events/" not in kv.key}
+                kvs = (await client.kv.get("/registry/", prefix=True)).kvs
+                return {kv.key: kv.value for kv in kvs if f"/{name}" in kv.key.decode() and b"/events/" not in kv.key}
 
         return asyncio.run(read())
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    folder = tmp_path_factory.mktemp("kubernetes")
+    directory = tmp_path_factory.mktemp("kubernetes")
     line = os.environ.get("KUBERNETES_ON")
     with (
-        start(newest(line) if line else balsad(), folder / "data") as member,
-        running(folder, member.client_url) as kubernetes,
+        start(newest(line) if line else balsad(), directory / "data") as member,
+        running(directory, member.client_url) as kubernetes,
     ):
         kubernetes.kubectl("apply", "-f", str(OBJECTS))
         # What the API server fills in as it reads is stored with the next change.
@@ -91,8 +91,8 @@ def fill(cluster: Cluster, namespace: str) -> None:
 
 def test_objects_are_shown_as_kubectl_shows_them(cluster: Cluster) -> None:
     kinds = set()
-    for one in cluster.k8s("ls")["objects"]:
-        kind, name, namespace = one["kind"], one["name"], one["namespace"]
+    for listed in cluster.k8s("ls")["objects"]:
+        kind, name, namespace = listed["kind"], listed["name"], listed["namespace"]
         if kind in kinds or kind in INTERNAL:
             continue
         place = ["-n", namespace] if namespace else []

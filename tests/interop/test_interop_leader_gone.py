@@ -28,29 +28,29 @@ def leader_as_known_by(one: Cluster, name: str) -> int:
 
 @pytest.mark.parametrize("leader", [balsad, real], ids=["of ours", "of etcd"])
 def test_a_killed_leader_is_replaced_before_the_election_timeout(leader: Callable[[], Program], tmp_path: Path) -> None:
-    with cluster(tmp_path, {"m0": leader(), "m1": balsad(), "m2": balsad()}, *SLOW) as one:
-        one.make_leader("m0")
+    with cluster(tmp_path, {"m0": leader(), "m1": balsad(), "m2": balsad()}, *SLOW) as members:
+        members.make_leader("m0")
 
-        dead = leader_as_known_by(one, "m1")
-        one.members.pop("m0").kill()
+        dead = leader_as_known_by(members, "m1")
+        members.members.pop("m0").kill()
 
-        one.until("another leads", lambda: leader_as_known_by(one, "m1") not in (0, dead), ELECTION_S - 1.0)
-        one.ctl("put", "k", "v", at="m1")
-        one.start("m0", leader())
-        one.wait_healthy()
-        one.assert_equal()
+        members.until("another leads", lambda: leader_as_known_by(members, "m1") not in (0, dead), ELECTION_S - 1.0)
+        members.ctl("put", "k", "v", at="m1")
+        members.start("m0", leader())
+        members.wait_healthy()
+        members.assert_equal()
 
 
 def test_a_paused_leader_is_not_replaced_early(tmp_path: Path) -> None:
     """Its port does not refuse."""
-    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), balsad()), *SLOW) as one:
-        one.make_leader("m0")
-        known = leader_as_known_by(one, "m0")
+    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), balsad()), *SLOW) as members:
+        members.make_leader("m0")
+        known = leader_as_known_by(members, "m0")
 
-        os.kill(one.members["m0"].process.pid, signal.SIGSTOP)
+        os.kill(members.members["m0"].process.pid, signal.SIGSTOP)
         time.sleep(1.5)
-        assert [leader_as_known_by(one, name) for name in ("m1", "m2")] == [known, known]
-        os.kill(one.members["m0"].process.pid, signal.SIGCONT)
+        assert [leader_as_known_by(members, name) for name in ("m1", "m2")] == [known, known]
+        os.kill(members.members["m0"].process.pid, signal.SIGCONT)
 
-        one.ctl("put", "k", "v", at="m1")
-        assert [leader_as_known_by(one, name) for name in ("m0", "m1", "m2")] == [known] * 3
+        members.ctl("put", "k", "v", at="m1")
+        assert [leader_as_known_by(members, name) for name in ("m0", "m1", "m2")] == [known] * 3

@@ -31,9 +31,9 @@ def grant(member: Member | Cluster, ttl: int = TTL) -> str:
 
 
 def left(text: str) -> int:
-    found = re.search(r"remaining\((\d+)s\)", text)
-    assert found is not None, text
-    return int(found[1])
+    match = re.search(r"remaining\((\d+)s\)", text)
+    assert match is not None, text
+    return int(match[1])
 
 
 def is_counted_from(start_s: float, output: str) -> bool:
@@ -56,10 +56,10 @@ def test_a_new_leader_keeps_the_remaining_ttl(tmp_path: Path, kinds: str) -> Non
         members.make_leader("m2")
 
         # The new leader lengthens every lease by an election timeout.
-        for asked in ("m1", "m2", "m3"):
-            assert left(members.ctl("lease", "timetolive", lease, at=asked)) <= TTL - PASSED_S + 2
-            assert is_counted_from(renewed_s, members.ctl("lease", "timetolive", fresh, at=asked))
-        # What the new leader clears, ours heeds when it leads again.
+        for name in ("m1", "m2", "m3"):
+            assert left(members.ctl("lease", "timetolive", lease, at=name)) <= TTL - PASSED_S + 2
+            assert is_counted_from(renewed_s, members.ctl("lease", "timetolive", fresh, at=name))
+        # When balsad leads again, it honours the checkpoint that the other leader cleared.
         renewed_s = time.monotonic()
         members.ctl("lease", "keep-alive", "--once", lease, at="m3")
         members.make_leader("m1")

@@ -75,15 +75,15 @@ def test_a_stop_under_load_loses_nothing_acknowledged(tmp_path: Path, wait: str)
     """SIGTERM amid puts of several clients, with a watcher that holds its stream; on a fast disk and on a slow one."""
     like: Member | None = None
     acknowledged: list[bytes] = []
-    for turn in range(2 if wait == "helper" else 1):
+    for round_number in range(2 if wait == "helper" else 1):
         with start(faulty(wait=wait), tmp_path / "data", "--snapshot-count=100", like=like) as like:
             with connect(like.address) as client:
                 watch = client.watch(rpc.WatchCreateRequest(key=b"w", range_end=b"x"))
                 assert watch.next().created
-                writers = [Writing(like.address, turn * 10 + number) for number in range(4)]
+                writers = [Writing(like.address, round_number * 10 + number) for number in range(4)]
                 for writer in writers:
                     writer.start()
-                wait_until(lambda: min(len(each.acknowledged) for each in writers) > 25, "some puts")
+                wait_until(lambda: min(len(thread.acknowledged) for thread in writers) > 25, "some puts")
                 like.process.terminate()
                 assert like.process.wait(120) == -signal.SIGTERM
                 watch.close()
@@ -95,8 +95,8 @@ def test_a_stop_under_load_loses_nothing_acknowledged(tmp_path: Path, wait: str)
     assert len(acknowledged) > 100
     who = balsad() if wait == "inline" else real()
     with start(who, tmp_path / "data", like=like) as member, connect(member.address) as client:
-        found = {kv.key for kv in client.range(b"w", range_end=b"x", keys_only=True).kvs}
-        assert set(acknowledged) <= found
+        stored_keys = {kv.key for kv in client.range(b"w", range_end=b"x", keys_only=True).kvs}
+        assert set(acknowledged) <= stored_keys
 
 
 def test_a_signal_during_startup(tmp_path: Path) -> None:
@@ -120,18 +120,18 @@ def test_a_signal_during_startup(tmp_path: Path) -> None:
 def test_repeated_restarts_keep_ids_hash_and_revision(tmp_path: Path) -> None:
     """Stopped and killed in turn, idle or not: same ids, same hash, and the revision does not move."""
     like: Member | None = None
-    seen = set()
-    for turn in range(3):
+    states = set()
+    for round_number in range(3):
         with start(balsad(), tmp_path / "data", like=like) as like, connect(like.address) as client:
-            if turn == 0:
+            if round_number == 0:
                 client.put(b"a", b"1")
                 client.delete(b"a")
                 client.put(b"b", b"2")
-            answer = client.hash_kv()
-            seen.add((answer.header.cluster_id, answer.header.member_id, answer.header.revision, answer.hash))
-            if turn % 2:
+            response = client.hash_kv()
+            states.add((response.header.cluster_id, response.header.member_id, response.header.revision, response.hash))
+            if round_number % 2:
                 like.kill()
-    assert len(seen) == 1
+    assert len(states) == 1
 
 
 def test_leases_survive_a_restart_and_then_expire(tmp_path: Path) -> None:
@@ -203,16 +203,16 @@ def test_auto_compaction(tmp_path: Path) -> None:
 
 
 def test_a_start_from_a_config_file(tmp_path: Path) -> None:
-    """One file for both: nothing else on the command line, and what the environment says is left aside."""
+    """balsad and etcd start from the same config file alone, and ignore the environment variables."""
     for name, who in (("ours", balsad()), ("theirs", real())):
         client, peer = HeldPort(), HeldPort()
-        folder = tmp_path / name
-        folder.mkdir()
-        config = folder / "etcd.yaml"
+        directory = tmp_path / name
+        directory.mkdir()
+        config = directory / "etcd.yaml"
         config.write_text(
             f"""
 name: from-yaml
-data-dir: {folder}/data
+data-dir: {directory}/data
 listen-client-urls: http://127.0.0.1:{client.number}
 advertise-client-urls: http://127.0.0.1:{client.number}
 listen-peer-urls: http://127.0.0.1:{peer.number}
@@ -247,7 +247,7 @@ election-timeout: 100
                 with pytest.raises(grpc.RpcError) as refused:
                     v3.txn(rpc.TxnRequest(compare=[rpc.Compare(key=b"a")] * 3))
                 assert refused.value.details() == "etcdserver: too many operations in txn request"
-            assert (folder / "data/member/wal").is_dir()
+            assert (directory / "data/member/wal").is_dir()
         finally:
             process.terminate()
             assert process.wait(120) == -signal.SIGTERM
@@ -299,8 +299,8 @@ def test_ports_are_bound_from_the_start(tmp_path: Path) -> None:
         try:
             stub = client.channel.unary_unary("/etcdserverpb.KV/Range")
             request = rpc.RangeRequest(key=b"k", range_end=b"l", count_only=True)
-            answer = stub(request.SerializeToString(), wait_for_ready=True, timeout=20)
-            assert rpc.RangeResponse.FromString(answer).count == 300
+            response = stub(request.SerializeToString(), wait_for_ready=True, timeout=20)
+            assert rpc.RangeResponse.FromString(response).count == 300
         finally:
             client.close()
 

@@ -23,7 +23,7 @@ from tests.kit.hosts.recover_hosts import operated
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 OBJECTS = ROOT / "tests" / "unit" / "balsadm" / "k8s" / "objects.json"
-KUBERNETES = {one["kind"]: b64decode(one["value"]) for one in json.loads(OBJECTS.read_text())}
+KUBERNETES = {item["kind"]: b64decode(item["value"]) for item in json.loads(OBJECTS.read_text())}
 NEED_HOSTS = re.compile(r"balsadm (recover|restore latest$|backup follow|backup schedule (?!.*--print))")
 """Commands that stop members, install services or run forever."""
 
@@ -35,8 +35,8 @@ def shell_blocks(page):
 def commands(page):
     """The balsadm commands of a page, without prompts and comments."""
     lines = "".join(shell_blocks(page)).replace("\\\n", "").splitlines()
-    found = (re.match(r"(?:\$ )?(balsadm .*?)(?: +[#|>].*)?$", line) for line in lines)
-    return [match[1] for match in found if match]
+    matches = (re.match(r"(?:\$ )?(balsadm .*?)(?: +[#|>].*)?$", line) for line in lines)
+    return [match[1] for match in matches if match]
 
 
 def test_every_command_has_existing_flags():
@@ -113,8 +113,8 @@ def test_the_commands_of_the_guides_work(tmp_path, monkeypatch):
             own = re.sub(r"--(from|to) 2h", r"--\1 1ms", own)
             for copy in sorted(tmp_path.glob("state/deleted/*")):
                 own = own.replace("20261218-153100", copy.name)
-            answer = balsadm(*shlex.split(own)[1:], *(["--yes"] if re.match("balsadm (rollback|restore)", own) else []))
-            assert answer.code == 0, f"{line}: {answer.code}\n{answer.out}{answer.error}"
+            result = balsadm(*shlex.split(own)[1:], *(["--yes"] if re.match("balsadm (rollback|restore)", own) else []))
+            assert result.code == 0, f"{line}: {result.code}\n{result.out}{result.error}"
         assert etcd.get("/registry/pods/test/web-0") == KUBERNETES["Pod"]
     assert (tmp_path / "mnt" / "hosts" / "default.sh").exists()
 
@@ -132,8 +132,8 @@ def test_the_repairs_of_the_guides_work(tmp_path, monkeypatch):
             for host in lost.get(" ".join(line.split()[1:3]), []):
                 host.kill()
                 shutil.rmtree(host.data_dir / "member", ignore_errors=True)
-            answer = balsadm(*shlex.split(line)[1:], "--yes")
-            assert answer.code == 0, f"{line}: {answer.code}\n{answer.out}{answer.error}{cluster.logs()}"
+            result = balsadm(*shlex.split(line)[1:], "--yes")
+            assert result.code == 0, f"{line}: {result.code}\n{result.out}{result.error}{cluster.logs()}"
         cluster.wait()
 
 

@@ -18,7 +18,7 @@ from tests.kit.processes.servers import HeldPort, program, start, subjects
 def test_a_linearizable_read_waits_for_the_second_voter(who: str, tmp_path: Path) -> None:
     """Source: etcd linearizableReadLoop: a read index wants a quorum of the voters there are now."""
     absent = HeldPort()
-    questions: list[tuple[str, Any, Any]] = [
+    requests: list[tuple[str, Any, Any]] = [
         ("KV/Range", rpc.RangeRequest(key=b"a"), rpc.RangeResponse),
         (
             "KV/Txn",
@@ -33,9 +33,9 @@ def test_a_linearizable_read_waits_for_the_second_voter(who: str, tmp_path: Path
         url = f"http://127.0.0.1:{absent.number}"
         v3.call("Cluster/MemberAdd", rpc.MemberAddRequest(peerURLs=[url]), rpc.MemberAddResponse)
 
-        for method, question, answer in questions:
+        for method, request, response_type in requests:
             with pytest.raises(grpc.RpcError):
-                v3.call(method, question, answer, timeout=0.5)
+                v3.call(method, request, response_type, timeout=0.5)
         assert v3.range(b"a", serializable=True).count == 1
         listed = v3.call("Cluster/MemberList", rpc.MemberListRequest(), rpc.MemberListResponse)
         assert len(listed.members) == 2

@@ -35,7 +35,7 @@ def fields_of(members: Cluster, name: str, at: str) -> list[str]:
 
 def test_one_member_too_many_is_refused_with_the_etcd_error(tmp_path: Path) -> None:
     """With a code that etcd did not mean: a slip in its table of errors."""
-    said = []
+    errors = []
     for name, kind in KINDS.items():
         (tmp_path / name).mkdir()
         with cluster(tmp_path / name, {"m1": kind()}) as members, connect(members.members["m1"].address) as v3:
@@ -44,9 +44,9 @@ def test_one_member_too_many_is_refused_with_the_etcd_error(tmp_path: Path) -> N
                 try:
                     v3.call("Cluster/MemberAdd", request, rpc_pb2.MemberAddResponse)
                 except grpc.RpcError as error:
-                    said.append((port, error.code(), error.details()))
+                    errors.append((port, error.code(), error.details()))
     wanted = (2, grpc.StatusCode.UNKNOWN, "etcdserver: re-configuration failed due to not enough started members")
-    assert said == [wanted, wanted]
+    assert errors == [wanted, wanted]
 
 
 @pytest.mark.parametrize("kinds", ["oor", *long("rro")])

@@ -49,16 +49,16 @@ def phase(name: str, groups: list[MemoryGroup]) -> Iterator[dict[str, Any]]:
             peaks[:] = [max(peak, group.anonymous_mib) for peak, group in zip(peaks, groups, strict=True)]
 
     sampler = threading.Thread(target=sample)
-    figures: dict[str, Any] = {}
+    measurements: dict[str, Any] = {}
     began = time.monotonic()
     sampler.start()
     try:
-        yield figures
+        yield measurements
     finally:
         finished.set()
         sampler.join()
         took = {"phase": name, "seconds": round(time.monotonic() - began), "peak_anon_mib": list(map(round, peaks))}
-        print(json.dumps(took | figures), flush=True)
+        print(json.dumps(took | measurements), flush=True)
     assert [group.oom_kills for group in groups] == [0] * len(groups)
     assert max(peaks) <= ANONYMOUS_MIB_MAX
 
@@ -92,12 +92,12 @@ def wait_caught_up(learner: Member, leader: Member) -> None:
 
 
 def hashes(members: Cluster) -> set[tuple[int, int]]:
-    found = set()
+    results = set()
     for member in members.members.values():
         with connect(member.address) as v3:
             response = v3.call("Maintenance/HashKV", rpc_pb2.HashKVRequest(), rpc_pb2.HashKVResponse, PHASE_S)
-            found.add((response.header.revision, response.hash))
-    return found
+            results.add((response.header.revision, response.hash))
+    return results
 
 
 @pytest.mark.real
@@ -119,14 +119,14 @@ def test_member_is_filled_killed_and_copied_within_its_memory_limit(tmp_path: Pa
             load.fill()
         wait_until(lambda: status(member).dbSize >= SIZE_GIB * (1 << 30), "the database has its size")
 
-        with phase("serve", [first]) as figures:
+        with phase("serve", [first]) as measurements:
             with load.running(*LOAD) as report:
                 time.sleep(SERVE_S)
-            figures |= report
+            measurements |= report
         assert (report["failed"], report["lost"]) == (0, 0)
         assert report["events"] > 0
 
-        with phase("kill -9", [first]) as figures:
+        with phase("kill -9", [first]) as measurements:
             with load.running(*LOAD) as report:
                 revision = status(member).header.revision
                 wait_until(lambda: status(member).header.revision > revision + 3 * RATE, "the load is running")
@@ -134,15 +134,15 @@ def test_member_is_filled_killed_and_copied_within_its_memory_limit(tmp_path: Pa
                 began = time.monotonic()
                 member = members.start("m0", member.program)
                 member.wait_healthy(PHASE_S)
-                figures["restart_s"] = round(time.monotonic() - began, 1)
-            figures |= report
+                measurements["restart_s"] = round(time.monotonic() - began, 1)
+            measurements |= report
         assert (report["lost"], pod_count(member)) == (0, PODS)
 
-        with phase("new member", [first, second]) as figures:
+        with phase("new member", [first, second]) as measurements:
             with load.running(*LOAD) as report:
                 learner = members.add("m1", second.confine(balsad()), learner=True)
                 wait_caught_up(learner, member)
-            figures |= report
+            measurements |= report
         assert (report["failed"], report["lost"]) == (0, 0)
         assert metric(member, "etcd_network_snapshot_send_success") == 1
 

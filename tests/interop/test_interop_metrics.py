@@ -97,12 +97,12 @@ OWN_WAY = re.compile("op=(QGET|ClusterMemberAttrSet|ClusterVersionSet|PUT,succes
 def scrape(member: Member) -> dict[str, float]:
     """Values by name and labels."""
     text = fetch(f"{member.client_url}/metrics")[1].decode()
-    found: dict[str, float] = {}
+    values: dict[str, float] = {}
     for family in text_string_to_metric_families(text):
         for sample in family.samples:
             labels = ",".join(f"{name}={value}" for name, value in sorted(sample.labels.items()))
-            found[f"{sample.name}{{{labels}}}"] = sample.value
-    return found
+            values[f"{sample.name}{{{labels}}}"] = sample.value
+    return values
 
 
 def counted(member: Member) -> dict[str, float]:
@@ -116,8 +116,8 @@ def differences(found: dict[str, float], wanted: dict[str, float]) -> dict[str, 
 
 def use(member: Member) -> None:
     for line in CALLS:
-        words = line.replace("SNAPSHOT", str(member.data_dir) + ".snapshot").split()
-        finish(real_etcdctl(), f"--endpoints={member.client_url}", *words)
+        arguments = line.replace("SNAPSHOT", str(member.data_dir) + ".snapshot").split()
+        finish(real_etcdctl(), f"--endpoints={member.client_url}", *arguments)
     for txn in TXNS:
         fetch(f"{member.client_url}/v3/kv/txn", "POST", json.dumps(txn).encode())
     keys = f"{member.client_url}/v2/keys"
@@ -136,44 +136,44 @@ def test_the_same_calls_are_counted_alike(tmp_path: Path) -> None:
         for member in (ours, theirs):
             wait_until(lambda: member.get("/version")["etcdcluster"] != "not_decided")
             use(member)
-            # A compaction goes on behind the answer.
+            # A compaction continues after its response.
             wait_until(
                 lambda: counted(member).get("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count{}")
             )
-        # Some are gauges, and some work goes on behind an answer.
+        # Some are gauges, and some work continues after the response.
         with contextlib.suppress(WaitTimeout):
             wait_until(lambda: not differences(counted(ours), counted(theirs)), interval_s=0.2)
         different = differences(counted(ours), counted(theirs))
-        found, times = counted(ours), scrape(ours)
+        counts, times = counted(ours), scrape(ours)
         for timed in ("etcd_disk_backend_snapshot", "etcd_mvcc_hash_rev", "etcd_disk_backend_defrag"):
             assert 0 < times[f"{timed}_duration_seconds_sum{{}}"] < 60
         names, wanted_names = ({name.partition("{")[0] for name in scrape(member)} for member in (ours, theirs))
 
     assert different == {}
     assert sorted(name for name in wanted_names - names if not NOT_OURS.match(name)) == []
-    assert not any(value for name, value in found.items() if "compaction" in name and "_count" in name and value > 1)
+    assert not any(value for name, value in counts.items() if "compaction" in name and "_count" in name and value > 1)
 
 
 @pytest.mark.parametrize("name", subjects())
 def test_peer_round_trip_times_are_reported(name: str, tmp_path: Path) -> None:
     """The alert etcdMemberCommunicationSlow asks for them."""
-    with cluster(tmp_path, {one: program(name) for one in ("m1", "m2", "m3")}) as members:
+    with cluster(tmp_path, {member_name: program(name) for member_name in ("m1", "m2", "m3")}) as members:
         members.wait_healthy("m1", "m2", "m3")
-        urls = [members.seat(one).client_url for one in ("m1", "m2", "m3")]
+        urls = [members.seat(member_name).client_url for member_name in ("m1", "m2", "m3")]
 
-        def all_tell() -> bool:
+        def all_report() -> bool:
             return all(
                 len(re.findall(r"(?m)^etcd_network_peer_round_trip_time_seconds_count\{", text)) == 2
                 for text in (fetch(f"{url}/metrics")[1].decode() for url in urls)
             )
 
-        members.until("round trips are told", all_tell)
+        members.until("round trips are told", all_report)
 
 
 @pytest.mark.parametrize("name", subjects())
 def test_late_heartbeats_are_reported(name: str, tmp_path: Path) -> None:
     flags = ("--heartbeat-interval=100", "--election-timeout=3000")
-    with cluster(tmp_path, {one: program(name) for one in ("m1", "m2", "m3")}, *flags) as members:
+    with cluster(tmp_path, {member_name: program(name) for member_name in ("m1", "m2", "m3")}, *flags) as members:
         members.wait_healthy("m1", "m2", "m3")
         member = members.members[members.leader()]
         before = scrape(member)["etcd_server_heartbeat_send_failures_total{}"]
@@ -218,13 +218,13 @@ def test_slow_requests_are_counted_and_logged(name: str, tmp_path: Path) -> None
 
 @pytest.mark.parametrize("name", subjects())
 def test_reads_without_quorum_confirmation_are_reported(name: str, tmp_path: Path) -> None:
-    with cluster(tmp_path, dict.fromkeys(("m0", "m1"), program(name))) as one:
-        member = one.members["m0"]
-        one.members.pop("m1").kill()
-        one.ctl("get", "a", "--command-timeout=9s", check=False)
+    with cluster(tmp_path, dict.fromkeys(("m0", "m1"), program(name))) as members:
+        member = members.members["m0"]
+        members.members.pop("m1").kill()
+        members.ctl("get", "a", "--command-timeout=9s", check=False)
 
-        one.until("told of late reads", lambda: "ReadIndex response took too long, retrying" in log_of(member))
-        one.until("told of lost reads", lambda: "timed out waiting for read index response" in log_of(member))
+        members.until("told of late reads", lambda: "ReadIndex response took too long, retrying" in log_of(member))
+        members.until("told of lost reads", lambda: "timed out waiting for read index response" in log_of(member))
 
 
 def log_of(member: Member) -> str:

@@ -37,15 +37,15 @@ def test_balsad_and_etcd_can_each_lead_and_follow(tmp_path: Path, kinds: str) ->
     with cluster(tmp_path, three(kinds)) as members:
         for leader in members.seats:
             members.make_leader(leader.name)
-            for asked in members.seats:
-                name = f"{leader.name}-{asked.name}"
-                members.ctl("put", name, "v", at=asked.name)
+            for target in members.seats:
+                name = f"{leader.name}-{target.name}"
+                members.ctl("put", name, "v", at=target.name)
                 assert members.ctl("get", name, at=leader.name).splitlines() == [name, "v"]
-                lease = members.ctl("lease", "grant", "60", at=asked.name).split()[1]
-                assert "keepalived with TTL(60)" in members.ctl("lease", "keep-alive", "--once", lease, at=asked.name)
-                assert "granted with TTL(60s)" in members.ctl("lease", "timetolive", lease, at=asked.name)
-                members.ctl("put", f"leased-{name}", "v", f"--lease={lease}", at=asked.name)
-                members.ctl("lease", "revoke", lease, at=asked.name)
+                lease = members.ctl("lease", "grant", "60", at=target.name).split()[1]
+                assert "keepalived with TTL(60)" in members.ctl("lease", "keep-alive", "--once", lease, at=target.name)
+                assert "granted with TTL(60s)" in members.ctl("lease", "timetolive", lease, at=target.name)
+                members.ctl("put", f"leased-{name}", "v", f"--lease={lease}", at=target.name)
+                members.ctl("lease", "revoke", lease, at=target.name)
                 assert members.ctl("get", f"leased-{name}", at=leader.name) == ""
         members.assert_equal()
 

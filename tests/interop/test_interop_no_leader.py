@@ -64,27 +64,27 @@ def put(member_url: str, ours: bool) -> subprocess.Popen[str]:
 @pytest.mark.slow
 @pytest.mark.real
 def test_requests_without_a_leader_fail_as_with_etcd(tmp_path: Path) -> None:
-    """A write that was never proposed ends with DeadlineExceeded: after it, and no other code, clients repeat it."""
+    """A write that was never proposed fails with DeadlineExceeded, the only code after which clients retry it."""
 
-    def look(program: Program) -> dict[str, Any]:
+    def collect_errors(program: Program) -> dict[str, Any]:
         (tmp_path / program.name).mkdir()
         with cluster(tmp_path / program.name, dict.fromkeys(("a", "b", "c"), program)) as members:
             lone, follower = leave_alone(members)
             puts = [put(members.seat(lone).client_url, ours) for ours in (False, True)]
             try:
-                found = refusals(members, lone)
+                errors = refusals(members, lone)
                 # Not the old leader: it could take the puts before it finds that it no longer leads, and lose them.
                 os.kill(members.members[follower].process.pid, signal.SIGCONT)
                 assert [process.communicate()[0].splitlines()[-1] for process in puts] == ["OK", "OK"]
             finally:
                 for process in puts:
                     process.kill()
-            return found
+            return errors
 
     # After a deadline 3.5.1 answers with the code Unknown, which its clients do not repeat.
-    judged = real(recent=True)
+    reference = real(recent=True)
     with ThreadPoolExecutor(2) as threads:
-        ours, theirs = threads.map(look, (balsad(), judged))
+        ours, theirs = threads.map(collect_errors, (balsad(), reference))
 
     assert ours == theirs
     assert ours["KV/Put"] == ("DEADLINE_EXCEEDED", "context deadline exceeded")

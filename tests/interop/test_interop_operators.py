@@ -106,8 +106,8 @@ def test_a_new_users_password_is_the_whole_line(member: Member) -> None:
     etcdctl(member, "user", "grant-role", "root", "root")
     etcdctl(member, "auth", "enable")
     try:
-        asked = etcdctl(member, "--user", "ann:correct horse", "get", "a")
-        assert b"permission denied" in asked.stderr  # and no "invalid user ID or password"
+        result = etcdctl(member, "--user", "ann:correct horse", "get", "a")
+        assert b"permission denied" in result.stderr  # and no "invalid user ID or password"
     finally:
         etcdctl(member, "--user", "root:r", "auth", "disable")
 

@@ -180,32 +180,32 @@ def put(key: bytes, value: bytes) -> bytes:
 
 
 def test_balsad_follows_an_etcd_leader_over_an_unreliable_connection(tmp_path: Path) -> None:
-    """Without our port the leader's posts fail; when it is back the streams are, and nothing was lost."""
+    """After all peer connections are aborted, the streams reconnect and no entry is lost."""
 
     async def work() -> None:
         mine = bound()
-        one, other = Etcd("one", tmp_path), Etcd("two", tmp_path)
-        urls = {"one": one.url, "two": other.url, "ours": url_of(mine)}
-        with stopping(one, other):
-            one.start(urls, *FAST)
-            other.start(urls, *FAST)
-            await one.ctl("put", "before", "1")
+        first, second = Etcd("one", tmp_path), Etcd("two", tmp_path)
+        urls = {"one": first.url, "two": second.url, "ours": url_of(mine)}
+        with stopping(first, second):
+            first.start(urls, *FAST)
+            second.start(urls, *FAST)
+            await first.ctl("put", "before", "1")
             async with RaftMember("ours", mine, urls, tmp_path / "ours") as ours:
                 await until(lambda: ours.has_applied(b"before"), "the first put", START_S)
                 assert ours.leader in {peer.id for peer in ours.transport.peers}
                 for number in range(20):
-                    await one.ctl("put", f"key{number}", f"value{number}")
+                    await first.ctl("put", f"key{number}", f"value{number}")
                 await until(lambda: ours.has_applied(b"value19"))
                 # Everything that is open breaks at once.
                 for connection in list(ours.listener.server.connections):
                     connection.abort()
-                await one.ctl("put", "after", "the cut")
+                await first.ctl("put", "after", "the cut")
                 await until(lambda: ours.has_applied(b"the cut"))
                 await until(lambda: all(has_streams_of(ours, peer.id) for peer in ours.transport.peers))
                 # Followers forward what they are asked to propose.
                 ours.propose(put(b"forwarded", b"by us"))
                 await until(lambda: ours.has_applied(b"by us"))
-                assert await other.ctl("get", "forwarded") == "forwarded\nby us"
+                assert await second.ctl("get", "forwarded") == "forwarded\nby us"
                 indexes = [entry.index for entry in ours.applied]
                 assert indexes == list(range(1, len(indexes) + 1))
 
@@ -225,16 +225,16 @@ def test_peer_requests_work_in_both_directions(tmp_path: Path) -> None:
             theirs.start({"real": theirs.url})
             await theirs.ctl("put", "a", "b")
             client = PeerClient()
-            found: RemoteCluster = await client.get_cluster_from_peers([theirs.url])
-            (member,) = found.members
+            remote: RemoteCluster = await client.get_cluster_from_peers([theirs.url])
+            (member,) = remote.members
             assert (member.name, member.peer_urls) == ("real", (theirs.url,))
             versions = await client.get_versions([member])
             assert versions[member.id] is not None
             assert versions[member.id].server == real_release()  # type: ignore[union-attr]
             assert not await client.is_downgrade_enabled([member])
-            told = json.loads(await theirs.ctl("endpoint", "hashkv", "-w", "json"))[0]["HashKV"]
-            ours = await client.hashkv([theirs.url], 0, found.cluster_id)
-            assert (ours.hash, ours.compact_revision) == (told["hash"], told["compact_revision"])
+            expected = json.loads(await theirs.ctl("endpoint", "hashkv", "-w", "json"))[0]["HashKV"]
+            ours = await client.hashkv([theirs.url], 0, remote.cluster_id)
+            assert (ours.hash, ours.compact_revision) == (expected["hash"], expected["compact_revision"])
             lease = (await theirs.ctl("lease", "grant", "100")).split()[1]
             await theirs.ctl("put", "leased", "x", f"--lease={lease}")
             assert await client.renew_lease([theirs.url], int(lease, 16)) == 100
@@ -246,7 +246,7 @@ def test_peer_requests_work_in_both_directions(tmp_path: Path) -> None:
             with pytest.raises(LeaseNotFoundError):
                 await client.lease_time_to_live([theirs.url], 5, False)
             with pytest.raises(FutureRevError):
-                await client.hashkv([theirs.url], 999, found.cluster_id)
+                await client.hashkv([theirs.url], 999, remote.cluster_id)
             with pytest.raises(MemberNotFoundError):
                 await client.promote_member([theirs.url], 5)
             # A conf change right behind another would be dropped by raft.
@@ -259,24 +259,22 @@ def test_peer_requests_work_in_both_directions(tmp_path: Path) -> None:
 
 
 def test_members_speak_tls_with_real_ones(tmp_path: Path) -> None:
-    """Both sides show certificates and look at the other's."""
-    authority = Authority(tmp_path)
+    """Each side presents a certificate and verifies the other's."""
+    ca = Authority(tmp_path)
 
     async def work() -> None:
         mine = bound()
         theirs = Etcd("real", tmp_path, scheme="https")
         urls = {"real": theirs.url, "ours": url_of(mine, "https")}
-        cert, key = authority.issue("real")
-        our_cert, our_key = authority.issue("ours")
-        tls = PeerTls(
-            TlsConfig(cert_file=our_cert, key_file=our_key, trusted_ca_file=authority.file, client_cert_auth=True)
-        )
+        cert, key = ca.issue("real")
+        our_cert, our_key = ca.issue("ours")
+        tls = PeerTls(TlsConfig(cert_file=our_cert, key_file=our_key, trusted_ca_file=ca.file, client_cert_auth=True))
         with stopping(theirs):
             theirs.start(
                 urls,
                 f"--peer-cert-file={cert}",
                 f"--peer-key-file={key}",
-                f"--peer-trusted-ca-file={authority.file}",
+                f"--peer-trusted-ca-file={ca.file}",
                 "--peer-client-cert-auth",
                 *FAST,
             )
@@ -294,7 +292,7 @@ def test_members_speak_tls_with_real_ones(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_an_etcd_leader_sends_its_snapshot_to_balsad(tmp_path: Path) -> None:
-    """More entries than a leader keeps: what we get is the whole db, and then the log from there on."""
+    """With more entries than the leader retains, balsad receives the whole db and then the later entries."""
     entries = 5200
 
     def fill(address: str) -> None:
@@ -308,22 +306,22 @@ def test_an_etcd_leader_sends_its_snapshot_to_balsad(tmp_path: Path) -> None:
             stub.future(rpc_pb2.PutRequest(key=b"k%05d" % number, value=b"x" * 100), timeout=60)
             for number in range(entries)
         ]
-        for one in under_way:
-            one.result()
+        for first in under_way:
+            first.result()
         v3.close()
 
     async def work() -> None:
         mine = bound()
-        one, other = Etcd("one", tmp_path), Etcd("two", tmp_path)
-        urls = {"one": one.url, "two": other.url, "ours": url_of(mine)}
-        with stopping(one, other):
-            for member in (one, other):
+        first, second = Etcd("one", tmp_path), Etcd("two", tmp_path)
+        urls = {"one": first.url, "two": second.url, "ours": url_of(mine)}
+        with stopping(first, second):
+            for member in (first, second):
                 member.start(urls, *FAST, "--snapshot-count=50", "--unsafe-no-fsync")
-            await one.ctl("put", "first", "1")
-            await asyncio.to_thread(fill, f"127.0.0.1:{one.client_port.number}")
+            await first.ctl("put", "first", "1")
+            await asyncio.to_thread(fill, f"127.0.0.1:{first.client_port.number}")
             async with RaftMember("ours", mine, urls, tmp_path / "ours") as ours:
                 await until(lambda: bool(ours.snapshots), "the snapshot", START_S)
-                await one.ctl("put", "last", "one")
+                await first.ctl("put", "last", "one")
                 await until(lambda: ours.has_applied(b"last"))
                 (snapshot,) = ours.snapshots
                 assert snapshot.index > 5000
@@ -380,7 +378,7 @@ class OurState:
 
 
 def test_an_etcd_follower_installs_a_balsad_snapshot(tmp_path: Path) -> None:
-    """Two of ours hold the quorum; a real member that comes late gets log's beginning as our snapshot."""
+    """Two balsad members form the quorum. An etcd member that starts late receives their snapshot."""
 
     async def work() -> None:
         socks = {"a": bound(), "b": bound()}
@@ -401,11 +399,13 @@ def test_an_etcd_follower_installs_a_balsad_snapshot(tmp_path: Path) -> None:
                 await until(lambda: leader.has_applied(b"log29"))
                 last = leader.applied[-1]
                 await until(lambda: follower.applied[-1].index == last.index)
-                for one in (leader, follower):
-                    state = OurState(tmp_path / f"{one.name}-state", members, last.index, last.term)
-                    one.log.create_snapshot(last.index, ConfState(tuple(voter.id for voter in members.voters())), b"{}")
-                    one.log.compact(last.index)
-                    one.make_db = state.complete
+                for member in (leader, follower):
+                    state = OurState(tmp_path / f"{member.name}-state", members, last.index, last.term)
+                    member.log.create_snapshot(
+                        last.index, ConfState(tuple(voter.id for voter in members.voters())), b"{}"
+                    )
+                    member.log.compact(last.index)
+                    member.make_db = state.complete
                 late.start(urls, *PATIENT)
                 await until(lambda: (late.id_in(members), True) in leader.snapshot_results, "the snapshot", START_S)
                 # It serves what only the database had, and follows the log from there.
@@ -439,10 +439,10 @@ class Recorder:
             except OSError:
                 writer.close()
                 return
-            asked: list[bytes] = []
-            answered: list[bytes] = []
-            self.connections.append((asked, answered))
-            await asyncio.gather(pump(reader, to_writer, asked), pump(to_reader, writer, answered))
+            request_chunks: list[bytes] = []
+            response_chunks: list[bytes] = []
+            self.connections.append((request_chunks, response_chunks))
+            await asyncio.gather(pump(reader, to_writer, request_chunks), pump(to_reader, writer, response_chunks))
 
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
         self._servers.append(server)
@@ -453,32 +453,32 @@ class Recorder:
             server.close()
 
     def bodies(self, path: str) -> list[tuple[int, int, bytes]]:
-        """Who asked, whom, and what came, of every stream of this kind."""
-        found = []
-        for asked, answered in self.connections:
-            head = b"".join(asked).split(b"\r\n\r\n")[0].decode()
+        """The requesting member, the target member and the response body of every stream under `path`."""
+        streams = []
+        for request_chunks, response_chunks in self.connections:
+            head = b"".join(request_chunks).split(b"\r\n\r\n")[0].decode()
             if not head.startswith(f"GET {path}/"):
                 continue
             lines = dict(line.split(": ", 1) for line in head.split("\r\n")[1:])
-            answer = AnswerReader()
-            body = answer.feed(b"".join(answered))
-            if answer.status == 200:
-                found.append((int(lines["X-Server-From"], 16), int(lines["X-Raft-To"], 16), body))
-        return found
+            reader = AnswerReader()
+            body = reader.feed(b"".join(response_chunks))
+            if reader.status == 200:
+                streams.append((int(lines["X-Server-From"], 16), int(lines["X-Raft-To"], 16), body))
+        return streams
 
     def posts(self) -> list[bytes]:
         """The bodies of all POST /raft."""
-        found = []
-        for asked, _ in self.connections:
-            rest = b"".join(asked)
+        bodies = []
+        for request_chunks, _ in self.connections:
+            rest = b"".join(request_chunks)
             while rest:
                 head, _, rest = rest.partition(b"\r\n\r\n")
                 length = next((line for line in head.split(b"\r\n") if line.startswith(b"Content-Length: ")), b": 0")
                 size = int(length.partition(b": ")[2])
                 if head.startswith(b"POST /raft HTTP"):
-                    found.append(rest[:size])
+                    bodies.append(rest[:size])
                 rest = rest[size:]
-        return found
+        return bodies
 
 
 async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, kept: list[bytes]) -> None:
@@ -492,11 +492,11 @@ async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, kept:
 
 @contextlib.asynccontextmanager
 async def recorder() -> AsyncIterator[Recorder]:
-    one = Recorder()
+    instance = Recorder()
     try:
-        yield one
+        yield instance
     finally:
-        one.close()
+        instance.close()
         await asyncio.sleep(0.1)
 
 

@@ -181,8 +181,8 @@ def test_peer_requests_get_the_same_responses_as_from_etcd(etcd: Member, tmp_pat
             for kind in {type(failure) for failure in kinds.values()}:
                 names = [name for name in every if type(kinds[name]) is kind]
                 ours.pages.failure = kinds[names[0]]
-                answers = await asyncio.gather(*(both(etcd, ours, every[name]) for name in names))
-                for name, (theirs, mine) in zip(names, answers, strict=True):
+                responses = await asyncio.gather(*(both(etcd, ours, every[name]) for name in names))
+                for name, (theirs, mine) in zip(names, responses, strict=True):
                     if theirs != mine:
                         different[name] = (theirs, mine)
             assert [message.type for message in ours.inbox.messages] == [MessageType.HEARTBEAT]

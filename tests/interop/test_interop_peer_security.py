@@ -76,7 +76,7 @@ def shown(authority: Authority, name: str, *hosts: str) -> tuple[str, ...]:
 )
 def test_only_allowed_peers_can_participate(tmp_path: Path, kinds: str, rule: str) -> None:
     """Two members are a quorum; the third has the wrong certificate, and is let in once it has the right one."""
-    authority, other = Authority(tmp_path), Authority(tmp_path, "other")
+    ca, other = Authority(tmp_path), Authority(tmp_path, "other")
     allowed: tuple[str, ...] = ()
     right: tuple[str, ...] = ("member",)
     wrong: tuple[str, ...] = ("member-other",)
@@ -87,13 +87,13 @@ def test_only_allowed_peers_can_participate(tmp_path: Path, kinds: str, rule: st
         right = ("member", "127.0.0.1", "member.example.com")
         wrong = ("member-other", "127.0.0.1", "other.example.com")
     with SecureCluster(tmp_path / "members", kinds) as members:
-        flags = (*shown(authority, *right), *allowed)
+        flags = (*shown(ca, *right), *allowed)
         members.begin("m1", *flags)
         members.begin("m2", *flags)
         members.wait_healthy("m1", "m2")
-        # It trusts the others, whoever trusts it or not.
-        mistaken = shown(other if rule == "authority" else authority, *wrong)
-        members.begin("m3", *mistaken, f"--peer-trusted-ca-file={authority.file}")
+        # m3 trusts the others' CA, whether or not they trust its own.
+        mistaken = shown(other if rule == "authority" else ca, *wrong)
+        members.begin("m3", *mistaken, f"--peer-trusted-ca-file={ca.file}")
         members.ctl("put", "a", "1", at="m1")
         members.until("m3 is refused", lambda: is_refused(members))
         assert not members.members["m3"].is_healthy()

@@ -112,7 +112,7 @@ class Client:
         self.is_told = self.call is not None and self.call.status is not None
 
     def step(self, life: Running) -> None:
-        """Ask for something, once the last request is answered."""
+        """Send a random request, once the previous one has completed."""
         if self.call is not None:
             if not self.is_told:
                 return
@@ -133,7 +133,7 @@ class Client:
             service.delete_range(call.given, rpc.DeleteRangeRequest(key=key))
         else:
             self.open = {key: value, twin: value}
-            ops = [rpc.RequestOp(request_put=rpc.PutRequest(key=one, value=value)) for one in (key, twin)]
+            ops = [rpc.RequestOp(request_put=rpc.PutRequest(key=written, value=value)) for written in (key, twin)]
             txn = rpc.TxnRequest(success=ops)
             service.txn(call.given, txn.SerializeToString(), txn_of(txn))
 
@@ -143,13 +143,15 @@ class Client:
         return {key: value for key, value in after.items() if value is not None}
 
     def recognize(self, rows: list[Row]) -> None:
-        """All that was confirmed is there; what was open is from now on known."""
+        """Assert that all acknowledged writes are stored, and record the outcome of the pending one."""
         if self.is_told and self.call is not None and self.call.status == (0, ""):
             self.acked, self.open = self.after(), {}
-        found = {row[0]: row[1] for row in rows if row[0].startswith(self.prefix)}
-        short = [{key: value and value[:8] for key, value in one.items()} for one in (self.acked, self.open, found)]
-        assert found in (self.acked, self.after()), f"acknowledged, open, found: {short}"
-        self.acked, self.open, self.call = found, {}, None
+        stored = {row[0]: row[1] for row in rows if row[0].startswith(self.prefix)}
+        short = [
+            {key: value and value[:8] for key, value in state.items()} for state in (self.acked, self.open, stored)
+        ]
+        assert stored in (self.acked, self.after()), f"acknowledged, open, found: {short}"
+        self.acked, self.open, self.call = stored, {}, None
 
 
 async def live(disk: CutDisk, clients: list[Client], rnd: random.Random, budgets: dict[str, Any]) -> bool:
@@ -230,28 +232,28 @@ def test_the_real_etcd_starts_on_what_a_power_cut_leaves(seed: int, tmp_path: Pa
     disk.makedirs(FOLDER)
     disk.sync_dir("/")
     served = False
-    for turn in range(rnd.choice((1, 2, 4))):
+    for round_number in range(rnd.choice((1, 2, 4))):
         disk.cut_at = disk.operations + rnd.choice((50, 200, 700, 2000))
         served |= asyncio.run(live(disk, clients, rnd, SMALL_BUDGETS if seed % 2 else {}))
-        disk = disk.restart(rnd, tears=turn % 3 != 2)
+        disk = disk.restart(rnd, tears=round_number % 3 != 2)
         mine: list[Row] | None = None
         while mine is None:
             copy = copy_of(disk)
             try:
                 mine = asyncio.run(found_by_balsad(copy))
             except WalError as error:
-                # A sector that is there in part: it says so, as etcd does, and is mended by hand.
+                # A partly written sector: balsad reports it, as etcd does, and it is repaired manually.
                 open_by_hand(disk, error)
-        # A log without the entry that makes it a member of its cluster is one that the real etcd waits with for ever.
+        # etcd waits forever on a WAL that lacks the entry that adds the member to its cluster.
         assert served or mine == []
         if served:
             try:
-                theirs = found_by_etcd(disk, tmp_path / str(turn))
+                theirs = found_by_etcd(disk, tmp_path / str(round_number))
             except AssertionError as failed:
-                # Of a record's length, too, some bytes may be missing: etcd says then that it is too large and does not
-                # start, where a balsad takes it for the end of the log. On what that leaves etcd starts, too.
+                # A record's length may be torn too. etcd then reports an oversized entry and does not start,
+                # whereas balsad treats it as the end of the WAL. etcd does start on what balsad leaves.
                 assert "wal: max entry size limit exceeded" in str(failed)
-                theirs = found_by_etcd(copy, tmp_path / f"{turn} mended")
+                theirs = found_by_etcd(copy, tmp_path / f"{round_number} mended")
             assert theirs == mine
         for client in clients:
             client.recognize(mine)

@@ -67,25 +67,25 @@ def test_a_profile_shows_busy_code_and_does_not_block_requests(tmp_path: Path) -
             refused = _fetch_until(500, f"{url}1")
             assert b"already in use" in refused
             assert fetch(f"{member.client_url}/version")[0] == 200
-        with _puts(member.address):
+        with _background_puts(member.address):
             # On a busy machine a profile may contain no sample of the member.
             profile = wait_until(lambda: "balsad.main.serve" in _strings(body := _fetch_until(200, f"{url}1")) and body)
         assert {"samples", "cpu"} <= set(_strings(profile))
         if os.environ.get("BALSAD_SOAK") and shutil.which("go") is not None:
             path = tmp_path / "profile"
             path.write_bytes(profile)
-            seen = subprocess.run(["go", "tool", "pprof", "-top", path], capture_output=True, text=True, check=True)
-            assert "Type: cpu" in seen.stdout and "balsad.main.serve" in seen.stdout
+            top = subprocess.run(["go", "tool", "pprof", "-top", path], capture_output=True, text=True, check=True)
+            assert "Type: cpu" in top.stdout and "balsad.main.serve" in top.stdout
 
 
 def _fetch_until(status: int, url: str) -> bytes:
-    """Ask until the answer has that status; its body."""
-    return wait_until(lambda: (answer := fetch(url))[0] == status and answer, f"{url} returns {status}")[1]
+    """Fetch `url` until the response has this status, and return the body."""
+    return wait_until(lambda: (response := fetch(url))[0] == status and response, f"{url} returns {status}")[1]
 
 
 @contextlib.contextmanager
-def _puts(address: str) -> Iterator[None]:
-    """Put keys all the while."""
+def _background_puts(address: str) -> Iterator[None]:
+    """Put keys continuously during the block."""
     done = threading.Event()
 
     def run() -> None:

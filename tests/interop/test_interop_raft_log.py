@@ -27,13 +27,13 @@ def raft_lines(member: Member) -> list[str]:
 
 
 def test_a_single_member_logs_its_election_as_etcd_does(tmp_path: Path) -> None:
-    told = []
+    elections = []
     for name, who in (("ours", balsad()), ("theirs", real())):
         with start(who, tmp_path / name) as member:
             lines = raft_lines(member)
-        told.append(lines[lines.index("ID is starting a new election at term 1") :][:7])
-    assert told[0] == told[1]
-    assert told[0][-1] == "raft.node: ID elected leader ID at term 2"
+        elections.append(lines[lines.index("ID is starting a new election at term 1") :][:7])
+    assert elections[0] == elections[1]
+    assert elections[0][-1] == "raft.node: ID elected leader ID at term 2"
 
 
 @pytest.mark.parametrize("who", subjects())
@@ -48,9 +48,9 @@ def test_a_lost_leader_is_logged(who: str, tmp_path: Path) -> None:
         r"raft.node: ID lost leader ID at term \d+",
         r"raft.node: ID elected leader ID at term \d+",
     ]
-    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), program(who)), "--log-level=info") as one:
-        leader = one.members.pop(one.leader())
-        others = list(one.members.values())
+    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), program(who)), "--log-level=info") as members:
+        leader = members.members.pop(members.leader())
+        others = list(members.members.values())
         before = {id(member): len(raft_lines(member)) for member in others}
         leader.kill()
 

@@ -33,17 +33,19 @@ def chunks(channel: grpc.Channel, token: str = "", timeout: float = 30, **fields
         response_deserializer=rpc.RangeStreamResponse.FromString,
     )
     metadata = [("token", token)] if token else []
-    return (answer.range_response for answer in stub(rpc.RangeRequest(**fields), timeout=timeout, metadata=metadata))
+    return (
+        response.range_response for response in stub(rpc.RangeRequest(**fields), timeout=timeout, metadata=metadata)
+    )
 
 
 def merged(answers: list[rpc.RangeResponse]) -> rpc.RangeResponse:
-    """As protobuf merges messages that follow each other; only the last one has more than rows."""
+    """Merge the chunks as protobuf does, and assert that all but the last contain only key-values."""
     whole = rpc.RangeResponse()
-    for answer in answers:
-        whole.MergeFrom(answer)
-    for answer in answers[:-1]:
-        assert answer == rpc.RangeResponse(kvs=answer.kvs)
-        assert answer.kvs
+    for response in answers:
+        whole.MergeFrom(response)
+    for response in answers[:-1]:
+        assert response == rpc.RangeResponse(kvs=response.kvs)
+        assert response.kvs
     return whole
 
 
@@ -66,14 +68,14 @@ def served(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     ("limit", "found", "more"), [(0, 25, False), (25, 25, False), (100, 25, False), (5, 5, True), (10, 10, True)]
 )
 def test_a_range_comes_in_chunks(served: tuple[Member, V3], limit: int, found: int, more: bool) -> None:
-    """The first one is small, so that a reader has something to do."""
+    """The first chunk is small, so that the client can start early."""
     _, client = served
 
-    answers = list(chunks(client.channel, limit=limit, **RANGE))
+    responses = list(chunks(client.channel, limit=limit, **RANGE))
 
-    whole = merged(answers)
+    whole = merged(responses)
     assert (len(whole.kvs), whole.count, whole.more) == (found, KEYS, more)
-    assert len(answers) == 1 if found <= 10 else len(answers) >= 2
+    assert len(responses) == 1 if found <= 10 else len(responses) >= 2
 
 
 def test_the_chunks_add_up_to_the_range_response(served: tuple[Member, V3]) -> None:
@@ -136,12 +138,12 @@ def test_large_values_with_concurrent_writes(served: tuple[Member, V3]) -> None:
         client.put(b"large%02d" % number, bytes(1_400_000))
     before = client.range(b"a").header.revision
 
-    answers = chunks(client.channel, key=b"large", range_end=b"largf")
-    first = next(answers)
+    responses = chunks(client.channel, key=b"large", range_end=b"largf")
+    first = next(responses)
     client.put(b"large05", b"changed")
     client.put(b"large99", b"new")
     client.delete(b"large11")
-    whole = merged([first, *answers])
+    whole = merged([first, *responses])
 
     assert [len(kv.value) for kv in whole.kvs] == [1_400_000] * 12
     assert (whole.header.revision, whole.count) == (before, 12)
@@ -154,11 +156,11 @@ def test_a_compaction_past_its_revision_ends_a_stream(served: tuple[Member, V3])
         client.put(b"old%02d" % number, bytes(1_400_000))
 
     with slow_channel(member) as slow:
-        answers = chunks(slow, key=b"old", range_end=b"ole")
-        next(answers)
+        responses = chunks(slow, key=b"old", range_end=b"ole")
+        next(responses)
         client.compact(client.put(b"x", b"").header.revision)
 
-        assert refusal(answers) == ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
+        assert refusal(responses) == ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
     assert refusal(chunks(client.channel, key=b"old", revision=4)) == (
         "OUT_OF_RANGE",
         "etcdserver: mvcc: required revision has been compacted",
@@ -206,19 +208,19 @@ def test_memory_stays_flat_however_large_the_range(tmp_path: Path) -> None:
             puts = [rpc.PutRequest(key=b"k%06d" % (first + at), value=os.urandom(size)) for at in range(50)]
             client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=put) for put in puts]))
     with start(balsad(), tmp_path / "data", like=member) as member, connect(member.address) as client:
-        found = client.range(**RANGE, count_only=True).count
-        before = most = anonymous_kb(member)
+        counted = client.range(**RANGE, count_only=True).count
+        before = peak_kb = anonymous_kb(member)
         # One that reads, and some that do not.
         idle = [chunks(client.channel, **RANGE) for _ in range(3)]
-        for answers in idle:
-            next(answers)
+        for responses in idle:
+            next(responses)
         keys = 0
-        for answer in chunks(client.channel, timeout=120, **RANGE):
-            keys += len(answer.kvs)
-            most = max(most, anonymous_kb(member))
+        for response in chunks(client.channel, timeout=120, **RANGE):
+            keys += len(response.kvs)
+            peak_kb = max(peak_kb, anonymous_kb(member))
 
-    assert (found, keys) == (count, count)
-    assert most - before < 64 << 10
+    assert (counted, keys) == (count, count)
+    assert peak_kb - before < 64 << 10
 
 
 @pytest.mark.parametrize("name", ["balsad", "3.7"])
@@ -239,18 +241,18 @@ def test_range_stream_permissions(name: str, tmp_path: Path) -> None:
 
 
 def change_users_meanwhile(calls: AuthCalls, channel: grpc.Channel, token: str) -> None:
-    """What was read is told to be doubtful in the end, when somebody's rights changed before that."""
+    """If the auth store changes during a stream, the stream delivers all keys and then ends with an error."""
     root = calls.login("root", "rpw")
     for number in range(40):
         calls.call("KV/Put", rpc.PutRequest(key=b"k%02d" % number, value=bytes(1_400_000)), root)
-    answers = chunks(channel, token, **RANGE)
-    next(answers)
+    responses = chunks(channel, token, **RANGE)
+    next(responses)
     calls.call("Auth/RoleAdd", rpc.AuthRoleAddRequest(name="another"), root)
 
     keys = []
     with pytest.raises(grpc.RpcError) as refused:
-        for answer in answers:
-            keys += [kv.key for kv in answer.kvs]
+        for response in responses:
+            keys += [kv.key for kv in response.kvs]
     assert (refused.value.code().name, refused.value.details()) == (
         "INVALID_ARGUMENT",
         "etcdserver: revision of auth store is old",

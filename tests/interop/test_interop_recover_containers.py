@@ -42,7 +42,7 @@ def file_system(folder: Path) -> Path:
 
 @pytest.fixture
 def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """Three members that serve; each has its data in a folder of this machine."""
+    """Three running members in containers, each with its data in a directory of the host."""
     storage, engine, config = (tmp_path / name for name in ("storage.conf", "containers.conf", "clusters.toml"))
     storage.write_text(f'[storage]\ndriver="vfs"\nrunroot="{tmp_path}/run"\ngraphroot="{tmp_path}/graph"\n')
     engine.write_text(
@@ -70,7 +70,7 @@ def hosts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         yield tmp_path / "data"
     finally:
         podman("rm", "-af")
-        for port in (one for pair in ports for one in pair):
+        for port in (held for pair in ports for held in pair):
             port.release()
 
 
@@ -83,16 +83,16 @@ def test_a_member_and_then_the_majority_are_recovered(hosts: Path) -> None:
     podman("kill", "etcd-m2")
     shutil.rmtree(hosts / "m2" / "data" / "member" / "wal")
 
-    one = balsadm("recover", "member", "m2", "--yes", "-w", "json")
+    replaced = balsadm("recover", "member", "m2", "--yes", "-w", "json")
 
-    assert one.code == 0, one.error
-    assert Path(one.json["result"]["aside"], "snap").is_dir()
+    assert replaced.code == 0, replaced.error
+    assert Path(replaced.json["result"]["aside"], "snap").is_dir()
     assert {name for name, at in started().items() if at != before[name]} == {"m2"}
 
     podman("kill", "etcd-m1", "etcd-m2")
-    whole = balsadm("recover", "quorum", "--yes")
+    rebuilt = balsadm("recover", "quorum", "--yes")
 
-    assert whole.code == 0, whole.error
+    assert rebuilt.code == 0, rebuilt.error
     assert balsadm("status", "-w", "json").json["result"]["may_fail"] == 1
 
 

@@ -156,8 +156,8 @@ def test_a_surviving_learner_becomes_the_cluster(tmp_path: Path, monkeypatch: py
             own = cluster.client(learner)
             try:
                 listed = cluster.loop.run(client.cluster.members(timeout=60)).members
-                found = cluster.loop.run(own.kv.get("/k/039", serializable=True, timeout=60))
-                return bool(found.kvs) and all(member.name for member in listed)
+                response = cluster.loop.run(own.kv.get("/k/039", serializable=True, timeout=60))
+                return bool(response.kvs) and all(member.name for member in listed)
             finally:
                 cluster.loop.run(own.close())
 

@@ -67,12 +67,12 @@ def test_the_same_command_resumes_an_interrupted_repair(tmp_path: Path, monkeypa
         program = [sys.executable, "-m", "tests.kit.programs.killed_repair", "3", "before", "recover", "space", "--yes"]
         assert subprocess.run(program, capture_output=True, timeout=300).returncode == -9
 
-        seen = balsadm("status", "-w", "json")
+        status = balsadm("status", "-w", "json")
         other = balsadm("recover", "reset", "--yes")
-        looked = balsadm("recover", "space", "--dry-run")
+        dry_run = balsadm("recover", "space", "--dry-run")
         done = balsadm("recover", "space", "--yes")
 
-        assert [one["id"] for one in seen.json["findings"]] == ["repair-unfinished", "no-backup"]
-        assert (other.code, looked.code, done.code) == (3, 3, 0), done.error
+        assert [finding["id"] for finding in status.json["findings"]] == ["repair-unfinished", "no-backup"]
+        assert (other.code, dry_run.code, done.code) == (3, 3, 0), done.error
         assert done.out.startswith("Resuming repair ")
         assert balsadm("recover", "resume").out == "No repair was interrupted. Nothing to do.\n"

@@ -29,13 +29,13 @@ def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkey
         shutil.rmtree(dead.data_dir / "member" / "wal")
         other = next(host for host in cluster.hosts if host is not dead)
 
-        seen = balsadm("recover", "member", dead.name, "--dry-run")
+        dry_run = balsadm("recover", "member", dead.name, "--dry-run")
         refused = balsadm("recover", "member", other.name, "--yes")
         done = balsadm("recover", "member", dead.name, "--yes", "-w", "json")
         load.end()
 
-        assert (seen.code, refused.code, done.code) == (0, 3, 0), seen.error + done.error + cluster.logs()
-        assert f"{dead.name} is stopped" in seen.out
+        assert (dry_run.code, refused.code, done.code) == (0, 3, 0), dry_run.error + done.error + cluster.logs()
+        assert f"{dead.name} is stopped" in dry_run.out
         assert "the other members have no quorum" in refused.error
         assert (Path(done.json["result"]["aside"]) / "snap").is_dir()
         cluster.wait()
@@ -47,7 +47,7 @@ def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkey
 def test_a_member_that_formed_its_own_cluster_is_not_used_as_a_source(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its address is the first of the cluster file, whose endpoints take turns."""
+    """Its address is the first endpoint in the cluster file, and the endpoints are used in rotation."""
     with operated(tmp_path, "mixed", monkeypatch) as cluster:
         assert balsadm("backup", "run").code == 0
         (manifest,) = cluster.state.glob("backups/prod/*/manifest.json")
@@ -61,13 +61,13 @@ def test_a_member_that_formed_its_own_cluster_is_not_used_as_a_source(
         stray.start()
         cluster.wait(stray)
 
-        seen = [balsadm("-w", "json", "status").json for _ in range(3)]
+        reports = [balsadm("-w", "json", "status").json for _ in range(3)]
         saved = balsadm("-w", "json", "backup", "run", "--from", stray.name)
         done = balsadm("recover", "member", stray.name, "--yes")
 
-        assert {len(one["result"]["members"]) for one in seen} == {3}
-        assert {one["result"]["may_fail"] for one in seen} == {0}
-        assert seen[0]["findings"][0]["remedy"] == "balsadm recover member m1"
+        assert {len(report["result"]["members"]) for report in reports} == {3}
+        assert {report["result"]["may_fail"] for report in reports} == {0}
+        assert reports[0]["findings"][0]["remedy"] == "balsadm recover member m1"
         assert (saved.code, done.code) == (3, 0), saved.out + done.error + cluster.logs()
         assert len(cluster.hashes()) == 1
 

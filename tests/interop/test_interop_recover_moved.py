@@ -14,14 +14,14 @@ from tests.kit.hosts.recover_hosts import Host, Hosts, operated
 
 def new_host(cluster: Hosts, old: Host) -> Host:
     """A machine that takes a member's place, with settings of its own in the cluster file."""
-    folder = cluster.folder / "new"
-    folder.mkdir()
-    made = Host(folder, old.name, old.program, old.flags)
-    made.write_script(cluster.initial.replace(old.peer_url, made.peer_url))
+    directory = cluster.folder / "new"
+    directory.mkdir()
+    host = Host(directory, old.name, old.program, old.flags)
+    host.write_script(cluster.initial.replace(old.peer_url, host.peer_url))
     text = cluster.config.read_text()
-    text = text.replace(str(old.data_dir), str(made.data_dir)).replace(str(old.script), str(made.script))
+    text = text.replace(str(old.data_dir), str(host.data_dir)).replace(str(old.script), str(host.script))
     cluster.config.write_text(text)
-    return made
+    return host
 
 
 @pytest.mark.long

@@ -31,8 +31,8 @@ def test_an_excluded_member_does_not_serve_stale_data(tmp_path: Path, monkeypatc
             cluster.put("load/old", "1", *cluster.hosts[1:])
 
         for host in cluster.hosts[1:]:
-            grown = balsadm("recover", "member", host.name, "--peer-url", host.peer_url, "--yes")
-            assert grown.code == 0, grown.error + cluster.logs()
+            added = balsadm("recover", "member", host.name, "--peer-url", host.peer_url, "--yes")
+            assert added.code == 0, added.error + cluster.logs()
         cluster.wait()
         assert len(keys_of(cluster)) == 21
         assert len(cluster.hashes()) == 1

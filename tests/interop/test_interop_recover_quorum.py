@@ -62,7 +62,7 @@ def test_recovering_a_lost_quorum_loses_no_acknowledged_write(
 def test_members_of_different_clusters_are_merged_into_one(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """While clients write: what the two that fit together acknowledged is there."""
+    """Under load: every write acknowledged by the two members of the original cluster survives."""
     with operated(tmp_path, kind, monkeypatch) as cluster:
         stray = cluster[2]
         stray.kill()
@@ -76,7 +76,7 @@ def test_members_of_different_clusters_are_merged_into_one(
         done = balsadm("recover", "reset", "--yes", "-w", "json")
 
         assert done.code == 0, done.error + cluster.logs()
-        assert len({one["cluster_id"] for one in done.json["result"]["survivors"]}) == 2
+        assert len({survivor["cluster_id"] for survivor in done.json["result"]["survivors"]}) == 2
         load.wait_for(1_000_000_000)
         load.end()
         assert load.acknowledged <= keys_of(cluster)

@@ -15,47 +15,47 @@ from tests.kit.processes.servers import HeldPort
 
 
 def test_a_cluster_works_through_its_endpoints_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As behind a load balancer: what the members call their addresses leads nowhere from here."""
-    nobody = HeldPort()
-    hidden = f"--advertise-client-urls=http://127.0.0.1:{nobody.number}"
+    """As behind a load balancer: the members' advertised client URLs are unreachable from here."""
+    closed_port = HeldPort()
+    hidden = f"--advertise-client-urls=http://127.0.0.1:{closed_port.number}"
     with operated(tmp_path, "mixed", monkeypatch, hidden) as cluster:
         whole = cluster.config.read_text()
         urls = json.dumps([host.client_url for host in cluster.hosts])
         cluster.config.write_text(whole.replace(urls, json.dumps([cluster[0].client_url])))
 
-        seen = balsadm("status", "-w", "json")
+        status = balsadm("status", "-w", "json")
         saved = balsadm("backup", "run")
 
-        assert (seen.code, saved.code) == (0, 0), seen.out + saved.error
-        assert [one["id"] for one in seen.json["findings"]] == ["no-backup"]
-        assert seen.json["result"]["leader"]
+        assert (status.code, saved.code) == (0, 0), status.out + saved.error
+        assert [finding["id"] for finding in status.json["findings"]] == ["no-backup"]
+        assert status.json["result"]["leader"]
         cluster.config.write_text(whole)  # forwarded ports, one for each member
         assert balsadm("status", "-w", "json").json["result"]["may_fail"] == 1
-    nobody.release()
+    closed_port.release()
 
 
 def test_a_member_that_its_peers_reach_is_not_considered_dead(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    nobody = HeldPort()
+    closed_port = HeldPort()
     with operated(tmp_path, "mixed", monkeypatch) as cluster:
         hidden = cluster[2]
         cluster.config.write_text(cluster.config.read_text().replace(f', "{hidden.client_url}"', ""))
         hidden.stop()
-        hidden.flags = (f"--advertise-client-urls=http://127.0.0.1:{nobody.number}",)
+        hidden.flags = (f"--advertise-client-urls=http://127.0.0.1:{closed_port.number}",)
         hidden.write_script(cluster.initial)
         hidden.start()
         cluster.wait(hidden)
 
-        def found() -> list[tuple[str, str]]:
-            answer = balsadm("doctor", "member-down", "member-hidden", "-w", "json")
-            return [(one["id"], one["about"]) for one in answer.json["findings"]]
+        def findings() -> list[tuple[str, str]]:
+            result = balsadm("doctor", "member-down", "member-hidden", "-w", "json")
+            return [(finding["id"], finding["about"]) for finding in result.json["findings"]]
 
-        wait_for(lambda: found() == [("member-hidden", "m3")])  # once its new address is known to all
+        wait_for(lambda: findings() == [("member-hidden", "m3")])  # once its new address is known to all
         warned = balsadm("recover", "member", "m3", "--dry-run")
 
         assert (warned.code, "m3 is unreachable from this machine" in warned.out) == (0, True), (
             warned.out + warned.error
         )
-    nobody.release()
+    closed_port.release()
 
 
 def test_members_without_an_endpoint_are_discovered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -68,10 +68,10 @@ def test_members_without_an_endpoint_are_discovered(tmp_path: Path, monkeypatch:
         cluster[0].kill()
 
         refused = balsadm("recover", "quorum", "--dry-run")
-        seen = balsadm("status", "-w", "json").json
+        status = balsadm("status", "-w", "json").json
 
         assert (refused.code, "has a quorum" in refused.error) == (3, True), refused.out + refused.error
-        assert [one["about"] for one in seen["findings"] if one["id"] == "member-down"] == ["m1"]
+        assert [finding["about"] for finding in status["findings"] if finding["id"] == "member-down"] == ["m1"]
 
         cluster.hosts = cluster.hosts[1:]
         with pytest.raises(NoSpaceError):

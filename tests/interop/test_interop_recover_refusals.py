@@ -18,22 +18,24 @@ from tests.kit.waiting import wait_until
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hosts]:
-    """One member is enough to be refused."""
+    """A single member, which is enough to test refusals."""
     with operated(tmp_path, "balsad", monkeypatch, size=1) as cluster:
         cluster.put("key", "value")
-        # A member that is killed at once may not have its name in its db file yet: balsadm has to have noted it.
-        noted = cluster.config.with_suffix(".members.json")
-        wait_until(lambda: noted.exists() or (balsadm("status") and noted.exists()), "status records the members")
+        # A member that is killed at once may not have its name in its db file yet: balsadm must have recorded it.
+        members_file = cluster.config.with_suffix(".members.json")
+        wait_until(
+            lambda: members_file.exists() or (balsadm("status") and members_file.exists()), "status records the members"
+        )
         yield cluster
 
 
 def refused(cluster: Hosts, *args: object) -> str:
-    """Why a command was not carried out; its data dir was not touched, and no repair was begun."""
-    answer = balsadm(*args, "--yes")
-    assert answer.code == 3, f"{args}: {answer.code}\n{answer.out}{answer.error}"
+    """Assert that a command is refused without touching the data dir or starting a repair. Return its error."""
+    result = balsadm(*args, "--yes")
+    assert result.code == 3, f"{args}: {result.code}\n{result.out}{result.error}"
     assert [path.name for path in cluster[0].data_dir.iterdir()] == ["member"]
     assert not list(cluster.state.glob("repairs/*/"))
-    return answer.error
+    return result.error
 
 
 def test_recovery_of_a_serving_cluster_is_refused(cluster: Hosts) -> None:
@@ -49,10 +51,10 @@ def test_a_responding_member_is_not_treated_as_lost(cluster: Hosts) -> None:
 
 def test_a_member_that_only_needs_starting_is_reported(cluster: Hosts) -> None:
     cluster[0].kill()
-    answer = balsadm("recover", "quorum", "--dry-run")
+    result = balsadm("recover", "quorum", "--dry-run")
 
-    assert answer.code == 0, answer.error
-    assert "majority still has its logs: m1." in answer.out
+    assert result.code == 0, result.error
+    assert "majority still has its logs: m1." in result.out
 
 
 @pytest.mark.long
@@ -73,7 +75,7 @@ def test_a_host_under_another_repair_is_refused(cluster: Hosts) -> None:
 
 @pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
 def test_a_cluster_with_auth_enabled_requires_credentials(cluster: Hosts, tmp_path: Path) -> None:
-    """One that does not say whether it serves is not taken apart either."""
+    """A cluster whose health cannot be checked without credentials is not rebuilt."""
 
     async def enable() -> None:
         client = cluster.client()
@@ -83,10 +85,10 @@ def test_a_cluster_with_auth_enabled_requires_credentials(cluster: Hosts, tmp_pa
         await client.close()
 
     cluster.loop.run(enable())
-    nobody = balsadm("recover", "quorum", "--yes")
+    anonymous = balsadm("recover", "quorum", "--yes")
     root = "--user", "root", "--password", "secret"
 
-    assert (nobody.code, "--user" in nobody.error) == (2, True), nobody.error
+    assert (anonymous.code, "--user" in anonymous.error) == (2, True), anonymous.error
     assert "has a quorum" in refused(cluster, "recover", "quorum", *root)
     cluster[0].kill()
     done = balsadm("recover", "quorum", "--yes", *root)
@@ -152,15 +154,15 @@ def test_a_misspelled_argument_is_a_usage_error(cluster: Hosts, tmp_path: Path) 
         ("--members", "m1"),
         ("--from", "m7"),
     ):
-        answer = balsadm("recover", "quorum", "--yes", *flags)
-        assert answer.code == 2, f"{flags}: {answer.error}"
+        result = balsadm("recover", "quorum", "--yes", *flags)
+        assert result.code == 2, f"{flags}: {result.error}"
 
 
 @pytest.mark.parametrize("program", ["balsad", "3.5"])
 def test_data_is_not_replaced_if_a_certificate_has_expired(
     program: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Members whose certificates ended wait for each other for ever, and serve no clients."""
+    """Members with expired certificates wait for each other forever, and serve no clients."""
     signer = authority("authority", days=(-30, 1000))
     ended = issue("etcd", signer, names=["127.0.0.1"], days=(-20, -10))
     for name, data in (("ca", signer.pem), ("etcd", ended.pem), ("etcd-key", ended.key_pem)):
@@ -182,10 +184,10 @@ def test_data_is_not_replaced_if_a_certificate_has_expired(
     with start(server, tmp_path / "m1.etcd", *flags, like=ports, healthy=False) as member:
 
         def refusal() -> Any:
-            answer = balsadm(*known, "recover", "quorum", "--yes", "--dial-timeout=1s", "-w", "json")
-            return answer if answer.json["findings"][-1]["id"] == "certificate-ended" else None
+            result = balsadm(*known, "recover", "quorum", "--yes", "--dial-timeout=1s", "-w", "json")
+            return result if result.json["findings"][-1]["id"] == "certificate-ended" else None
 
-        answer = wait_until(refusal, member.logs)
+        result = wait_until(refusal, member.logs)
 
-        assert answer.code == 3
+        assert result.code == 3
     assert not list((tmp_path / "state").glob("repairs/*/"))

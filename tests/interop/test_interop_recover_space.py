@@ -20,12 +20,12 @@ def test_a_full_cluster_accepts_writes_again(kind: str, tmp_path: Path, monkeypa
             for number in range(200):
                 cluster.put(f"/jobs/old/{number % 5}", "x" * 100_000)
 
-        seen = balsadm("recover", "space", "--dry-run")
+        dry_run = balsadm("recover", "space", "--dry-run")
         refused = balsadm("recover", "space")
         done = balsadm("recover", "space", "--yes", "-w", "json")
 
-        assert (seen.code, refused.code, done.code) == (0, 3, 0), done.error + cluster.logs()
-        assert "/jobs/old/" in seen.out and "compact" in seen.out
+        assert (dry_run.code, refused.code, done.code) == (0, 3, 0), done.error + cluster.logs()
+        assert "/jobs/old/" in dry_run.out and "compact" in dry_run.out
         result = done.json["result"]
         assert result["size_after"] < result["size_before"]
         assert [share["keys"] for share in result["shares"] if share["prefix"] == "/jobs/old/"] == [5]

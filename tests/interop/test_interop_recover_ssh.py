@@ -47,9 +47,9 @@ def test_hosts_are_repaired_over_ssh(tmp_path: Path, monkeypatch: pytest.MonkeyP
         assert rebuilt.json["result"]["members"] == ["m1", "m2"]
 
         cluster.config.write_text(known)
-        grown = balsadm("recover", "member", "m3", "--peer-url", cluster[2].peer_url, "--yes")
+        added = balsadm("recover", "member", "m3", "--peer-url", cluster[2].peer_url, "--yes")
 
-        assert grown.code == 0, grown.error + cluster.logs()
+        assert added.code == 0, added.error + cluster.logs()
         assert len(keys_of(cluster)) == 20
         assert len(cluster.hashes()) == 1
 
@@ -61,13 +61,13 @@ def test_the_data_dir_of_a_running_member_is_found_from_its_flags(
     with ssh_hosts(tmp_path, monkeypatch), operated(tmp_path, "mixed", monkeypatch) as cluster:
         for member in cluster.hosts:
             for settings in ({"ssh": "", **COMMANDS}, {"ssh": HOST, **COMMANDS}):
-                found = find_host(member.name, [member.peer_url], settings)
-                assert found.data_dir == str(member.data_dir)
-                assert found.source == f"pid {member.pid_path.read_text().strip()}"
-                assert not found.is_lost
+                detected = find_host(member.name, [member.peer_url], settings)
+                assert detected.data_dir == str(member.data_dir)
+                assert detected.source == f"pid {member.pid_path.read_text().strip()}"
+                assert not detected.is_lost
 
         lost = cluster[0]
         lost.data_dir.rename(tmp_path / "elsewhere")
         for settings in ({"ssh": "", **COMMANDS}, {"ssh": HOST, **COMMANDS}):
-            found = find_host(lost.name, [lost.peer_url], settings)
-            assert (found.data_dir, found.is_lost) == (str(lost.data_dir), True)
+            detected = find_host(lost.name, [lost.peer_url], settings)
+            assert (detected.data_dir, detected.is_lost) == (str(lost.data_dir), True)

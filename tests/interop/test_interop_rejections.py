@@ -49,9 +49,9 @@ def secure(port: int, *, trusts: str = "", shows: tuple[str, str] | None = None,
 
 
 def rejections(member: Member) -> list[str]:
-    """The reasons, without what only the real one can tell of them."""
-    told = member.log_path.read_text("utf-8", "replace")
-    lines = [json.loads(line) for line in told.splitlines() if '"rejected connection on client endpoint"' in line]
+    """The logged reasons for rejected connections, without the details that only etcd logs."""
+    log = member.log_path.read_text("utf-8", "replace")
+    lines = [json.loads(line) for line in log.splitlines() if '"rejected connection on client endpoint"' in line]
     for line in lines:
         assert line["level"] == ("debug" if line["error"] == "EOF" else "warn")
         assert line["remote-addr"].startswith("127.0.0.1:")
@@ -62,9 +62,9 @@ def rejections(member: Member) -> list[str]:
 @pytest.mark.parametrize("who", subjects())
 def test_failed_handshakes_are_logged(who: str, tmp_path: Path) -> None:
     (tmp_path / "other").mkdir()
-    authority, stranger = Authority(tmp_path), Authority(tmp_path / "other", "stranger")
-    cert, key = authority.issue("server")
-    mine, theirs = authority.issue("mine"), stranger.issue("theirs")
+    ca, stranger = Authority(tmp_path), Authority(tmp_path / "other", "stranger")
+    cert, key = ca.issue("server")
+    mine, theirs = ca.issue("mine"), stranger.issue("theirs")
     port = HeldPort()
     url = f"https://127.0.0.1:{port.number}"
     flags = (
@@ -72,7 +72,7 @@ def test_failed_handshakes_are_logged(who: str, tmp_path: Path) -> None:
         f"--advertise-client-urls={url}",
         f"--cert-file={cert}",
         f"--key-file={key}",
-        f"--trusted-ca-file={authority.file}",
+        f"--trusted-ca-file={ca.file}",
         "--enable-grpc-gateway=false",
         "--log-level=debug",
     )
@@ -98,11 +98,11 @@ def test_failed_handshakes_are_logged(who: str, tmp_path: Path) -> None:
             before = len(rejections(member))
             act()
             wait_until(
-                lambda: any(said.startswith(reason) for said in rejections(member)[before:]),
+                lambda: any(logged.startswith(reason) for logged in rejections(member)[before:]),
                 lambda: (reason, rejections(member)[before:]),
             )
-        # Who is in order is not told of.
+        # A valid client is not logged.
         before = len(rejections(member))
-        secure(port.number, trusts=authority.file, shows=mine)
+        secure(port.number, trusts=ca.file, shows=mine)
         assert rejections(member)[before:] == []
     port.release()

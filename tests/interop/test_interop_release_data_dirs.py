@@ -17,9 +17,9 @@ pytestmark = pytest.mark.real
 
 
 def hash_of(etcdctl: str, member: Member) -> dict[str, Any]:
-    """What the member says of its keys; ids and terms apart."""
-    (found,) = json.loads(run_tool(etcdctl, f"--endpoints={member.client_url}", "endpoint", "hashkv", "-w", "json"))
-    hashed: dict[str, Any] = found["HashKV"]
+    """The member's HashKV response, without IDs and terms."""
+    (status,) = json.loads(run_tool(etcdctl, f"--endpoints={member.client_url}", "endpoint", "hashkv", "-w", "json"))
+    hashed: dict[str, Any] = status["HashKV"]
     return {name: hashed.get(name) for name in ("hash", "compact_revision", "hash_revision")} | {
         "revision": hashed["header"]["revision"]
     }
@@ -34,29 +34,29 @@ def wait_for_storage(member: Member, version: str) -> None:
 def test_a_data_dir_moves_to_balsad_and_back(facts: Recorded, tmp_path: Path) -> None:
     """The original server and balsad are stopped the same way: both by a catchable signal, or both killed."""
     etcdctl, line = judge(facts.level, "etcdctl"), Program(f"etcd {facts.level}", (judge(facts.level),))
-    folder = unpack(facts.name, tmp_path / "data")
+    directory = unpack(facts.name, tmp_path / "data")
 
-    with start(balsad(), folder, "--snapshot-count=10") as ours:
+    with start(balsad(), directory, "--snapshot-count=10") as ours:
         for number in range(15):
             run_tool(etcdctl, f"--endpoints={ours.client_url}", "put", f"ours{number}", "1")
         before = hash_of(etcdctl, ours)
         if facts.was_killed:
             ours.kill()
 
-    with start(line, folder, like=ours) as back:
+    with start(line, directory, like=ours) as back:
         assert hash_of(etcdctl, back) == before
         assert run_tool(etcdctl, f"--endpoints={back.client_url}", "put", "theirs", "1") == "OK\n"
-        told = back.get("/version")
-        assert told["etcdcluster"] == f"{facts.level}.0"
+        versions = back.get("/version")
+        assert versions["etcdcluster"] == f"{facts.level}.0"
 
-    with start(balsad(), folder, like=ours) as again:
+    with start(balsad(), directory, like=ours) as again:
         assert run_tool(etcdctl, f"--endpoints={again.client_url}", "get", "theirs") == "theirs\n1\n"
-        assert again.get("/version") == told
+        assert again.get("/version") == versions
 
 
 def test_a_data_dir_is_upgraded_one_release_at_a_time(tmp_path: Path) -> None:
-    """Ours and the real ones in turn, from what an earlier balsad left."""
-    folder = unpack("balsad-0.1.0-stopped", tmp_path / "data")
+    """etcd and balsad start alternately on a data dir written by an earlier balsad."""
+    directory = unpack("balsad-0.1.0-stopped", tmp_path / "data")
     steps = [
         (Program("etcd 3.6", (judge("3.6"),)), (), "3.6.0"),
         (balsad(), ("--etcd-level=3.7",), "3.7.0"),
@@ -64,7 +64,7 @@ def test_a_data_dir_is_upgraded_one_release_at_a_time(tmp_path: Path) -> None:
         (balsad(), (), "3.7.0"),
     ]
     for program, flags, version in steps:
-        with start(program, folder, *flags) as member:
+        with start(program, directory, *flags) as member:
             wait_for_storage(member, version)
             assert member.get("/version")["etcdcluster"] == version
             assert run_tool(judge("3.7", "etcdctl"), f"--endpoints={member.client_url}", "get", "k24") == (

@@ -38,12 +38,12 @@ def with_flags(program: Program) -> Program:
 
 
 def assert_sound(members: Cluster) -> None:
-    """All hold the same, and none that runs or ran has ended by itself."""
+    """Assert that all members have the same data and that no log shows a crash."""
     members.assert_equal()
     for path in members.folder.glob("*.log"):
         text = path.read_text("utf-8", "replace")
-        found = [line for line in text.splitlines() if any(word in line for word in RUIN)]
-        assert not found, f"{path.name}: {found[0][:1000]}"
+        fatal_lines = [line for line in text.splitlines() if any(word in line for word in RUIN)]
+        assert not fatal_lines, f"{path.name}: {fatal_lines[0][:1000]}"
 
 
 def replace_by_snapshot(members: Cluster, leader: str, name: str, program: Program) -> None:
@@ -106,7 +106,7 @@ def test_a_cluster_rolls_up_and_down_by_etcds_own_downgrade(tmp_path: Path, kind
 
 
 def _enable_downgrade(members: Cluster, line: str) -> None:
-    """As an operator does it: ask whether it may be, begin, and wait until every member has gone down in its files."""
+    """Validate and enable the downgrade, and wait until every member has lowered its storage version."""
     endpoints = ",".join(member.client_url for member in members.members.values())
     tool = (judge("3.6", "etcdctl"), f"--endpoints={endpoints}", "downgrade")
     assert "Downgrade validate success" in run_tool(*tool, "validate", line, logs=members.logs)
@@ -128,10 +128,10 @@ def test_v2_writes_do_not_crash_a_3_6_member(tmp_path: Path) -> None:
         members.make_leader("m1")
         m1 = members.members["m1"]
         form = {"Content-Type": "application/x-www-form-urlencoded"}
-        status, answer, _ = m1.http("PUT", "/v2/keys/a", b"value=1&ttl=1", form)
-        assert (status, answer["errorCode"], answer["message"]) == (400, 107, "Root is read only")
-        assert "3.6 or later" in answer["cause"]
-        status, answer, _ = m1.http("GET", "/v2/keys/a?quorum=true")
-        assert (status, answer["errorCode"]) == (404, 100)
+        status, content, _ = m1.http("PUT", "/v2/keys/a", b"value=1&ttl=1", form)
+        assert (status, content["errorCode"], content["message"]) == (400, 107, "Root is read only")
+        assert "3.6 or later" in content["cause"]
+        status, content, _ = m1.http("GET", "/v2/keys/a?quorum=true")
+        assert (status, content["errorCode"]) == (404, 100)
         members.ctl("put", "after", "it")
         assert_sound(members)

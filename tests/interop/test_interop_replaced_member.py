@@ -28,15 +28,15 @@ def test_messages_for_the_replaced_member_are_refused(tmp_path: Path, who: str) 
             "X-Server-From": "77",
             "X-Server-Version": "3.5.1",
         }
-        # Its own log ends long before what the other had committed.
+        # The commit index is far beyond the end of this member's log.
         beat = encode_message(Message(MessageType.HEARTBEAT, to=0xB, from_=0x77, term=9, commit=1000))
         snapshot = frame_message(Message(MessageType.SNAP, to=0xB, from_=0x77, term=9, snapshot=Snapshot(1000, 9)))
         for request, text in [
             (raw("POST", "/raft", greeting, beat), b"error processing raft message"),
             (raw("POST", "/raft/snapshot", greeting, snapshot + b"a db"), b"message to mismatch member"),
         ]:
-            answer = asyncio.run(ask("127.0.0.1", member.peer_port.number, request))
-            assert answer.startswith(b"HTTP/1.1 500 ")
-            assert text in answer
+            response = asyncio.run(ask("127.0.0.1", member.peer_port.number, request))
+            assert response.startswith(b"HTTP/1.1 500 ")
+            assert text in response
         member.etcdctl("put", "after", "it")
         assert '"mismatch-member-id":"b"' in member.logs()

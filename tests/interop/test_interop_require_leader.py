@@ -41,12 +41,12 @@ def streams(v3: V3, metadata: Any) -> list[Any]:
 
 @pytest.mark.parametrize("program", [balsad, real], ids=["ours", "theirs"])
 def test_streams_that_require_a_leader_end_without_one(program: Callable[[], Program], tmp_path: Path) -> None:
-    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), program())) as one:
-        one.make_leader("m0")
-        with connect(f"127.0.0.1:{one.seat('m1').client.number}") as v3:
+    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), program())) as members:
+        members.make_leader("m0")
+        with connect(f"127.0.0.1:{members.seat('m1').client.number}") as v3:
             strict, easy = streams(v3, STRICT), streams(v3, ())
             for name in ("m0", "m2"):
-                one.members.pop(name).kill()
+                members.members.pop(name).kill()
             for stream in strict:
                 with pytest.raises(grpc.RpcError) as ended:
                     next(stream)

@@ -142,7 +142,7 @@ class Story:
 
         def is_stored() -> bool:
             listed = balsadm("backup", "list", "-w", "json").json["result"].get("timelines", ())
-            ranges = [span for one in listed if one["timeline"] == timeline for span in one["ranges"]]
+            ranges = [span for entry in listed if entry["timeline"] == timeline for span in entry["ranges"]]
             return bool(ranges) and ranges[-1]["last"] >= revision
 
         wait_until(is_stored, (self.directory / "follow.log").read_text, interval_s=0.5)

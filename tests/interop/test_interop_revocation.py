@@ -37,26 +37,26 @@ def write_list(path: Path, *revoked: str) -> None:
 
 
 def is_served(url: str, cert: str, key: str) -> bool:
-    # Without authorities of its own, as OpenSSL shows along what it knows of the issuer.
+    # Load no CAs: OpenSSL would add the issuer's certificate to the chain that it presents.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     context.load_cert_chain(cert, key)
     try:
-        with urllib.request.urlopen(f"{url}/version", timeout=10, context=context) as answer:
-            return bool(answer.status == 200)
+        with urllib.request.urlopen(f"{url}/version", timeout=10, context=context) as response:
+            return bool(response.status == 200)
     except OSError:
         return False
 
 
 @pytest.mark.parametrize("who", subjects())
 def test_every_presented_certificate_is_checked_for_revocation(who: str, tmp_path: Path) -> None:
-    authority = Authority(tmp_path)
-    cert, key = authority.issue("server")
-    bare, bare_key = authority.issue("bare")
-    chained, chained_key = authority.issue("chained")
+    ca = Authority(tmp_path)
+    cert, key = ca.issue("server")
+    bare, bare_key = ca.issue("bare")
+    chained, chained_key = ca.issue("chained")
     with open(chained, "a", encoding="ascii") as file:
-        file.write(Path(authority.file).read_text("ascii"))
+        file.write(Path(ca.file).read_text("ascii"))
     revoked = tmp_path / "revoked.pem"
     write_list(revoked)
     port = HeldPort()
@@ -66,7 +66,7 @@ def test_every_presented_certificate_is_checked_for_revocation(who: str, tmp_pat
         f"--advertise-client-urls={url}",
         f"--cert-file={cert}",
         f"--key-file={key}",
-        f"--trusted-ca-file={authority.file}",
+        f"--trusted-ca-file={ca.file}",
         f"--client-crl-file={revoked}",
     )
 
@@ -74,7 +74,7 @@ def test_every_presented_certificate_is_checked_for_revocation(who: str, tmp_pat
         wait_until(lambda: is_served(url, bare, bare_key), member.logs, interval_s=0.1)
         assert is_served(url, chained, chained_key)
 
-        write_list(revoked, authority.file)
+        write_list(revoked, ca.file)
         assert is_served(url, bare, bare_key)
         assert not is_served(url, chained, chained_key)
         assert "rejected connection" in member.logs()

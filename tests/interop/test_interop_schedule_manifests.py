@@ -96,9 +96,9 @@ def test_the_manifests_and_their_pods_are_accepted(api_server, command, target, 
     )
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "12345")
-    answer = balsadm(*command.split(), "--print", "kubernetes")
-    assert answer.code == 0, answer.error
-    secret, workload = yaml.safe_load_all(answer.out)
+    result = balsadm(*command.split(), "--print", "kubernetes")
+    assert result.code == 0, result.error
+    secret, workload = yaml.safe_load_all(result.out)
     template = workload["spec"].get("jobTemplate", workload)["spec"]["template"]
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pod"}, "spec": template["spec"]}
     for document in (secret, workload, pod):

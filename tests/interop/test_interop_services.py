@@ -36,14 +36,14 @@ COMMANDS = {
 
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("services") / "venv"
-    subprocess.run([sys.executable, "-m", "venv", folder], check=True)
+    venv = tmp_path_factory.mktemp("services") / "venv"
+    subprocess.run([sys.executable, "-m", "venv", venv], check=True)
     packages = ("gunicorn", "gevent", "uvicorn", "celery")
-    subprocess.run([folder / "bin/pip", "install", "-q", "--disable-pip-version-check", *packages], check=True)
-    (site,) = folder.glob("lib/python*/site-packages")
+    subprocess.run([venv / "bin/pip", "install", "-q", "--disable-pip-version-check", *packages], check=True)
+    (site,) = venv.glob("lib/python*/site-packages")
     paths = (sysconfig.get_path("purelib"), str(SERVICES.parents[3] / "src"))
     (site / "balsad_under_test.pth").write_text("\n".join(paths) + "\n")
-    return folder / "bin"
+    return venv / "bin"
 
 
 @pytest.fixture
@@ -57,8 +57,8 @@ def environment(member: Member, folder: Path) -> dict[str, str]:
 
 
 def call(url: str) -> int:
-    with urllib.request.urlopen(url, timeout=60) as answer:
-        return int(answer.read())
+    with urllib.request.urlopen(url, timeout=60) as response:
+        return int(response.read())
 
 
 def workers(member: Member) -> int:

@@ -42,12 +42,12 @@ def told(member: Member, message: str) -> list[str]:
 
 @pytest.mark.parametrize("release", ["3.6", "3.7"])
 def test_lines_about_slow_calls_are_those_of_etcd(release: str, tmp_path: Path) -> None:
-    """At a log level of debug each call has one."""
+    """At log level debug, every call is logged."""
     stats: list[list[str]] = []
     applied: list[list[str]] = []
     for who in (newest(release), Program("balsad", (*balsad().command, f"--etcd-level={release}"))):
-        folder = tmp_path / who.name.replace(" ", "-")
-        with start(who, folder, "--log-level=debug", "--warning-apply-duration=1ns") as member:
+        directory = tmp_path / who.name.replace(" ", "-")
+        with start(who, directory, "--log-level=debug", "--warning-apply-duration=1ns") as member:
             ask(member)
             member.stop()
             stats.append(told(member, "request stats"))

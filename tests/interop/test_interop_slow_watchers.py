@@ -91,13 +91,13 @@ def put_v2(member: Member, client: V3, number: int) -> None:
 
 
 def flood(member: Member, client: V3, put: Callable[[Member, V3, int], None]) -> int:
-    """MB by which the member's memory grew at most."""
+    """Send the puts, and return the peak growth of the member's memory in MB."""
     before = resident_mb(member)
-    most = 0
+    peak_mb = 0
     for number in range(PUTS):
         put(member, client, number)
-        most = max(most, resident_mb(member) - before)
-    return most
+        peak_mb = max(peak_mb, resident_mb(member) - before)
+    return peak_mb
 
 
 @pytest.mark.parametrize("name", subjects())
@@ -107,17 +107,17 @@ def test_stalled_grpc_watchers_use_bounded_memory(tmp_path: Path, name: str, sha
     create = frame(DATA, 0, 1, message(rpc.WatchRequest(create_request=CREATE).SerializeToString()))
     with start(program(name), tmp_path / "data") as member, ExitStack() as held:
         client = held.enter_context(connect(member.address))
-        crowd: list[socket.socket] = []
+        sockets: list[socket.socket] = []
         if shape == "connections":
-            crowd += [dial(member, HELLO + opened("Watch/Watch") + create) for _ in range(100)]
+            sockets += [dial(member, HELLO + opened("Watch/Watch") + create) for _ in range(100)]
         elif shape == "streams":
             watches = [
                 opened("Watch/Watch", number) + create.replace(b"\0\0\0\x01", number.to_bytes(4, "big"), 1)
                 for number in range(1, 200, 2)
             ]
-            crowd.append(dial(member, HELLO + b"".join(watches)))
+            sockets.append(dial(member, HELLO + b"".join(watches)))
         else:
-            crowd.append(dial(member, HELLO + opened("Watch/Watch") + create * 100))
+            sockets.append(dial(member, HELLO + opened("Watch/Watch") + create * 100))
         late = [held.enter_context(connect(member.address)).watch(CREATE) for _ in range(3)]
         quick = held.enter_context(connect(member.address)).watch(CREATE)
         for watch in (*late, quick):
@@ -128,14 +128,14 @@ def test_stalled_grpc_watchers_use_bounded_memory(tmp_path: Path, name: str, sha
             (event,) = quick.next().events
             assert event.kv.value == value(number)
 
-        grown = flood(member, client, put)
+        growth_mb = flood(member, client, put)
         for watch in late:
-            told: list[bytes] = []
-            while len(told) < PUTS:
-                told += [event.kv.value for event in watch.next().events]
-            assert told == [value(number) for number in range(PUTS)]
-        assert name == "real" or grown < GRACE_MB
-        for sock in crowd:
+            received: list[bytes] = []
+            while len(received) < PUTS:
+                received += [event.kv.value for event in watch.next().events]
+            assert received == [value(number) for number in range(PUTS)]
+        assert name == "real" or growth_mb < GRACE_MB
+        for sock in sockets:
             sock.close()
 
 
@@ -156,7 +156,7 @@ def test_stalled_http_watchers_use_bounded_memory(
 ) -> None:
     """Forty clients of the JSON gateway's watch, or of v2's."""
     with start(program(name), tmp_path / "data", *flags) as member, connect(member.address) as client:
-        crowd = [watch(member) for _ in range(40)]
+        stalled = [watch(member) for _ in range(40)]
         reader = watch(member)
         quick = numbers(reader)
 
@@ -164,12 +164,12 @@ def test_stalled_http_watchers_use_bounded_memory(
             put(member, client, number)
             assert next(quick) == number
 
-        grown = flood(member, client, put_and_hear)
-        for lines in crowd[:3]:
-            told = numbers(lines)
-            assert [next(told) for _ in range(PUTS)] == list(range(PUTS))
-        assert name == "real" or grown < GRACE_MB
-        for lines in (*crowd, reader):
+        growth_mb = flood(member, client, put_and_hear)
+        for lines in stalled[:3]:
+            received = numbers(lines)
+            assert [next(received) for _ in range(PUTS)] == list(range(PUTS))
+        assert name == "real" or growth_mb < GRACE_MB
+        for lines in (*stalled, reader):
             lines.close()
 
 
@@ -186,34 +186,34 @@ def test_stalled_unsynced_watchers_use_bounded_memory(tmp_path: Path, name: str,
     """Many watchers request the whole history and never read: it is not copied for each, and none is rejected."""
     create = rpc.WatchCreateRequest(key=b"flood", start_revision=1)
     if kind == "grpc":
-        asked = rpc.WatchRequest(create_request=create).SerializeToString()
-        hello = HELLO + opened("Watch/Watch") + frame(DATA, 0, 1, message(asked))
+        request = rpc.WatchRequest(create_request=create).SerializeToString()
+        hello = HELLO + opened("Watch/Watch") + frame(DATA, 0, 1, message(request))
     else:
         body = b'{"create_request": {"key": "Zmxvb2Q=", "start_revision": "1"}}'
         hello = b"POST /v3/watch HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%b" % (len(body), body)
     with start(program(name), tmp_path / "data") as member, ExitStack() as held:
         client = held.enter_context(connect(member.address))
         values = [b"%08d" % number + bytes(PAST_VALUE_SIZE) for number in range(PAST)]
-        for one in values:
-            client.put(b"flood", one)
+        for payload in values:
+            client.put(b"flood", payload)
         before = resident_mb(member)
-        crowd = [dial(member, hello) for _ in range(PAST_CROWD[name, kind])]
+        sockets = [dial(member, hello) for _ in range(PAST_CROWD[name, kind])]
         late = held.enter_context(connect(member.address)).watch(create)
-        told: list[bytes] = []
-        most = 0
-        while len(told) < PAST:
-            told += [event.kv.value for event in late.next().events]
-            most = max(most, resident_mb(member) - before)
-        assert told == values
+        received: list[bytes] = []
+        peak_mb = 0
+        while len(received) < PAST:
+            received += [event.kv.value for event in late.next().events]
+            peak_mb = max(peak_mb, resident_mb(member) - before)
+        assert received == values
         for number in range(40):
             client.put(b"flood", b"%d" % number)
-            while told[-1] != b"%d" % number:
-                told += [event.kv.value for event in late.next().events]
-            most = max(most, resident_mb(member) - before)
+            while received[-1] != b"%d" % number:
+                received += [event.kv.value for event in late.next().events]
+            peak_mb = max(peak_mb, resident_mb(member) - before)
             time.sleep(0.05)
-        assert len(told) == PAST + 40
-        assert name == "real" or most < PAST_GRACE_MB
-        for sock in crowd:
+        assert len(received) == PAST + 40
+        assert name == "real" or peak_mb < PAST_GRACE_MB
+        for sock in sockets:
             sock.settimeout(120)
             assert sock.recv(1 << 16)
             sock.close()

@@ -22,7 +22,7 @@ STATES: Final = {
 
 def outcomes(program: Program, folder: Path) -> dict[str, str]:
     """How each request ends in each state, and whether the alarm is raised afterwards."""
-    found = {}
+    results = {}
     with start(program, folder) as member, connect(member.address) as calls:
         calls.call("KV/Put", rpc.PutRequest(key=b"a", value=b"0"))
         for lease_id in range(len(STATES)):
@@ -32,11 +32,11 @@ def outcomes(program: Program, folder: Path) -> dict[str, str]:
         with start(program, folder, flag, like=member) as member, connect(member.address) as calls:
             for case in cases(lease_id):
                 alarm(calls, rpc.AlarmRequest.ACTIVATE if is_raised else rpc.AlarmRequest.DEACTIVATE)
-                answer = calls.outcome(case.method, case.request)
-                words = answer[1] if isinstance(answer, tuple) else "done"
+                response = calls.outcome(case.method, case.request)
+                outcome = response[1] if isinstance(response, tuple) else "done"
                 raised = "on" if alarm(calls, rpc.AlarmRequest.GET) else "off"
-                found[f"{state}: {case.name}"] = f"{words}, alarm {raised}"
-    return found
+                results[f"{state}: {case.name}"] = f"{outcome}, alarm {raised}"
+    return results
 
 
 def alarm(calls: AuthCalls, action: Any) -> Any:

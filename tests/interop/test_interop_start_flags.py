@@ -23,9 +23,9 @@ FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 @pytest.mark.parametrize("who", subjects())
 def test_auto_tls_serves_https_and_nothing_else(who: str, tmp_path: Path) -> None:
     """Source: embed.Config.ClientSelfCert. The certificate proves nothing, so it is not checked here."""
-    anybody = ssl.create_default_context()
-    anybody.check_hostname = False
-    anybody.verify_mode = ssl.CERT_NONE
+    unverified = ssl.create_default_context()
+    unverified.check_hostname = False
+    unverified.verify_mode = ssl.CERT_NONE
     data_dir = tmp_path / "data"
 
     with start(program(who), data_dir, "--auto-tls", healthy=False) as member:
@@ -34,7 +34,7 @@ def test_auto_tls_serves_https_and_nothing_else(who: str, tmp_path: Path) -> Non
         member.stop()
         flags = (f"--listen-client-urls={url}", f"--advertise-client-urls={url}", "--auto-tls")
         with start(program(who), data_dir, *flags, like=member, healthy=False) as again:
-            assert b'"health":"true"' in _eventually(f"{url}/health", anybody)
+            assert b'"health":"true"' in _fetch_when_ready(f"{url}/health", unverified)
             with pytest.raises(OSError):
                 fetch(f"{again.client_url}/health")
 
@@ -45,31 +45,31 @@ def test_auto_tls_serves_https_and_nothing_else(who: str, tmp_path: Path) -> Non
 @pytest.mark.real
 @pytest.mark.parametrize("who", subjects())
 def test_an_address_listed_with_and_without_tls_accepts_both(who: str, tmp_path: Path) -> None:
-    anybody = ssl.create_default_context()
-    anybody.check_hostname = False
-    anybody.verify_mode = ssl.CERT_NONE
+    unverified = ssl.create_default_context()
+    unverified.check_hostname = False
+    unverified.verify_mode = ssl.CERT_NONE
     with start(program(who), tmp_path / "data", healthy=False) as member:
         plain, secure = member.client_url, member.client_url.replace("http://", "https://")
         member.stop()
         for urls in (f"{plain},{secure}", f"{secure},{plain}"):
             flags = (f"--listen-client-urls={urls}", f"--advertise-client-urls={urls}", "--auto-tls")
             with start(program(who), tmp_path / "data", *flags, like=member, healthy=False):
-                assert b'"health":"true"' in _eventually(f"{secure}/health", anybody)
-                assert b'"health":"true"' in _eventually(f"{plain}/health", anybody)
+                assert b'"health":"true"' in _fetch_when_ready(f"{secure}/health", unverified)
+                assert b'"health":"true"' in _fetch_when_ready(f"{plain}/health", unverified)
 
 
 @pytest.mark.real
 @pytest.mark.parametrize("who", subjects())
 def test_v2_deprecation_refuses_a_data_dir_with_v2_keys(who: str, tmp_path: Path) -> None:
-    """Only what a .snap file has is looked at."""
+    """Only the content of the .snap file is checked."""
     with start(program(who), tmp_path / "data", "--enable-v2", "--snapshot-count=2") as member:
         for number in range(10):
             fetch(f"{member.client_url}/v2/keys/k{number}", "PUT", b"value=x", FORM)
         member.stop()
         with start(program(who), tmp_path / "data", "--v2-deprecation=write-only", like=member, healthy=False) as again:
             assert again.process.wait(START_S) == 1
-            said = "detected disallowed custom content in v2store for stage --v2-deprecation=write-only"
-            assert said in again.logs()
+            message = "detected disallowed custom content in v2store for stage --v2-deprecation=write-only"
+            assert message in again.logs()
         with start(program(who), tmp_path / "data", "--v2-deprecation=not-yet", "--enable-v2", like=member) as again:
             assert b'"value":"x"' in fetch(f"{again.client_url}/v2/keys/k0")[1]
     with start(program(who), tmp_path / "other", "--snapshot-count=2", "--v2-deprecation=write-only") as member:
@@ -80,10 +80,10 @@ def test_v2_deprecation_refuses_a_data_dir_with_v2_keys(who: str, tmp_path: Path
             pass
 
 
-def _eventually(url: str, context: ssl.SSLContext) -> bytes:
+def _fetch_when_ready(url: str, context: ssl.SSLContext) -> bytes:
     def read() -> bytes:
-        with urllib.request.urlopen(url, timeout=5, context=context) as answer:
-            return bytes(answer.read())
+        with urllib.request.urlopen(url, timeout=5, context=context) as response:
+            return bytes(response.read())
 
     return wait_for_success(read, OSError, url)
 
@@ -129,11 +129,11 @@ def test_startup_reclaims_unused_db_space(tmp_path: Path, who: str) -> None:
         assert member.etcdctl("get", "a", "--print-value-only") == "1\n"
 
 
-def _told_at_the_start(who: Program, data_dir: Path, *flags: str) -> dict[str, object]:
+def _startup_log_fields(who: Program, data_dir: Path, *flags: str) -> dict[str, object]:
     with start(who, data_dir, *flags, "--max-wals=7", "--auto-compaction-retention=1h") as member:
         lines = [line for line in member.log_path.read_text().splitlines() if "starting an etcd server" in line]
     own = ("ts", "caller", "git-sha", "go-version")
-    # Each has its own ports and folders.
+    # Ports and directories differ between the members.
     return {
         name: value
         for name, value in json.loads(lines[0]).items()
@@ -144,8 +144,8 @@ def _told_at_the_start(who: Program, data_dir: Path, *flags: str) -> dict[str, o
 @pytest.mark.real
 @pytest.mark.parametrize("line", ["3.5", "3.6", "3.7"])
 def test_the_configuration_is_logged_as_by_the_etcd_release(line: str, tmp_path: Path) -> None:
-    ours = _told_at_the_start(balsad(), tmp_path / "ours", f"--etcd-level={line}")
-    theirs = _told_at_the_start(newest(line), tmp_path / "theirs")
+    ours = _startup_log_fields(balsad(), tmp_path / "ours", f"--etcd-level={line}")
+    theirs = _startup_log_fields(newest(line), tmp_path / "theirs")
 
     assert ours == theirs
 

@@ -46,29 +46,29 @@ SHOWN: list[dict[str, str]] = [
 
 
 def told(calls: AuthCalls, member: Member) -> list[Any]:
-    answers: list[Any] = []
+    responses: list[Any] = []
     for metadata in SHOWN:
-        answers += [(method, metadata, calls.outcome(method, request, **metadata)) for method, request in CALLS]
+        responses += [(method, metadata, calls.outcome(method, request, **metadata)) for method, request in CALLS]
     watched = [calls.watch(rpc.WatchCreateRequest(key=b"a"), token) for token in (None, "abc.1")]
-    answers += [(one.created, one.canceled, one.cancel_reason) for one in watched]
+    responses += [(response.created, response.canceled, response.cancel_reason) for response in watched]
     assert calls.call("Maintenance/HashKV", rpc.HashKVRequest(), "abc.1").hash
     status, body, _ = fetch(
         f"{member.client_url}/v3/kv/range", "POST", b'{"key":"YQ=="}', {"Authorization": "Basic dTpwdw=="}
     )
-    answers.append((status, json.loads(body)["kvs"]))
-    # Whoever was root while authentication was on is nobody afterwards.
+    responses.append((status, json.loads(body)["kvs"]))
+    # Root's token is ignored once authentication is disabled again.
     calls.enable()
     token = calls.login(*ROOT)
-    answers.append(calls.outcome("KV/Put", PUT, token))
-    answers.append(calls.outcome("Auth/AuthDisable", rpc.AuthDisableRequest(), token))
-    answers += [calls.outcome("KV/Range", GET, token), calls.outcome("KV/Put", PUT, token)]
-    return answers
+    responses.append(calls.outcome("KV/Put", PUT, token))
+    responses.append(calls.outcome("Auth/AuthDisable", rpc.AuthDisableRequest(), token))
+    responses += [calls.outcome("KV/Range", GET, token), calls.outcome("KV/Put", PUT, token)]
+    return responses
 
 
 def test_a_token_is_ignored_while_authentication_is_disabled(tmp_path: Path) -> None:
-    answers: list[list[Any]] = []
+    responses: list[list[Any]] = []
     for name, who in (("ours", balsad()), ("theirs", newest("3.5"))):
         with start(who, tmp_path / name) as member, connect(member.address) as calls:
-            answers.append(told(calls, member))
-    for ours, theirs in zip(*answers, strict=True):
+            responses.append(told(calls, member))
+    for ours, theirs in zip(*responses, strict=True):
         assert ours == theirs

@@ -28,62 +28,62 @@ def ask(member: Member) -> None:
     """Calls of all kinds, with and without a trace of the caller; those that end late come first."""
     with grpc.insecure_channel(member.address) as channel:
 
-        def one(method: str, request: Any, **metadata: str) -> None:
+        def unary(method: str, request: Any, **metadata: str) -> None:
             call = channel.unary_unary(f"/etcdserverpb.{method}", request_serializer=type(request).SerializeToString)
             try:
                 call(request, timeout=120, metadata=tuple(metadata.items()))
             except grpc.RpcError as error:
                 assert error.code() not in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
-        def stream(method: str, requests: Iterator[Any], answer: Any) -> Any:
+        def stream(method: str, requests: Iterator[Any], response_type: Any) -> Any:
             return channel.stream_stream(
                 f"/etcdserverpb.{method}",
                 request_serializer=lambda request: request.SerializeToString(),
-                response_deserializer=answer.FromString,
+                response_deserializer=response_type.FromString,
             )(requests, timeout=120)
 
-        wishes: SimpleQueue[rpc.WatchRequest | None] = SimpleQueue()
-        watch = stream("Watch/Watch", iter(wishes.get, None), rpc.WatchResponse)
-        wishes.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"a", prev_kv=True)))
+        watch_requests: SimpleQueue[rpc.WatchRequest | None] = SimpleQueue()
+        watch = stream("Watch/Watch", iter(watch_requests.get, None), rpc.WatchResponse)
+        watch_requests.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"a", prev_kv=True)))
         created = next(watch)
-        wishes.put(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=created.watch_id)))
+        watch_requests.put(rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=created.watch_id)))
         next(watch)
-        wishes.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"a", range_end=b"b")))
+        watch_requests.put(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(key=b"a", range_end=b"b")))
         next(watch)
         watch.cancel()
-        wishes.put(None)
+        watch_requests.put(None)
 
-        one("KV/Put", rpc.PutRequest(key=b"a", value=b"1"))
-        one("KV/Put", rpc.PutRequest(value=b"1"))
-        one("KV/Range", rpc.RangeRequest(key=b"a", limit=3), traceparent=PARENT + "01", tracestate="x=1")
-        one("KV/Range", rpc.RangeRequest(key=b"a"), traceparent=PARENT + "00")
-        one("KV/Range", rpc.RangeRequest(key=b"a", revision=1000))
+        unary("KV/Put", rpc.PutRequest(key=b"a", value=b"1"))
+        unary("KV/Put", rpc.PutRequest(value=b"1"))
+        unary("KV/Range", rpc.RangeRequest(key=b"a", limit=3), traceparent=PARENT + "01", tracestate="x=1")
+        unary("KV/Range", rpc.RangeRequest(key=b"a"), traceparent=PARENT + "00")
+        unary("KV/Range", rpc.RangeRequest(key=b"a", revision=1000))
         put = rpc.RequestOp(request_put=rpc.PutRequest(key=b"b", value=b"2"))
-        look = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"a"))
-        one("KV/Txn", rpc.TxnRequest(compare=[rpc.Compare(key=b"a", version=1)], success=[put], failure=[look]))
-        one("KV/Txn", rpc.TxnRequest(success=[look]))
-        one("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"b"))
-        one("KV/Compact", rpc.CompactionRequest(revision=2))
-        one("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=60))
+        get = rpc.RequestOp(request_range=rpc.RangeRequest(key=b"a"))
+        unary("KV/Txn", rpc.TxnRequest(compare=[rpc.Compare(key=b"a", version=1)], success=[put], failure=[get]))
+        unary("KV/Txn", rpc.TxnRequest(success=[get]))
+        unary("KV/DeleteRange", rpc.DeleteRangeRequest(key=b"b"))
+        unary("KV/Compact", rpc.CompactionRequest(revision=2))
+        unary("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=60))
         renewals = stream("Lease/LeaseKeepAlive", iter([rpc.LeaseKeepAliveRequest(ID=7)]), rpc.LeaseKeepAliveResponse)
         assert len(list(renewals)) == 1
-        one("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=7))
-        one("Auth/AuthEnable", rpc.AuthEnableRequest())
-        one("Cluster/MemberList", rpc.MemberListRequest())
+        unary("Lease/LeaseRevoke", rpc.LeaseRevokeRequest(ID=7))
+        unary("Auth/AuthEnable", rpc.AuthEnableRequest())
+        unary("Cluster/MemberList", rpc.MemberListRequest())
 
 
 def shown(spans: list[Span]) -> list[str]:
-    """The spans of calls, less what is each member's own."""
+    """The spans of calls, without the values that differ between members."""
     names = {span.raw.span_id: span.name for span in spans}
     lines = []
     for span in spans:
         parent = span.raw.parent_span_id
         if span.scope == "go.etcd.io/etcd" and not parent:
-            continue  # what etcd asks itself for /health
+            continue  # etcd's internal request for /health
         attributes = {name: 0 if name.endswith(".port") else value for name, value in span.attributes.items()}
         status = (span.raw.status.code, span.raw.status.message)
-        facts = (span.name, span.scope, span.raw.kind, status, names.get(parent, parent.hex()), span.raw.trace_state)
-        lines.append(json.dumps((*facts, attributes, span.resource), sort_keys=True))
+        fields = (span.name, span.scope, span.raw.kind, status, names.get(parent, parent.hex()), span.raw.trace_state)
+        lines.append(json.dumps((*fields, attributes, span.resource), sort_keys=True))
     return sorted(lines)
 
 
@@ -91,19 +91,19 @@ def shown(spans: list[Span]) -> list[str]:
 def test_spans_are_those_of_etcd(release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "50")  # milliseconds until spans are sent
     prefix = "" if release == "3.7" else "experimental-"
-    found = []
+    spans = []
     for who in (newest(release), Program("balsad", (*balsad().command, f"--etcd-level={release}"))):
         with (
-            collector() as taking,
+            collector() as receiver,
             start(
                 who,
                 tmp_path / who.name.replace(" ", "-"),
                 f"--{prefix}enable-distributed-tracing",
-                f"--{prefix}distributed-tracing-address={taking.address}",
+                f"--{prefix}distributed-tracing-address={receiver.address}",
                 f"--{prefix}distributed-tracing-instance-id=one",
                 f"--{prefix}distributed-tracing-sampling-rate=1000000",
             ) as member,
         ):
             ask(member)
-            found.append(shown(taking.wait_for("etcdserverpb.Watch/Watch", LAST)))
-    assert found[1] == found[0]
+            spans.append(shown(receiver.wait_for("etcdserverpb.Watch/Watch", LAST)))
+    assert spans[1] == spans[0]

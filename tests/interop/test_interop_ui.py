@@ -252,10 +252,10 @@ def test_ui_of_one_cluster_is_read_only_by_default(member: Member, tmp_path: Pat
         assert pages.ask(f"/?token={pages.token}").status == 403, "it lets in once"
 
         cookie = first.headers["set-cookie"].partition(";")[0]
-        answer = pages.ask("/key?key=/app/config", cookie=cookie)
-        assert answer.status == 200
-        assert "default-src 'none'" in answer.headers["content-security-policy"]
-        assert "/rollback" not in answer.text
+        response = pages.ask("/key?key=/app/config", cookie=cookie)
+        assert response.status == 200
+        assert "default-src 'none'" in response.headers["content-security-policy"]
+        assert "/rollback" not in response.text
         own = {"cookie": cookie, "origin": pages.address.rstrip("/")}
         for path in ("/rollback?key=/app/config&to=2", "/rollback"):
             assert "read-only" in pages.ask(path, "POST", "plan=x", **own).text

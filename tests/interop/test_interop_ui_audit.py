@@ -43,8 +43,8 @@ async def turn_on_users(client: Client) -> None:
 
 
 def log_in(site: Pages, user: str) -> str:
-    answer = site.ask("/", "POST", f"user={user}&password=secret", origin=site.address.rstrip("/"))
-    return answer.headers["set-cookie"].partition(";")[0]
+    response = site.ask("/", "POST", f"user={user}&password=secret", origin=site.address.rstrip("/"))
+    return response.headers["set-cookie"].partition(";")[0]
 
 
 def found(site: Pages, query: str, wanted: str) -> str:

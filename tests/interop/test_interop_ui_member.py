@@ -31,8 +31,8 @@ def pages() -> Iterator[tuple[Member, Pages]]:
 
 
 def cookie_of(pages: Pages, body: str) -> str:
-    answer = pages.ask("/", "POST", body, origin=pages.address.rstrip("/"))
-    return answer.headers.get("set-cookie", "").partition(";")[0]
+    response = pages.ask("/", "POST", body, origin=pages.address.rstrip("/"))
+    return response.headers.get("set-cookie", "").partition(";")[0]
 
 
 def test_ui_of_a_member_is_disabled_by_default() -> None:
@@ -69,17 +69,17 @@ def test_ui_of_a_member_applies_the_permissions_of_the_visitor(pages: tuple[Memb
 
 def test_ui_of_a_member_does_not_bypass_client_certificates(tmp_path: Path) -> None:
     """As Kubernetes runs etcd: no users, and a certificate for each client."""
-    authority = Authority()
-    (tmp_path / "ca.pem").write_bytes(authority.pem)
-    for name, data in zip(("cert", "key"), authority.issue_pem("m1"), strict=True):
+    ca = Authority()
+    (tmp_path / "ca.pem").write_bytes(ca.pem)
+    for name, data in zip(("cert", "key"), ca.issue_pem("m1"), strict=True):
         (tmp_path / name).write_bytes(data)
     port = HeldPort()
     address = f"http://127.0.0.1:{port.number}"
     files = [f"--cert-file={tmp_path}/cert", f"--key-file={tmp_path}/key", f"--trusted-ca-file={tmp_path}/ca.pem"]
     with Member(f"--listen-ui-urls={address}", "--client-cert-auth", *files):
-        answer = Pages(f"{address}/", "").ask("/keys")
-        assert "set-cookie" not in answer.headers
-        assert "requires client certificates" in answer.text
+        response = Pages(f"{address}/", "").ask("/keys")
+        assert "set-cookie" not in response.headers
+        assert "requires client certificates" in response.text
     port.release()
 
 

@@ -43,8 +43,8 @@ def asked(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Member, Pa
     with Member(name="m1") as member:
         member.put("/app/database/url", "x" * 40)
         member.put("/other", "1")
-        folder = tmp_path_factory.mktemp("ui")
-        with balsadm_ui(folder, "--endpoints", member.endpoint, "--allow-changes") as pages:
+        directory = tmp_path_factory.mktemp("ui")
+        with balsadm_ui(directory, "--endpoints", member.endpoint, "--allow-changes") as pages:
             yield member, pages, pages.log_in()
 
 
@@ -58,9 +58,9 @@ def test_ui_lists_skipped_checks(asked: tuple[Member, Pages, str]) -> None:
 
 
 def test_ui_finds_names_that_contain_a_word_with_their_sizes(asked: tuple[Member, Pages, str]) -> None:
-    said = words_of(asked[1], "/keys?prefix=DataBase", asked[2])
-    assert "/app/database/url 40 B" in said
-    assert "/other" not in said
+    text = words_of(asked[1], "/keys?prefix=DataBase", asked[2])
+    assert "/app/database/url 40 B" in text
+    assert "/other" not in text
 
 
 def test_ui_accepts_its_own_number_format_and_shows_errors_at_the_field(
@@ -81,17 +81,17 @@ def test_ui_shows_the_version_of_a_short_lived_key(asked: tuple[Member, Pages, s
     member, pages, cookie = asked
 
     async def fill(client: Client) -> list[int]:
-        lives = []
+        revisions = []
         for number in range(SHORT_LIVES):
-            lives.append((await client.kv.put(f"/short/{number}", "alive")).header.revision)
+            revisions.append((await client.kv.put(f"/short/{number}", "alive")).header.revision)
             await client.kv.delete(f"/short/{number}")
             for _ in range(BETWEEN):
                 await client.kv.put("/filler", "")
-        return lives
+        return revisions
 
     for number, revision in enumerate(member.call(fill)):
-        said = words_of(pages, f"/key?key=/short/{number}&at={revision}", cookie)
-        assert said.count("added") == 1
+        text = words_of(pages, f"/key?key=/short/{number}&at={revision}", cookie)
+        assert text.count("added") == 1
 
 
 def test_ui_restores_an_object_from_before_its_deletion_began(asked: tuple[Member, Pages, str]) -> None:
@@ -109,9 +109,9 @@ def test_ui_restores_an_object_from_before_its_deletion_began(asked: tuple[Membe
         await client.kv.delete(key)
 
     member.call(delete)
-    said = words_of(pages, f"/rollback?key={key}&to={marked}", cookie)
-    assert f"Roll back to revision {f'{whole:,}'.replace(',', ' ')} " in said
-    assert "was already being deleted" in said
+    text = words_of(pages, f"/rollback?key={key}&to={marked}", cookie)
+    assert f"Roll back to revision {f'{whole:,}'.replace(',', ' ')} " in text
+    assert "was already being deleted" in text
 
 
 def test_ui_shows_the_rollback_summary_above_the_key_list(asked: tuple[Member, Pages, str]) -> None:

@@ -35,20 +35,20 @@ def ask(
     member: Member, method: str, path: str, body: str | None = None, headers: dict[str, str] | None = None
 ) -> Answer:
     data = body.encode("utf-8", "surrogateescape") if body is not None else None
-    status, answer, fields = fetch(member.client_url + path, method, data, headers)
-    text = answer.decode("utf-8", "surrogateescape")
+    status, content, fields = fetch(member.client_url + path, method, data, headers)
+    text = content.decode("utf-8", "surrogateescape")
     text = re.sub(r'"expiration":"[^"]*"', '"expiration":"T"', text)
-    text = re.sub(r'"(ttl)":(-?\d+)', lambda found: f'"ttl":{round(int(found[2]) / 10)}', text)
+    text = re.sub(r'"(ttl)":(-?\d+)', lambda match: f'"ttl":{round(int(match[2]) / 10)}', text)
     return status, text, {name: value for name, value in fields.items() if name in KEPT}
 
 
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Member, Member]]:
-    folder = tmp_path_factory.mktemp("v2")
+    directory = tmp_path_factory.mktemp("v2")
     # With a heartbeat of 10 ms the version of the cluster may be set later than the first request: both have been up.
     with (
-        start(balsad(), folder / "ours", "--enable-v2") as ours,
-        start(real(), folder / "theirs", "--enable-v2") as theirs,
+        start(balsad(), directory / "ours", "--enable-v2") as ours,
+        start(real(), directory / "theirs", "--enable-v2") as theirs,
     ):
         for member in (ours, theirs):
             wait_until(lambda: member.get("/version")["etcdcluster"] != "not_decided")
@@ -162,10 +162,10 @@ def test_each_request_gets_the_same_response_as_from_etcd(pair: tuple[Member, Me
     different = []
     for method, path, body in STEPS:
         headers = FORM if body is not None else None
-        found, wanted = (ask(member, method, path, body, headers) for member in (ours, theirs))
-        if found != wanted:
-            different.append(f"{method} {path} {body}:\n  ours   {found}\n  theirs {wanted}")
-    # Stores that counted alike have refused alike. etcd itself reads its store, too.
+        actual, expected = (ask(member, method, path, body, headers) for member in (ours, theirs))
+        if actual != expected:
+            different.append(f"{method} {path} {body}:\n  ours   {actual}\n  theirs {expected}")
+    # Equal counters show that the same requests failed. Gets are excluded, as etcd also reads its own store.
     counts = [re.sub(r'"gets\w+":\d+', "", ask(member, "GET", "/v2/stats/store")[1]) for member in (ours, theirs)]
     if counts[0] != counts[1]:
         different.append(f"stats/store: {counts[0]} {counts[1]}")
@@ -175,36 +175,36 @@ def test_each_request_gets_the_same_response_as_from_etcd(pair: tuple[Member, Me
 @pytest.mark.parametrize("seed", range(3))
 def test_random_histories_get_the_same_responses_as_from_etcd(pair: tuple[Member, Member], seed: int) -> None:
     ours, theirs = pair
-    dice = random.Random(seed)
-    names = [f"/r{seed}/{'/'.join(dice.choices('abc_', k=dice.randint(1, 3)))}" for _ in range(12)]
+    rng = random.Random(seed)
+    names = [f"/r{seed}/{'/'.join(rng.choices('abc_', k=rng.randint(1, 3)))}" for _ in range(12)]
     for step in range(150):
-        path = "/v2/keys" + dice.choice(names)
+        path = "/v2/keys" + rng.choice(names)
         fields: dict[str, str] = {}
-        method = dice.choice(("GET", "GET", "PUT", "PUT", "PUT", "POST", "DELETE", "HEAD"))
+        method = rng.choice(("GET", "GET", "PUT", "PUT", "PUT", "POST", "DELETE", "HEAD"))
         for name, values in (
             ("recursive", ("true", "false")),
             ("sorted", ("true",)),
             ("dir", ("true", "false")),
             ("quorum", ("true",)),
             ("prevValue", ("1", "2")),
-            ("prevIndex", (str(dice.randint(1, 400)),)),
+            ("prevIndex", (str(rng.randint(1, 400)),)),
             ("prevExist", ("true", "false")),
             ("ttl", ("1000", "")),
             ("refresh", ("true",)),
             ("noValueOnSuccess", ("true",)),
         ):
-            if dice.random() < 0.12:
-                fields[name] = dice.choice(values)
+            if rng.random() < 0.12:
+                fields[name] = rng.choice(values)
         if method == "GET":
             fields["sorted"] = "true"  # without it both list in an order of their own
         if method in ("PUT", "POST"):
-            fields["value"] = dice.choice("123")
+            fields["value"] = rng.choice("123")
         text = urlencode(fields)
         if method in ("PUT", "POST"):
-            answers = [ask(member, method, path, text, FORM) for member in pair]
+            responses = [ask(member, method, path, text, FORM) for member in pair]
         else:
-            answers = [ask(member, method, f"{path}?{text}") for member in pair]
-        assert answers[0] == answers[1], f"step {step}: {method} {path} {text}"
+            responses = [ask(member, method, f"{path}?{text}") for member in pair]
+        assert responses[0] == responses[1], f"step {step}: {method} {path} {text}"
     assert ours is not theirs
 
 
@@ -245,14 +245,14 @@ class Waiting:
 
 
 def test_watches_get_the_same_events_as_from_etcd(pair: tuple[Member, Member]) -> None:
-    told: list[list[object]] = []
+    results: list[list[object]] = []
     for member in pair:
         ask(member, "PUT", "/v2/keys/w/dir/leaf", form(value="1"), FORM)
-        one = Waiting(member, "/v2/keys/w/a?wait=true")
+        single = Waiting(member, "/v2/keys/w/a?wait=true")
         deep = Waiting(member, "/v2/keys/w?wait=true&recursive=true")
         stream = Waiting(member, "/v2/keys/w?wait=true&recursive=true&stream=true")
         below = Waiting(member, "/v2/keys/w/dir/leaf?wait=true")
-        first = int(one.answer.headers["X-Etcd-Index"])
+        first = int(single.answer.headers["X-Etcd-Index"])
         for method, path, body in (
             ("PUT", "/v2/keys/w/b", form(value="1")),
             ("PUT", "/v2/keys/w/_hidden", form(value="1")),
@@ -265,15 +265,15 @@ def test_watches_get_the_same_events_as_from_etcd(pair: tuple[Member, Member]) -
         events = stream.wait_for(5)
         stream.hang_up()
         past = ask(member, "GET", f"/v2/keys/w/b?wait=true&waitIndex={first + 1}")
-        numbered = "\n".join([*one.wait_end(), *deep.wait_end(), *below.wait_end(), *events, past[1]])
-        told.append(
+        numbered = "\n".join([*single.wait_end(), *deep.wait_end(), *below.wait_end(), *events, past[1]])
+        results.append(
             [
-                re.sub(r'Index":(\d+)', lambda found, first=first: f'Index":{int(found[1]) - first}', numbered),
-                one.answer.status,
-                one.answer.headers["Content-Type"],
+                re.sub(r'Index":(\d+)', lambda match, first=first: f'Index":{int(match[1]) - first}', numbered),
+                single.answer.status,
+                single.answer.headers["Content-Type"],
             ]
         )
-    assert told[0] == told[1]
+    assert results[0] == results[1]
 
 
 @pytest.mark.parametrize("who", subjects())
@@ -281,7 +281,7 @@ def test_members_are_listed_changed_and_refused(who: str, tmp_path: Path) -> Non
     absent = HeldPort()
     with start(program(who), tmp_path / "data", "--enable-v2") as member:
         listed = json.loads(ask(member, "GET", "/v2/members")[1])["members"]
-        assert [(one["name"], one["peerURLs"], one["clientURLs"]) for one in listed] == [
+        assert [(entry["name"], entry["peerURLs"], entry["clientURLs"]) for entry in listed] == [
             ("default", [member.peer_url], [member.client_url])
         ]
         own = listed[0]["id"]
@@ -306,19 +306,19 @@ def test_members_are_listed_changed_and_refused(who: str, tmp_path: Path) -> Non
         assert (state["name"], state["id"], state["state"]) == ("default", own, "StateLeader")
         assert state["leaderInfo"]["leader"] == own
         assert json.loads(ask(member, "GET", "/v2/stats/leader")[1]) == {"leader": own, "followers": {}}
-        # Last, as its quorum is gone with it: who has not started yet has no client URLs, which is [] and not null.
+        # Last, because it breaks the quorum. An unstarted member's client URLs are [], not null.
         status, body, _ = ask(member, "POST", "/v2/members", json.dumps({"peerURLs": [f"{url}0"]}), JSON)
         assert status == 201, body
         assert body.endswith(f',"name":"","peerURLs":["{url}0"],"clientURLs":[]}}\n'), body
         listed = json.loads(ask(member, "GET", "/v2/members")[1])["members"]
-        assert [one["clientURLs"] for one in listed if not one["name"]] == [[]]
+        assert [entry["clientURLs"] for entry in listed if not entry["name"]] == [[]]
 
 
 @pytest.mark.parametrize("flags", [("--enable-v2=false",), ("--v2-deprecation=write-only",)])
 def test_v2_can_be_turned_off(flags: tuple[str, ...], tmp_path: Path) -> None:
-    answers: list[Answer] = []
+    responses: list[Answer] = []
     for name, who in (("ours", balsad()), ("theirs", real())):
         with start(who, tmp_path / name, *flags) as member:
-            answers.append(ask(member, "GET", "/v2/keys/a"))
-            assert answers[-1][0] == 404
-    assert answers[0] == answers[1]
+            responses.append(ask(member, "GET", "/v2/keys/a"))
+            assert responses[-1][0] == 404
+    assert responses[0] == responses[1]

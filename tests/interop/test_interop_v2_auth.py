@@ -197,8 +197,8 @@ def ask(member: Member, step: Step) -> tuple[int, str, dict[str, str]]:
     headers = {**(FORM if is_form else {"Content-Type": "application/json"})}
     if who:
         headers["Authorization"] = f"Basic {base64.b64encode(who.encode()).decode()}"
-    status, answer, fields = fetch(member.client_url + path, method, None if text is None else text.encode(), headers)
-    shown = answer.decode().replace(member.client_url, "URL")
+    status, content, fields = fetch(member.client_url + path, method, None if text is None else text.encode(), headers)
+    shown = content.decode().replace(member.client_url, "URL")
     kept = {name: value for name, value in fields.items() if name in KEPT}
     return status, shown, {**kept, "cluster": str("X-Etcd-Cluster-Id" in fields)}
 
@@ -230,7 +230,7 @@ def test_v2_users_and_roles_are_the_same(pair: tuple[Member, Member]) -> None:
 @pytest.mark.parametrize("first", ["theirs", *long("ours")])
 def test_v2_users_move_with_the_data_dir_between_balsad_and_etcd(first: str, tmp_path: Path) -> None:
     """Hashes, roles and the enabled state are written by one and read by the other, also after `kill -9`."""
-    one, other = (balsad(), real()) if first == "ours" else (real(), balsad())
+    original, other = (balsad(), real()) if first == "ours" else (real(), balsad())
     questions: list[Step] = [
         ("", "GET", ENABLE, None),
         (ROOT, "GET", USERS, None),
@@ -241,16 +241,16 @@ def test_v2_users_move_with_the_data_dir_between_balsad_and_etcd(first: str, tmp
         ("", "GET", f"{KEYS}/o", None),
         (ALICE, "GET", f"{KEYS}/o", None),
     ]
-    with start(one, tmp_path / "data", "--enable-v2") as member:
+    with start(original, tmp_path / "data", "--enable-v2") as member:
         for step in BEFORE:
             ask(member, step)
-        said = [ask(member, step)[:2] for step in questions]
+        expected = [ask(member, step)[:2] for step in questions]
         member.kill()
     with start(other, tmp_path / "data", "--enable-v2", like=member) as member:
-        assert [ask(member, step)[:2] for step in questions] == said
+        assert [ask(member, step)[:2] for step in questions] == expected
         ask(member, (ROOT, "PUT", f"{USERS}/alice", user("alice", password="new")))
         member.kill()
-    with start(one, tmp_path / "data", "--enable-v2", like=member) as member:
+    with start(original, tmp_path / "data", "--enable-v2", like=member) as member:
         assert ask(member, (ALICE, "GET", f"{KEYS}/r/x", None))[0] == 401
         assert ask(member, ("alice:new", "GET", f"{KEYS}/r/x", None))[0] == 200
 

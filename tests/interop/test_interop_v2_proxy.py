@@ -65,20 +65,20 @@ def start_v2_proxy(who: Program, data_dir: Path, member: Member, *flags: str) ->
 
 
 def asked(url: str, method: str = "GET", body: bytes | None = None) -> tuple[int, bytes, dict[str, str]]:
-    status, answer, headers = fetch(url, method, body, FORM)
-    return status, answer, {name: headers[name] for name in SHOWN if name in headers}
+    status, content, headers = fetch(url, method, body, FORM)
+    return status, content, {name: headers[name] for name in SHOWN if name in headers}
 
 
 @pytest.mark.real
 def test_requests_and_responses_are_forwarded(tmp_path: Path) -> None:
     def used(who: str) -> list[object]:
-        found: list[object] = []
+        results: list[object] = []
         data = tmp_path / f"{who}-proxy"
         with start(real(), tmp_path / f"{who}-data", "--enable-v2") as member:
             with start_v2_proxy(program(who), data, member, "--proxy=on", "--proxy-failure-wait=100") as proxy:
                 proxy.wait()
                 keys = f"{proxy.url}/v2/keys"
-                found += [
+                results += [
                     asked(f"{keys}/a", "PUT", b"value=1"),
                     asked(f"{keys}/a"),
                     asked(f"{keys}/a", "HEAD"),
@@ -89,18 +89,18 @@ def test_requests_and_responses_are_forwarded(tmp_path: Path) -> None:
                     asked(f"{proxy.url}/v2/config/local/proxy", "POST"),
                     asked(f"{proxy.url}/health"),
                 ]
-                told: list[object] = []
-                watching = threading.Thread(target=lambda: told.append(fetch(f"{keys}/w?wait=true")[1]))
+                events: list[object] = []
+                watching = threading.Thread(target=lambda: events.append(fetch(f"{keys}/w?wait=true")[1]))
                 watching.start()
                 time.sleep(0.5)
                 fetch(f"{keys}/w", "PUT", b"value=3", FORM)
                 watching.join()
-                found += told
+                results += events
                 member.stop()
-                found += [asked(f"{keys}/a"), fetch(f"{keys}/a")[0]]
-            # The file of the one is the other's to read.
-            found.append((data / "proxy/cluster").read_text().replace(str(member.peer_port.number), "PORT"))
-        return found
+                results += [asked(f"{keys}/a"), fetch(f"{keys}/a")[0]]
+            # Both proxies must write the same cluster file, so that each can read the other's.
+            results.append((data / "proxy/cluster").read_text().replace(str(member.peer_port.number), "PORT"))
+        return results
 
     printed = at_once(used)
     for ours, theirs in zip(printed["balsad"], printed["real"], strict=True):

@@ -16,13 +16,13 @@ LINES = ("set initial cluster version", "enabled capabilities for version", "sta
 
 
 def told(member: Member) -> list[tuple[str, str]]:
-    found: list[tuple[str, str]] = []
+    entries: list[tuple[str, str]] = []
     for line in member.log_path.read_text("utf-8", "replace").splitlines(keepends=True):
         if line.startswith("{") and line.endswith("\n"):  # the last one may be under way
-            said = json.loads(line)
-            if said["msg"] in LINES:
-                found.append((said["msg"], said["cluster-version"]))
-    return found
+            entry = json.loads(line)
+            if entry["msg"] in LINES:
+                entries.append((entry["msg"], entry["cluster-version"]))
+    return entries
 
 
 @pytest.mark.parametrize("who", [balsad, real], ids=["ours", "theirs"])
@@ -30,13 +30,15 @@ def test_the_cluster_version_is_logged_when_set_and_at_startup(who: Callable[[],
     flags = ("--snapshot-count=5",)
     with start(who(), tmp_path / "data", *flags) as member:
         first = wait_until(lambda: len(lines := told(member)) >= len(LINES) and lines, member.logs, interval_s=0.01)
-        folder = tmp_path / "data" / "member" / "snap"
-        before = set(folder.glob("*.snap"))
+        snap_dir = tmp_path / "data" / "member" / "snap"
+        before = set(snap_dir.glob("*.snap"))
         with connect(member.address) as v3:
-            wait_until(lambda: v3.put(b"a", b"b") and set(folder.glob("*.snap")) - before, member.logs, interval_s=0.01)
+            wait_until(
+                lambda: v3.put(b"a", b"b") and set(snap_dir.glob("*.snap")) - before, member.logs, interval_s=0.01
+            )
     with start(who(), tmp_path / "data", *flags) as member:
         again = told(member)
     set_, enabled, starting = LINES
     assert first == [(starting, "to_be_decided"), (set_, "3.5"), (enabled, "3.5")]
-    # The log goes on in the same file. It is in the snapshot that the second start begins with.
+    # The second start appends to the same log file, and reads the version from the snapshot.
     assert again[len(first) :][:2] == [(enabled, "3.5"), (starting, "3.5")]

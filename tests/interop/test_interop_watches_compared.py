@@ -42,18 +42,18 @@ class Told:
 
     def _read(self) -> None:
         with contextlib.suppress(grpc.RpcError):
-            for answer in self._call:
-                self._answers.append(answer)
+            for response in self._call:
+                self._answers.append(response)
 
     def ask(self, request: rpc.WatchRequest) -> None:
         self._creates += request.HasField("create_request")
         self._requests.put(request)
 
     def settle(self) -> None:
-        """Wait for the answer to a request that is refused: all that was sent before it has been read then."""
+        """Send an invalid request and wait for its response, which shows that all earlier requests were read."""
         self.ask(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(start_revision=-1)))
         wait_until(
-            lambda: sum(answer.created for answer in list(self._answers)) >= self._creates,
+            lambda: sum(response.created for response in list(self._answers)) >= self._creates,
             "a request was not answered",
             timeout_s=WAIT_S,
             interval_s=0.002,
@@ -61,11 +61,13 @@ class Told:
 
     def so_far(self) -> dict[int, list[Any]]:
         found: dict[int, list[Any]] = {}
-        for answer in list(self._answers):
-            of_watch = found.setdefault(answer.watch_id, [])
-            if answer.created or answer.canceled:
-                of_watch.append((answer.created, answer.canceled, answer.compact_revision, answer.cancel_reason))
-            of_watch += [str(event) for event in answer.events]
+        for response in list(self._answers):
+            of_watch = found.setdefault(response.watch_id, [])
+            if response.created or response.canceled:
+                of_watch.append(
+                    (response.created, response.canceled, response.compact_revision, response.cancel_reason)
+                )
+            of_watch += [str(event) for event in response.events]
         return found
 
     def close(self) -> None:
@@ -75,26 +77,26 @@ class Told:
 
 def steps(seed: int) -> Iterator[tuple[str, Any]]:
     """Requests to the stream (without a method) and writes."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     yield from (("KV/Put", rpc.PutRequest(key=b"a")) for _ in range(OLD))
     for number in range(STEPS):
-        kind = dice.random()
-        key, end = dice.choice(KEYS), dice.choice(KEYS)
+        kind = rng.random()
+        key, end = rng.choice(KEYS), rng.choice(KEYS)
         if kind < 0.4:
             create = rpc.WatchCreateRequest(
                 key=key,
                 range_end=end,
-                start_revision=dice.choice([0, 0, -1, 2, OLD + number // 2]),
-                filters=dice.choices(
-                    [rpc.WatchCreateRequest.NOPUT, rpc.WatchCreateRequest.NODELETE], k=dice.choice([0, 0, 1, 2])
+                start_revision=rng.choice([0, 0, -1, 2, OLD + number // 2]),
+                filters=rng.choices(
+                    [rpc.WatchCreateRequest.NOPUT, rpc.WatchCreateRequest.NODELETE], k=rng.choice([0, 0, 1, 2])
                 ),
-                prev_kv=dice.random() < 0.5,
-                fragment=dice.random() < 0.5,
-                watch_id=dice.choice(IDS),
+                prev_kv=rng.random() < 0.5,
+                fragment=rng.random() < 0.5,
+                watch_id=rng.choice(IDS),
             )
             yield "", rpc.WatchRequest(create_request=create)
         elif kind < 0.5:
-            yield "", rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=dice.choice(IDS)))
+            yield "", rpc.WatchRequest(cancel_request=rpc.WatchCancelRequest(watch_id=rng.choice(IDS)))
         elif kind < 0.8:
             yield "KV/Put", rpc.PutRequest(key=key or b"d", value=b"%d" % number)
         else:
@@ -109,19 +111,19 @@ def test_seeded_watches_get_the_same_responses_as_from_etcd(line: str, tmp_path:
         connect(ours.address) as our_calls,
         connect(theirs.address) as their_calls,
     ):
-        found, wanted = Told(our_calls), Told(their_calls)
+        actual, expected = Told(our_calls), Told(their_calls)
         for method, request in steps(seed=int(line[-1])):
             if method:
                 assert our_calls.outcome(method, request) == their_calls.outcome(method, request)
             else:
-                found.ask(request)
-                wanted.ask(request)
-            # Else both may look alike because neither has told anything yet, and etcd drops the late events of a watch
-            # that the next step cancels. Twice: a watcher of the past gets its events a turn after its request.
-            for told in (found, wanted, found, wanted):
-                told.settle()
+                actual.ask(request)
+                expected.ask(request)
+            # Otherwise both may match because neither has responded yet, and etcd drops the late events of a watch
+            # that the next step cancels. Twice: an unsynced watcher gets its events only after its creation.
+            for stream in (actual, expected, actual, expected):
+                stream.settle()
             with contextlib.suppress(WaitTimeout):
-                wait_until(lambda: found.so_far() == wanted.so_far(), timeout_s=WAIT_S, interval_s=0.01)
-            assert found.so_far() == wanted.so_far(), f"after {method} {request}"
-        found.close()
-        wanted.close()
+                wait_until(lambda: actual.so_far() == expected.so_far(), timeout_s=WAIT_S, interval_s=0.01)
+            assert actual.so_far() == expected.so_far(), f"after {method} {request}"
+        actual.close()
+        expected.close()
