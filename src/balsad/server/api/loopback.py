@@ -137,11 +137,11 @@ class Loopback:
             scheme="http", authority="localhost", user_agent=_USER_AGENT, stream_window=_STREAM_WINDOW
         )
         wire = Wire(asyncio.get_running_loop(), connection, _ignore)
-        near, far = _End(), _End(self._peer_address)
-        near.other, far.other = far, near
-        near.protocol = wire
-        self._server.adopt_transport(far, self._peer_name)
-        wire.connection_made(near)
+        client_end, server_end = _End(), _End(self._peer_address)
+        client_end.other, server_end.other = server_end, client_end
+        client_end.protocol = wire
+        self._server.adopt_transport(server_end, self._peer_name)
+        wire.connection_made(client_end)
         return wire
 
 

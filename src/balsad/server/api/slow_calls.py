@@ -100,12 +100,12 @@ def _is_read(call: Call) -> bool:
     if path != _TXN:
         return path == _RANGE
     txn: Txn | None = call.prepared or read_txn(call.message or b"")
-    if txn is None and len(call.message or b"") <= LARGE_BYTES and (request := _request_of(call)) is not None:
+    if txn is None and len(call.message or b"") <= LARGE_BYTES and (request := _decode_request(call)) is not None:
         txn = txn_of(request)
     return txn is not None and txn.is_readonly
 
 
-def _request_of(call: Call) -> Any:
+def _decode_request(call: Call) -> Any:
     kinds = _KV.get(call.headers.path)
     try:
         return None if kinds is None else kinds[0].FromString(call.message or b"")
@@ -147,7 +147,7 @@ class _Ended:
         call = self._call
         if self._raw_response is None and call.headers.path == _TXN and len(call.message or b"") > LARGE_BYTES:
             return 0, 0, 0, 0, ""  # as for any rejected txn, without the time for decoding it
-        request = _request_of(call)
+        request = _decode_request(call)
         if request is None:
             return -1, -1, -1, -1, ""
         reply, response = self._raw_response, self._response
@@ -163,7 +163,7 @@ class _Ended:
 
     def as_applied(self) -> dict[str, object]:
         """The fields for the log line of a slow read."""
-        request, response = _request_of(self._call), self._response
+        request, response = _decode_request(self._call), self._response
         fields: dict[str, object] = {"prefix": "read-only range ", "request": request_text(request, self._minor)}
         counts = f"range_response_count:{len(response.kvs)}" if self._call.headers.path == _RANGE else ""
         if not counts:

@@ -26,16 +26,16 @@ def why_not_compiled() -> str:
     """The build's reason; empty when all is compiled, or when there was no build."""
     if is_compiled():
         return ""
-    note, prefix = _note()[0], "compiled for "
+    note, prefix = _read_note()[0], "compiled for "
     return f"built for {note.removeprefix(prefix)}" if note.startswith(prefix) else note
 
 
 def commit() -> str:
     """The short hash of the commit that was built; empty in a checkout, and where the build did not know it."""
-    return _note()[1]
+    return _read_note()[1]
 
 
-def _note() -> tuple[str, str]:
+def _read_note() -> tuple[str, str]:
     try:
         lines = (Path(balsad.__file__).parent / NOTE).read_text(encoding="utf-8").splitlines()
     except (OSError, UnicodeDecodeError):
@@ -46,13 +46,13 @@ def _note() -> tuple[str, str]:
 
 def form_note() -> Note:
     """The log line about balsad itself, written at startup and for `--version`, whose output imitates etcd's."""
-    who: dict[str, object] = {
+    fields: dict[str, object] = {
         "version": balsad.__version__,
         "python-version": platform.python_version(),
         "compiled": is_compiled(),
     }
-    if why := why_not_compiled():
-        who["not-compiled-because"] = why
+    if reason := why_not_compiled():
+        fields["not-compiled-because"] = reason
     if built_from := commit():
-        who["commit"] = built_from
-    return Note("info", "balsad runs in place of etcd", who)
+        fields["commit"] = built_from
+    return Note("info", "balsad runs in place of etcd", fields)

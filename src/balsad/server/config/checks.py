@@ -234,9 +234,9 @@ def _difference(left: tuple[Url, ...], right: tuple[Url, ...], resolve: Callable
         pairs = zip(_resolved(left, resolve), _resolved(right, resolve), strict=True)
     except StartError as problem:
         return str(problem)
-    for mine, other in pairs:
-        if mine != other:
-            return f"resolved urls: {quote_go(mine)} != {quote_go(other)}"
+    for left_url, right_url in pairs:
+        if left_url != right_url:
+            return f"resolved urls: {quote_go(left_url)} != {quote_go(right_url)}"
     return ""
 
 

@@ -158,7 +158,7 @@ def _read_key(key: str, value: object, file: ConfigFile) -> None:
     if flag.kind is LEVEL and isinstance(value, float):
         value = str(value)  # `etcd-level: 3.6`, without quotes, is a number to YAML
     decoded = _decode(value, flag.kind.go_type, f"struct field configYAML.{name} of type {flag.kind.go_type}")
-    settled = _settle(name, flag.kind, decoded)
+    settled = _convert_value(name, flag.kind, decoded)
     if settled is not None:
         file.changes[flag.field] = settled
 
@@ -203,7 +203,7 @@ def _read_group(value: object, group: tuple[str, str, _Keys], path: tuple[str, .
             file.changes[prefix + field_name] = decoded
 
 
-def _settle(name: str, kind: Kind, decoded: Value) -> Value | None:
+def _convert_value(name: str, kind: Kind, decoded: Value) -> Value | None:
     """Convert a value from the file to the field's value; None keeps the default."""
     if kind is SECONDS:
         assert isinstance(decoded, int)

@@ -84,18 +84,18 @@ _TYPES: Final = {one.name: str(one.type) for one in fields(ServerConfig)} | {
 }
 
 
-def _field_of(name: str) -> str:
+def _field_name(name: str) -> str:
     if name in _FIELDS:
         return _FIELDS[name]
     whole = name.replace("-", "_")
     plain = whole.removeprefix("experimental_")
     candidates = [whole, *(plain + unit for unit in _UNITS), f"client_tls.{plain}"]
     candidates.append(f"peer_tls.{plain.removeprefix('peer_')}")
-    return next(one for one in candidates if one in _TYPES)
+    return next(candidate for candidate in candidates if candidate in _TYPES)
 
 
 def _setting(name: str, kind: Kind | None = None) -> Flag:
-    target = _field_of(name)
+    target = _field_name(name)
     return Flag(name, kind or _KINDS.get(target) or _BY_TYPE[_TYPES[target]], target)
 
 

@@ -41,15 +41,15 @@ def read_yaml(text: str) -> YamlFile:
         if not loader.check_node():
             return YamlFile(None)
         node = loader.get_node()
-        found = YamlFile(None, _repeated(node))
+        result = YamlFile(None, _repeated(node))
         # Construct only now, because construction copies merged keys into their mapping.
-        found.value = loader.construct_document(node)
+        result.value = loader.construct_document(node)
         if loader.check_node():
             second = loader.get_node()
             if second is not None and second.value not in ("", []):
                 line = second.start_mark.line + 1
-                found.skipped.append(f"line {line} begins another YAML document, which is ignored")
-        return found
+                result.skipped.append(f"line {line} begins another YAML document, which is ignored")
+        return result
     finally:
         loader.dispose()
 
@@ -58,15 +58,17 @@ def _repeated(node: yaml.Node | None) -> list[str]:
     """Keys that a mapping has twice."""
     if not isinstance(node, yaml.MappingNode):
         return []
-    found: list[str] = []
+    warnings: list[str] = []
     lines: dict[str, int] = {}
     for key, value in node.value:
         name, line = str(key.value).lower(), key.start_mark.line + 1
         if name in lines:
-            found.append(f"line {line} gives {key.value} again, after line {lines[name]}: only the last value is used")
+            warnings.append(
+                f"line {line} gives {key.value} again, after line {lines[name]}: only the last value is used"
+            )
         lines[name] = line
-        found += _repeated(value)
-    return found
+        warnings += _repeated(value)
+    return warnings
 
 
 def _kind(text: str) -> str:
@@ -129,15 +131,15 @@ def _integer(loader: _Loader, node: yaml.ScalarNode) -> int:
     return sign * int(digits, 8 if digits.startswith("0") else 10)
 
 
-def _real(loader: _Loader, node: yaml.ScalarNode) -> float:
+def _construct_float(loader: _Loader, node: yaml.ScalarNode) -> float:
     text = node.value.replace("_", "").lower()
     return float(text.replace(".inf", "inf").replace(".nan", "nan"))
 
 
-def _truth(loader: _Loader, node: yaml.ScalarNode) -> bool:
+def _construct_bool(loader: _Loader, node: yaml.ScalarNode) -> bool:
     return node.value.lower() in ("y", "yes", "true", "on")
 
 
 _Loader.add_constructor(f"{_TAG}int", _integer)
-_Loader.add_constructor(f"{_TAG}float", _real)
-_Loader.add_constructor(f"{_TAG}bool", _truth)
+_Loader.add_constructor(f"{_TAG}float", _construct_float)
+_Loader.add_constructor(f"{_TAG}bool", _construct_bool)

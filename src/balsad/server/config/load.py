@@ -122,7 +122,7 @@ def load(arguments: list[str], environ: Mapping[str, str], default_host: Default
     if config is not None:
         if config.enable_lease_checkpoint and not config.enable_lease_checkpoint_persist:
             loaded.notes.append(Note("warn", _LEASE_TIMES_GET_LOST))
-        loaded.config = _settle_names(config, default_host, loaded)
+        loaded.config = _fill_derived_settings(config, default_host, loaded)
     return loaded
 
 
@@ -155,12 +155,12 @@ def _from_file(path: str, loaded: Loaded) -> ServerConfig:
     # Import YAML lazily: few members use a configuration file.
     from balsad.server.config.config_file import read_config
 
-    found = read_config(data)
+    config_file = read_config(data)
     loaded.notes += [
         Note("warn", "part of the configuration file is ignored", {"path": path, "reason": sentence})
-        for sentence in found.skipped
+        for sentence in config_file.skipped
     ]
-    changes = _with_gates(found.changes)
+    changes = _with_gates(config_file.changes)
     settings = check_log_settings(_assemble(changes))
     config = _build(changes, cluster_given="initial_cluster" in changes)
     check(config)
@@ -177,14 +177,14 @@ def _from_file(path: str, loaded: Loaded) -> ServerConfig:
 
 
 def _from_line(line: ParsedLine, environ: Mapping[str, str], loaded: Loaded) -> ServerConfig | None:
-    found = read_environment(environ, {name for name, _ in line.flags})
-    loaded.early_notes.extend(found.notes)
-    if found.conflict:
+    environment = read_environment(environ, {name for name, _ in line.flags})
+    loaded.early_notes.extend(environment.notes)
+    if environment.conflict:
         loaded.exit_code = 1
         return None
-    if found.problem:
-        raise ConfigError(found.problem)
-    flags = line.flags + found.flags
+    if environment.problem:
+        raise ConfigError(environment.problem)
+    flags = line.flags + environment.flags
     given = {name for name, _ in flags}
     if given.issuperset(_ONE_OR_THE_OTHER):
         raise ConfigError(
@@ -265,7 +265,7 @@ def _assemble(changes: Changes) -> ServerConfig:
     return dataclasses.replace(_DEFAULTS, **cast(dict[str, str], fields))  # type: ignore[arg-type]
 
 
-def _settle_names(config: ServerConfig, default_host: DefaultHost, loaded: Loaded) -> ServerConfig:
+def _fill_derived_settings(config: ServerConfig, default_host: DefaultHost, loaded: Loaded) -> ServerConfig:
     """Fill in settings that follow from others: advertised URLs, the cluster of one member, the data dir.
 
     Source: Config.UpdateDefaultClusterFromName.
@@ -278,8 +278,8 @@ def _settle_names(config: ServerConfig, default_host: DefaultHost, loaded: Loade
         problem = str(reason)
     used = False
     if host:
-        for_peers = _reached_by(host, peers, _DEFAULTS.initial_advertise_peer_urls, config.listen_peer_urls)
-        for_clients = _reached_by(host, clients, _DEFAULTS.advertise_client_urls, config.listen_client_urls)
+        for_peers = _advertise_host(host, peers, _DEFAULTS.initial_advertise_peer_urls, config.listen_peer_urls)
+        for_clients = _advertise_host(host, clients, _DEFAULTS.advertise_client_urls, config.listen_client_urls)
         used = for_peers != peers or for_clients != clients
         peers, clients = for_peers, for_clients
     cluster = config.initial_cluster
@@ -304,7 +304,7 @@ def _settle_names(config: ServerConfig, default_host: DefaultHost, loaded: Loade
     )
 
 
-def _reached_by(
+def _advertise_host(
     host: str, advertised: tuple[Url, ...], default: tuple[Url, ...], listened: tuple[Url, ...]
 ) -> tuple[Url, ...]:
     """The advertised URLs, with `host` in place of localhost if the listener is open to all addresses."""

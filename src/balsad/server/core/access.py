@@ -125,18 +125,18 @@ class Access:
 
     def must_wait(self, call: Call) -> bool:
         """Whether the caller's login is not applied on this member yet."""
-        return self._index_of(call) > self._applied_index()
+        return self._token_index(call) > self._applied_index()
 
     def when_known(self, call: Call, proceed: Callable[[], None]) -> None:
         """Call `proceed` once the caller's login is applied on this member, or the request timeout has passed.
 
         Raises: TooManyRequestsError.
         """
-        index = self._index_of(call)
+        index = self._token_index(call)
         if index <= self._applied_index():
             proceed()
             return
-        size = _size_of(call)
+        size = _message_size(call)
         if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + size > WAITING_BYTES_MAX:
             self._keep([waiting for waiting in self._waiting if not waiting[2].closed])
             if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + size > WAITING_BYTES_MAX:
@@ -163,14 +163,14 @@ class Access:
 
     def _keep(self, waiting: list[_Waiting]) -> None:
         self._waiting = waiting
-        self._waiting_bytes = sum([_size_of(waiter[2]) for waiter in waiting])
+        self._waiting_bytes = sum([_message_size(waiter[2]) for waiter in waiting])
 
     @property
     def root(self) -> Identity:
         """The identity under which the member itself makes requests."""
         return Identity(ROOT, self.auth.revision) if self.auth.enabled else ANONYMOUS
 
-    def _index_of(self, call: Call) -> int:
+    def _token_index(self, call: Call) -> int:
         token = token_of(call.headers) if self.auth.enabled else None
         return 0 if token is None else self.auth.tokens.index_of(token)
 
@@ -279,7 +279,7 @@ class Access:
             raise refusal
 
 
-def _size_of(call: Call) -> int:
+def _message_size(call: Call) -> int:
     return 0 if call.message is None else len(call.message)
 
 

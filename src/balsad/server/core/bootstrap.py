@@ -205,7 +205,7 @@ def found_cluster(config: ServerConfig) -> Cluster:
         cluster = _initial_cluster(config)
     except ValueError as problem:
         raise StartError(str(problem)) from None
-    return _with_own_place(cluster, config)
+    return _with_local_id(cluster, config)
 
 
 def join_cluster(config: ServerConfig, existing: ExistingCluster) -> Cluster:
@@ -221,7 +221,7 @@ def join_cluster(config: ServerConfig, existing: ExistingCluster) -> Cluster:
     except TooManyLearnersError as refusal:
         raise StartError(_too_many_learners(config, refusal)) from None
     cluster.cluster_id = existing.cluster_id
-    return _with_own_place(cluster, config)
+    return _with_local_id(cluster, config)
 
 
 def _initial_cluster(config: ServerConfig) -> Cluster:
@@ -230,7 +230,7 @@ def _initial_cluster(config: ServerConfig) -> Cluster:
     return Cluster.from_initial(urls, config.initial_cluster_token, server_version=_server_version(config))
 
 
-def _with_own_place(cluster: Cluster, config: ServerConfig) -> Cluster:
+def _with_local_id(cluster: Cluster, config: ServerConfig) -> Cluster:
     member = cluster.member_by_name(config.name)
     if member is None:
         raise StartError(f'couldn\'t find local name "{config.name}" in the initial cluster configuration')
@@ -408,9 +408,9 @@ def _agree(backend: Backend, wal: Wal, hard_state: HardState, last_index: int, *
             "adjusted commit index is ahead of the last WAL entry",
             extra={"adjusted-commit-index": max(index, hard_state.commit), "last-wal-entry-index": last_index},
         )
-        what = f"{backend.path} holds" if index > last_index else "its commit index names"
+        source = f"{backend.path} holds" if index > last_index else "its commit index names"
         raise StorageError(
-            wal.path, f"the log ends with entry {last_index}, but {what} entry {max(index, hard_state.commit)}"
+            wal.path, f"the log ends with entry {last_index}, but {source} entry {max(index, hard_state.commit)}"
         )
     hard_state.commit = max(index, hard_state.commit)
 

@@ -59,7 +59,7 @@ def find_level(config: ServerConfig, disk: Disk) -> ServerConfig:
     try:
         view = database.view
         is_complete = schema.CLUSTER in view.buckets and schema.META in view.buckets
-        version = (_version_of(view) or _storage_version_of(view)) if is_complete else None
+        version = (_read_effective_version(view) or _read_storage_version(view)) if is_complete else None
     except MemberFormatError as error:
         raise StorageError(data_dir.db, str(error)) from error
     finally:
@@ -73,8 +73,8 @@ def confirm_level(config: ServerConfig, buckets: ReadableBuckets, later: Iterabl
     `later`: committed entries that are not in the db. Raises: MemberFormatError; IncompatibleVersionError, when the
     cluster version is above the level that was set.
     """
-    version = _version_in(later) or _version_of(buckets)
-    config = at_version(config, version or _storage_version_of(buckets))
+    version = _version_in(later) or _read_effective_version(buckets)
+    config = at_version(config, version or _read_storage_version(buckets))
     check_not_downgraded(Version.parse(config.level.release), version, None)
     return config
 
@@ -112,11 +112,11 @@ def warn_if_held_down(cluster: Cluster, others: Iterable[str | None]) -> None:
         )
 
 
-def _version_of(buckets: ReadableBuckets) -> Version | None:
+def _read_effective_version(buckets: ReadableBuckets) -> Version | None:
     return read_downgrade(buckets).target_version or read_version(buckets)
 
 
-def _storage_version_of(buckets: ReadableBuckets) -> Version | None:
+def _read_storage_version(buckets: ReadableBuckets) -> Version | None:
     text = schema.read_storage_version(buckets)
     return parse_cluster_version(text) if text else None
 

@@ -105,7 +105,7 @@ class MemberChanges:
         self._propose(ConfChange(ConfChangeType.ADD_NODE, member_id, encode_promotion(member_id)), done)
 
     @contextlib.contextmanager
-    def _logging_refusal(self, what: str, member_id: int) -> Iterator[None]:
+    def _logging_refusal(self, action: str, member_id: int) -> Iterator[None]:
         """Log a change that strict reconfiguration refuses."""
         try:
             yield
@@ -114,10 +114,10 @@ class MemberChanges:
             if isinstance(refusal, UnhealthyError):
                 reason = "local member has not been connected to all peers, reconfigure breaks active quorum"
             log.warning(
-                f"rejecting member {what} request; {reason}",
+                f"rejecting member {action} request; {reason}",
                 extra={
                     "local-member-id": format_id(self._cluster.local_id),
-                    f"requested-member-{what}": format_id(member_id),
+                    f"requested-member-{action}": format_id(member_id),
                     "error": refusal.text,
                 },
             )

@@ -119,12 +119,12 @@ def _text(message: Message, minor: int) -> str:
     for field, value in sorted(message.ListFields(), key=lambda item: item[0].index):
         if is_v2 and not value:
             continue
-        for one in value if is_repeated(field) else (value,):
+        for element in value if is_repeated(field) else (value,):
             if field.message_type is not None:
-                inner = _text(one, minor)
+                inner = _text(element, minor)
                 parts.append(f"{field.name}:{{{inner}}}" if is_new else f"{field.name}:<{inner}>")
             else:
-                parts.append(f"{field.name}:{_value(field, one, quote)}")
+                parts.append(f"{field.name}:{_value(field, element, quote)}")
     return " ".join(parts) if is_new else "".join([part + " " for part in parts])
 
 

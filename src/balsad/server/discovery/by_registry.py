@@ -93,7 +93,7 @@ class Registry:
         """Register, wait for the others; returns the initial cluster. Raises: DiscoveryError."""
         key = self.member_key(member_id)
         await self._ask(key)
-        await self._patiently("register member itself", lambda: self._register(key, own))
+        await self._with_retries("register member itself", lambda: self._register(key, own))
         members = await self._ask(key)
         while not members.is_complete:
             try:
@@ -105,7 +105,7 @@ class Registry:
 
     async def _ask(self, key: str) -> Members:
         """The registered members, if there is a place for `key`. Raises: DiscoveryError."""
-        members = await self._patiently("cluster status check", self._members)
+        members = await self._with_retries("cluster status check", self._members)
         if not members.lets_in(key):
             raise DiscoveryError(FULL)
         return members
@@ -122,8 +122,8 @@ class Registry:
         members = Members(int(digits))
         listed = await kv.get(f"{self._root}/members", prefix=True, timeout=self._timeout_s)
         members.revision = listed.header.revision
-        for one in listed.kvs:
-            members.add(_text(one.key), _text(one.value), one.create_revision)
+        for pair in listed.kvs:
+            members.add(_text(pair.key), _text(pair.value), pair.create_revision)
         return members
 
     async def _register(self, key: str, own: str) -> None:
@@ -146,7 +146,7 @@ class Registry:
             watcher.cancel()
         raise ConnectionError("the watch ended")
 
-    async def _patiently(self, step: str, work: Callable[[], Awaitable[T]]) -> T:
+    async def _with_retries(self, step: str, work: Callable[[], Awaitable[T]]) -> T:
         """The result of `work`, retried until the registry can be reached. Raises: DiscoveryError."""
         while True:
             try:

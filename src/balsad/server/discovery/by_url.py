@@ -85,12 +85,12 @@ class Registry:
 
         Raises: DiscoveryError, also when the cluster has no slot for `member_id`; a caller without an ID requests none.
         """
-        response = await self._patiently(f"{self._url}/_config/size")
+        response = await self._get_with_retries(f"{self._url}/_config/size")
         text = str(_node(response).get("value", ""))
         if not (text.isascii() and text.isdecimal()):
             raise DiscoveryError(BAD_SIZE)
         size = int(text)
-        nodes = _node(await self._patiently(self._url)).get("nodes") or []
+        nodes = _node(await self._get_with_retries(self._url)).get("nodes") or []
         listed = [
             (int(node["createdIndex"]), str(node["key"]).rpartition("/")[2], str(node.get("value", "")))
             for node in nodes
@@ -101,7 +101,7 @@ class Registry:
             raise DiscoveryError(FULL)
         return [value for _, _, value in listed], size
 
-    async def _patiently(self, url: str) -> dict[str, Any]:
+    async def _get_with_retries(self, url: str) -> dict[str, Any]:
         """Raises: DiscoveryError."""
         while True:
             try:
@@ -133,8 +133,8 @@ class Registry:
 def _check(response: dict[str, Any]) -> None:
     """Raises: DiscoveryError if the response is an error."""
     if "errorCode" in response:
-        words = f"{response['errorCode']}: {response.get('message', '')} ({response.get('cause', '')})"
-        raise DiscoveryError(f"{words} [{response.get('index', 0)}]")
+        message = f"{response['errorCode']}: {response.get('message', '')} ({response.get('cause', '')})"
+        raise DiscoveryError(f"{message} [{response.get('index', 0)}]")
 
 
 def _node(response: dict[str, Any]) -> dict[str, Any]:

@@ -47,8 +47,8 @@ async def find_initial_cluster(config: ServerConfig) -> ServerConfig:
         return config
     token = config.discovery or config.discovery_token
     if not config.is_new_cluster:
-        what = "URL" if config.discovery else "endpoints"
-        raise StartError(f"discovery {what} should not be set when joining existing initial cluster")
+        setting = "URL" if config.discovery else "endpoints"
+        raise StartError(f"discovery {setting} should not be set when joining existing initial cluster")
     try:
         initial_cluster = await _join(config, token)
     except DiscoveryError as refusal:

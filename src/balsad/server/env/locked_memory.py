@@ -21,9 +21,9 @@ def lock_memory() -> None:
 
     Fails if the process has a locked-memory limit, even if it has not reached it: later allocations would fail.
     """
-    _, most = resource.getrlimit(resource.RLIMIT_MEMLOCK)
-    resource.setrlimit(resource.RLIMIT_MEMLOCK, (most, most))
-    if most != resource.RLIM_INFINITY and not _may_exceed_limit():
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_MEMLOCK)
+    resource.setrlimit(resource.RLIMIT_MEMLOCK, (hard_limit, hard_limit))
+    if hard_limit != resource.RLIM_INFINITY and not _may_exceed_limit():
         raise OSError(errno.ENOMEM, os.strerror(errno.ENOMEM))
     lock = getattr(ctypes.CDLL(None, use_errno=True), "mlockall", None)
     if lock is None:

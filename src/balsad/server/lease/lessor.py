@@ -325,7 +325,7 @@ class Lessor:
         if lease is not None:
             lease.keys.discard(key)
             self.lease_by_key.pop(key, None)
-            self._note_leaving(lease_id, [key])
+            self._record_leaving(lease_id, [key])
 
     def detach_all(self, keys: list[bytes]) -> None:
         """Detach keys from their leases, if they have any."""
@@ -337,13 +337,13 @@ class Lessor:
         lease = self._leases.get(ids[0])
         if lease is not None and ids.count(ids[0]) == len(ids):
             lease.keys.difference_update(held)
-            self._note_leaving(ids[0], held)
+            self._record_leaving(ids[0], held)
             return
         for lease_id, key in zip(ids, held, strict=True):
             lease = self._leases.get(lease_id)
             if lease is not None:
                 lease.keys.discard(key)
-                self._note_leaving(lease_id, [key])
+                self._record_leaving(lease_id, [key])
 
     # A write of very many keys is applied in slices, and clients see nothing of it before its end.
 
@@ -354,7 +354,7 @@ class Lessor:
     def end_long_write(self) -> None:
         self._leaving = None
 
-    def _note_leaving(self, lease_id: int, keys: list[bytes]) -> None:
+    def _record_leaving(self, lease_id: int, keys: list[bytes]) -> None:
         if self._leaving is not None:
             self._leaving.setdefault(lease_id, []).extend(keys)
 
@@ -373,7 +373,7 @@ class Lessor:
             remaining_ttl_s = lease.remaining_ttl_s
             lease.expiry = base + (remaining_ttl_s if remaining_ttl_s > 0 else lease.ttl_s)
         if len(leases) >= self._revokes_per_second:
-            self._spread(extend_s, now)
+            self._spread_expiries(extend_s, now)
         self._expiries.reset({lease.id: lease.expiry for lease in leases})
         if self._checkpoints:
             for lease in leases:
@@ -449,7 +449,7 @@ class Lessor:
         else:
             self._checkpoint_times.remove(lease.id)
 
-    def _spread(self, extend_s: float, now: float) -> None:
+    def _spread_expiries(self, extend_s: float, now: float) -> None:
         """Spread the expiry of many leases, so that they do not expire faster than they can be revoked."""
         per_second = 3 * self._revokes_per_second // 4
         # Two stable sorts are twice as fast as one sort by both keys.

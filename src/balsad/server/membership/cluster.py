@@ -380,14 +380,14 @@ class Cluster:
 
         Raises: ValueError with etcd's message. Source: etcd ValidateClusterAndAssignIDs.
         """
-        theirs, ours = existing.members(), self.members()
-        if len(theirs) != len(ours):
+        existing_members, local_members = existing.members(), self.members()
+        if len(existing_members) != len(local_members):
             raise ValueError("member count is unequal")
         members: dict[int, Member] = {}
-        for known in theirs:
-            for mine in ours:
-                if sorted(known.peer_urls) == sorted(mine.peer_urls):
-                    members[known.id] = dataclasses.replace(mine, id=known.id)
+        for known in existing_members:
+            for local in local_members:
+                if sorted(known.peer_urls) == sorted(local.peer_urls):
+                    members[known.id] = dataclasses.replace(local, id=known.id)
                     break
             else:
                 raise ValueError(
@@ -403,6 +403,6 @@ def _check_peer_urls_free(members: Iterable[Member], peer_urls: Iterable[str]) -
         raise PeerURLExistError
 
 
-def _check_learners(members: Iterable[Member], most: int) -> None:
-    if sum(member.is_learner for member in members) > most:
+def _check_learners(members: Iterable[Member], learners_max: int) -> None:
+    if sum(member.is_learner for member in members) > learners_max:
         raise TooManyLearnersError

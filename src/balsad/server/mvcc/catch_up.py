@@ -115,8 +115,8 @@ class CatchUp:
         current = store.current_revision
         # The watchers choose the start round-robin, so that one far behind does not delay all others.
         self._round += 1
-        near = watchers[self._round % len(watchers)].min_revision - REVISIONS_PER_BATCH
-        start = min(watcher.min_revision for watcher in watchers if watcher.min_revision >= near)
+        window_start = watchers[self._round % len(watchers)].min_revision - REVISIONS_PER_BATCH
+        start = min(watcher.min_revision for watcher in watchers if watcher.min_revision >= window_start)
         joined = WatcherGroup()
         missed: dict[Watcher, _Missed] = {}
         for watcher in watchers:
@@ -138,7 +138,7 @@ class CatchUp:
                 interested = joined.watching(key)
                 if interested:
                     sent += len(interested)
-                    _note(interested, missed, row_key, key, kv)
+                    _add_missed_event(interested, missed, row_key, key, kv)
             if _are_full(missed):
                 break
             # About one batch in each read.
@@ -157,7 +157,9 @@ def _are_full(missed: dict[Watcher, _Missed]) -> bool:
     return all(piece.next_revision for piece in missed.values())
 
 
-def _note(watchers: list[Watcher], missed: dict[Watcher, _Missed], row_key: bytes, key: bytes, kv: bytes) -> None:
+def _add_missed_event(
+    watchers: list[Watcher], missed: dict[Watcher, _Missed], row_key: bytes, key: bytes, kv: bytes
+) -> None:
     """Add the event of one bucket row to these watchers' missed events; they share it."""
     main: int = unpack_revision(row_key)[0]
     is_delete = is_tombstone(row_key)

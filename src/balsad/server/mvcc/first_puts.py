@@ -23,7 +23,7 @@ _LONG_KEY: Final = 128
 _heads: Final[dict[tuple[int, int], Struct]] = {}
 
 
-def _head_of(key_size: int, varint_size: int) -> Struct:
+def _head_struct(key_size: int, varint_size: int) -> Struct:
     """The format of a row's first part: main, sub, tag and size of the key, the key, and the three numbers."""
     head = _heads.get((key_size, varint_size))
     if head is None:
@@ -82,7 +82,7 @@ def _parse(rows: bytes, starts: list[int], key_size: int, varint_size: int) -> P
     if key_size >= _LONG_KEY:
         return None
     try:
-        heads = map(_head_of(key_size, varint_size).unpack_from, repeat(rows), starts)
+        heads = map(_head_struct(key_size, varint_size).unpack_from, repeat(rows), starts)
         mains, subs, tags, keys, create_tags, creates, mod_tags, mods, versions = zip(*heads, strict=True)
     except StructError:
         return None

@@ -65,19 +65,19 @@ class SortedKeys:
         fresh = self._fresh
         fresh.append(key)
         if len(fresh) >= FRESH_MAX:
-            self._settle()
+            self._merge_fresh()
 
     def remove(self, key: bytes) -> None:
         """Remove a key that is in the set."""
         if self._fresh:
-            self._settle()
+            self._merge_fresh()
         at = bisect_left(self._maxes, key)
         keys = self._lists[at]
         del keys[bisect_left(keys, key)]
         self._count -= 1
-        self._note_shorter(at)
+        self._after_removal(at)
 
-    def _note_shorter(self, at: int) -> None:
+    def _after_removal(self, at: int) -> None:
         """Update a list after a removal: drop it if empty, or join it if short."""
         lists, maxes = self._lists, self._maxes
         keys = lists[at]
@@ -94,7 +94,7 @@ class SortedKeys:
     def remove_all(self, keys: list[bytes]) -> None:
         """Remove keys that are in the set, given in order. Many keys of one list are removed together."""
         if self._fresh:
-            self._settle()
+            self._merge_fresh()
         place = 0
         while place < len(keys):
             at = bisect_left(self._maxes, keys[place])
@@ -107,13 +107,13 @@ class SortedKeys:
                 gone = set(keys[place:end])
                 self._lists[at] = [key for key in self._lists[at] if key not in gone]
                 self._count -= end - place
-                self._note_shorter(at)
+                self._after_removal(at)
             place = end
 
     def remove_between(self, key: bytes, end: bytes) -> None:
         """Remove the keys of a range, whole lists at once."""
         if self._fresh:
-            self._settle()
+            self._merge_fresh()
         lists = self._lists
         first = bisect_left(self._maxes, key)
         last = len(lists) if end == OPEN_END else bisect_left(self._maxes, end)
@@ -126,12 +126,12 @@ class SortedKeys:
         touched = lists[first : last + 1]
         if first == last and len(before) + len(after) >= len(touched[0]):
             return
-        self._put_in_place(first, last + 1, before + after)
+        self._replace_lists(first, last + 1, before + after)
 
     def add_all(self, keys: list[bytes]) -> None:
         """Add keys, given in order, none of which is in the set, whole lists at once."""
         if self._fresh:
-            self._settle()
+            self._merge_fresh()
         if not keys:
             return
         lists, maxes = self._lists, self._maxes
@@ -143,9 +143,9 @@ class SortedKeys:
             first -= 1
         touched = lists[first:stop]
         # Sorting runs that are sorted already takes linear time.
-        self._put_in_place(first, stop, sorted(chain(*touched, keys)) if touched else keys)
+        self._replace_lists(first, stop, sorted(chain(*touched, keys)) if touched else keys)
 
-    def _put_in_place(self, first: int, stop: int, keys: list[bytes]) -> None:
+    def _replace_lists(self, first: int, stop: int, keys: list[bytes]) -> None:
         """Replace the lists from `first` to `stop` by these keys."""
         pieces = _cut(keys)
         self._count += len(keys) - sum(map(len, self._lists[first:stop]))
@@ -154,7 +154,7 @@ class SortedKeys:
 
     def count(self, key: bytes, end: bytes) -> int:
         if self._fresh:
-            self._settle()
+            self._merge_fresh()
         lists = self._lists
         first = bisect_left(self._maxes, key)
         last = len(lists) if end == OPEN_END else bisect_left(self._maxes, end)
@@ -172,7 +172,7 @@ class SortedKeys:
     def between(self, key: bytes, end: bytes, limit: int) -> list[bytes]:
         """The keys of the range in order, at most `limit` of them unless it is 0."""
         if self._fresh:
-            self._settle()
+            self._merge_fresh()
         lists = self._lists
         at = bisect_left(self._maxes, key)
         last = len(lists) if end == OPEN_END else bisect_left(self._maxes, end)
@@ -191,7 +191,7 @@ class SortedKeys:
             result += lists[last][start : min(stop, start + limit - len(result)) if limit else stop]
         return result
 
-    def _settle(self) -> None:
+    def _merge_fresh(self) -> None:
         fresh = self._fresh
         self._fresh = []
         fresh.sort()

@@ -246,10 +246,10 @@ class Store:
             kvs, metas = self._newest(index.keys(key, end, limit))
         else:
             # For later pages of a listing, during other writes, only the page's keys are read.
-            few = None
+            selected = None
             if (limit or count_only) and end and not self.is_apart:
-                few = self._changed.select(key, end, revision, limit or 1)
-            keys, metas, count = few if few is not None else index.select(key, end, revision, limit)
+                selected = self._changed.select(key, end, revision, limit or 1)
+            keys, metas, count = selected if selected is not None else index.select(key, end, revision, limit)
             if count_only or not count:
                 return RangeResult([], [], count, current)
             kvs = self.values(keys, metas)

@@ -115,7 +115,7 @@ def _placeholder(unix_ms: int) -> Cluster:
 
 def newest_snapshot(disk: Disk, source: DataDir) -> Snapshot | None:
     """The newest .snap that a starting member would use. Broken files are skipped and left in place."""
-    known = {(one.term, one.index) for one in valid_snapshot_entries(disk, source.wal)}
+    known = {(entry.term, entry.index) for entry in valid_snapshot_entries(disk, source.wal)}
     snapshotter = Snapshotter(disk, source.snap)
     for name in sorted((name for name in disk.listdir(source.snap) if name.endswith(".snap")), reverse=True):
         try:

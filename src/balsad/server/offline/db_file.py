@@ -42,7 +42,7 @@ def open_db(disk: Disk, path: str) -> Database:
     try:
         return Database.open(disk, path, read_only=True)
     except CorruptDatabaseError as error:
-        raise OpsError(_bbolt_words(error, size) or str(error)) from error
+        raise OpsError(_bbolt_message(error, size) or str(error)) from error
     except StorageError as error:
         raise OpsError(str(error)) from error
 
@@ -86,7 +86,7 @@ def compacted_revision(view: View) -> int:
     return 0 if raw is None else schema.decode_revision(raw)[0]
 
 
-def _bbolt_words(error: CorruptDatabaseError, size: int) -> str:
+def _bbolt_message(error: CorruptDatabaseError, size: int) -> str:
     """bbolt's message for a file with a corrupt header; empty if bbolt would crash."""
     if size < _PAGE_BYTES:
         return "invalid database"

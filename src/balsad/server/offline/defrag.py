@@ -16,7 +16,7 @@ from balsad.server.env.real import real_env
 from balsad.server.offline.errors import OpsError
 from balsad.server.storage import Backend, DatabaseLockedError, DataDir, StorageError, defragment
 
-_PATIENCE_S: Final = 1.0
+_REPORT_WAIT_AFTER_S: Final = 1.0
 _PAUSE_S: Final = 0.05
 
 
@@ -38,13 +38,15 @@ def defrag_data_dir(
         # etcd would make an empty db here.
         raise OpsError(f"open {path}: no such file or directory")
     try:
-        with closing(_open_patiently(disk, path, waiting, lock_wait_s)) as backend:
+        with closing(_open_when_unlocked(disk, path, waiting, lock_wait_s)) as backend:
             defragment(backend)
     except StorageError as error:
         raise OpsError(str(error)) from error
 
 
-def _open_patiently(disk: Disk, path: str, waiting: Callable[[str], None] | None, lock_wait_s: float | None) -> Backend:
+def _open_when_unlocked(
+    disk: Disk, path: str, waiting: Callable[[str], None] | None, lock_wait_s: float | None
+) -> Backend:
     began = time.monotonic()
     while True:
         try:
@@ -53,7 +55,7 @@ def _open_patiently(disk: Disk, path: str, waiting: Callable[[str], None] | None
             waited = time.monotonic() - began
             if lock_wait_s is not None and waited >= lock_wait_s:
                 raise
-            if waited >= _PATIENCE_S and waiting is not None:
+            if waited >= _REPORT_WAIT_AFTER_S and waiting is not None:
                 waiting(
                     f"waiting for etcd to close and release its lock on {quote_go(path)}. "
                     "To defrag a running etcd instance, omit --data-dir."

@@ -240,7 +240,7 @@ class Ranges:
         broadcast = Broadcast(self, watcher.place, watcher.next_revision)
         broadcasts[broadcast] = None
         self._join(broadcast, watcher)
-        self._watches_of(watcher.place[0]).add(broadcast.watch)
+        self._member_watches(watcher.place[0]).add(broadcast.watch)
 
     def remove(self, watcher: Watcher) -> None:
         """Remove it from its broadcast."""
@@ -289,7 +289,7 @@ class Ranges:
             if members.is_idle:
                 del self._members[token]
 
-    def _watches_of(self, token: bytes) -> MemberWatches:
+    def _member_watches(self, token: bytes) -> MemberWatches:
         watches = self._members.get(token)
         if watches is None:
             metadata: Metadata = (("client-api-version", API_VERSION),)

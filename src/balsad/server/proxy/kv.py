@@ -106,9 +106,9 @@ class KvProxy:
             return reply
 
         if self._is_ordered:
-            self._pass_on_in_order(call, message, done)
+            self._forward_in_order(call, message, done)
         else:
-            self._pass_on(call, message, done)
+            self._forward(call, message, done)
 
     def _put(self, call: Call, message: bytes, request: rpc_pb2.PutRequest) -> None:
         key, namespace = request.key, self._namespace
@@ -126,7 +126,7 @@ class KvProxy:
             return response
 
         self._invalidate(key, b"")
-        self._pass_on(call, message, done)
+        self._forward(call, message, done)
 
     def _delete_range(self, call: Call, message: bytes, request: rpc_pb2.DeleteRangeRequest) -> None:
         key, stop, namespace = request.key, request.range_end, self._namespace
@@ -143,7 +143,7 @@ class KvProxy:
             return response
 
         self._invalidate(key, stop)
-        self._pass_on(call, message, done)
+        self._forward(call, message, done)
 
     def _txn(self, call: Call, message: bytes, request: rpc_pb2.TxnRequest) -> None:
         token, namespace = _token(call), self._namespace
@@ -165,7 +165,7 @@ class KvProxy:
             self._count()
             return reply
 
-        self._pass_on(call, message, done)
+        self._forward(call, message, done)
 
     def _learn(self, token: bytes, operations: Any, responses: Any) -> None:
         """Update the cache for the operations of a txn."""
@@ -194,7 +194,7 @@ class KvProxy:
             self._cache.compact(request.revision)
             return response
 
-        self._pass_on(call, message, done)
+        self._forward(call, message, done)
 
     def _time_to_live(self, call: Call, message: bytes) -> None:
         namespace = self._namespace
@@ -207,9 +207,9 @@ class KvProxy:
             response.keys[:] = namespace.own(response.keys)
             return response.SerializeToString()
 
-        self._pass_on(call, message, done)
+        self._forward(call, message, done)
 
-    def _pass_on(self, call: Call, message: bytes, done: Callable[[bytes], bytes]) -> None:
+    def _forward(self, call: Call, message: bytes, done: Callable[[bytes], bytes]) -> None:
         def ended(status: Status, response: bytes) -> None:
             if status.code != OK:
                 end(call, status, keeps_error_code=False)
@@ -218,7 +218,7 @@ class KvProxy:
 
         self._members.pass_on(call, message, ended)
 
-    def _pass_on_in_order(self, call: Call, message: bytes, done: Callable[[bytes], bytes]) -> None:
+    def _forward_in_order(self, call: Call, message: bytes, done: Callable[[bytes], bytes]) -> None:
         """Ask one member after the other until one has reached the revision of earlier responses.
 
         Source: client/v3/ordering.

@@ -140,7 +140,7 @@ class Leasing:
     def _ask_member(self, call: Call, message: bytes, done: Done) -> None:
         def answered(status: Status, response: bytes) -> None:
             if status.code == OK:
-                self._note(response)
+                self._update_header(response)
             elif status.text == UserEmptyError.message:
                 # Authentication is on: the proxy must not serve reads itself.
                 self._session.doubt()
@@ -175,7 +175,7 @@ class Leasing:
                 self._release(key, created)
             else:
                 self._lease(key, created, read)
-            self._note(reply)
+            self._update_header(reply)
             done(status, read.SerializeToString())
 
         self._upstream.ask(TXN, metadata_of(call), acquire(key, leasing_key, lease_id), answered)
@@ -220,7 +220,7 @@ class Leasing:
             response = rpc_pb2.TxnResponse.FromString(reply)
             if response.succeeded:
                 self._end_write(write, is_certain=True)
-                self._note(reply)
+                self._update_header(reply)
                 done(status, write.client_response(response))
             else:
                 self._tasks.start(self._revoke_then_write(write, response, done), "revocation of leased keys")
@@ -240,16 +240,16 @@ class Leasing:
                 for key in self._keys.inside(key_range):
                     self._give_up(key)
 
-    async def _revoke_then_write(self, write: Write, found: rpc_pb2.TxnResponse, done: Done) -> None:
+    async def _revoke_then_write(self, write: Write, txn_response: rpc_pb2.TxnResponse, done: Done) -> None:
         """Have other proxies release the keys, then write."""
         others = [
             pair
-            for response in found.responses
+            for response in txn_response.responses
             for pair in response.response_range.kvs
-            if self._created(self._key_of(pair.key)) != pair.create_revision
+            if self._created(self._data_key(pair.key)) != pair.create_revision
         ]
         # The remaining leasing keys of a range are this proxy's.
-        write.seen_revision = 0 if others else found.header.revision
+        write.seen_revision = 0 if others else txn_response.header.revision
         for first in range(0, len(others), REVOKED_MAX):
             status = await self._revoke(write.call, others[first : first + REVOKED_MAX])
             if status.code != OK or write.call.closed:
@@ -286,7 +286,7 @@ class Leasing:
                 released.set()
         elif pair.value != REVOKE:
             return
-        key = self._key_of(pair.key)
+        key = self._data_key(pair.key)
         if key in self._acquired:
             self._acquired[key] = pair.mod_revision
         created = self._created(key)
@@ -334,10 +334,10 @@ class Leasing:
     def _leasing_range(self, key: bytes, end: bytes) -> Range:
         return self._leasing_keys.inside(*self._namespace.outside(key, end))
 
-    def _key_of(self, leasing_key: bytes) -> bytes:
+    def _data_key(self, leasing_key: bytes) -> bytes:
         return self._namespace.prefix + leasing_key[len(self._leasing_keys.prefix) :]
 
-    def _note(self, response: bytes) -> None:
+    def _update_header(self, response: bytes) -> None:
         """Keep the newest header of a member for the proxy's own responses, so that revisions never go back."""
         if response[:1] != _HEADER_TAG:
             return

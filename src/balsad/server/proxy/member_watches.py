@@ -193,10 +193,10 @@ class MemberWatches:
             self._on_progress(response.header)
             return
         else:
-            found = self._watches.get(response.watch_id)
-            if found is None:
+            registered = self._watches.get(response.watch_id)
+            if registered is None:
                 return
-            watch = found
+            watch = registered
         if response.canceled:
             self._watches.pop(watch.id, None)
             watch.is_gone = True

@@ -61,8 +61,8 @@ class Registry:
 
     async def _keep_registered(self) -> None:
         session = await self._client.session(ttl_s=self._ttl_s).open()
-        about = json.dumps({"name": socket.gethostname()}, separators=(",", ":"))
-        value = json.dumps({"Op": 0, "Addr": self._address, "Metadata": about}, separators=(",", ":"))
+        metadata = json.dumps({"name": socket.gethostname()}, separators=(",", ":"))
+        value = json.dumps({"Op": 0, "Addr": self._address, "Metadata": metadata}, separators=(",", ":"))
         key = self._prefix + b"/" + self._address.encode("utf-8", "surrogateescape")
         await self._client.kv.put(key, value, lease=session.lease_id)
         _log.info("registered session with lease", extra={"addr": self._address, "lease-ttl": self._ttl_s})

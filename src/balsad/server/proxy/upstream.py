@@ -31,15 +31,15 @@ Metadata = tuple[tuple[str, str], ...]
 def metadata_of(call: Call) -> Metadata:
     """The headers of a call that are forwarded."""
     given = call.headers.metadata
-    found: Metadata = (("client-api-version", API_VERSION),)
+    metadata: Metadata = (("client-api-version", API_VERSION),)
     token = given.get(b"token")
     if token:
-        found += (("token", token.decode("utf-8", "surrogateescape")),)
+        metadata += (("token", token.decode("utf-8", "surrogateescape")),)
     if given.get(b"hasleader") == b"true":
-        found += (("hasleader", "true"),)
+        metadata += (("hasleader", "true"),)
     if call.deadline is not None:
-        found += (("grpc-timeout", timeout_text(int(call.deadline * 1000))),)
-    return found
+        metadata += (("grpc-timeout", timeout_text(int(call.deadline * 1000))),)
+    return metadata
 
 
 class Exchange:

@@ -138,11 +138,11 @@ class Forwarder:
             except (OSError, BrokenAnswerError) as error:
                 raise _NoResponseError(go_error(error)) from error
             handled(response_reader.status)
-            await self._pass_back(request.method, response_reader, body, reader, responder)
+            await self._relay_response(request.method, response_reader, body, reader, responder)
         finally:
             writer.transport.abort()
 
-    async def _pass_back(
+    async def _relay_response(
         self,
         method: str,
         response_reader: AnswerReader,
@@ -189,8 +189,8 @@ class Forwarder:
         else:
             responder.end()
 
-    def _drop(self, method: str, why: str) -> None:
-        self._metrics.proxy_dropped.of(method, why).inc()
+    def _drop(self, method: str, reason: str) -> None:
+        self._metrics.proxy_dropped.of(method, reason).inc()
 
 
 def _cancel(task: asyncio.Task[None]) -> None:

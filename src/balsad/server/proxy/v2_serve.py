@@ -56,8 +56,8 @@ async def serve_v2(config: ServerConfig, env: Env, tls: ServerTls | None) -> Non
         fields = {"peer-urls": peer_urls, "cluster-file": file.path}
         _log.info("proxy using peer URLS from cluster file", extra=fields)
     dial_timeout_s = config.proxy_dial_timeout_ms / 1000
-    asker = PeerClient(peer_tls, dial_timeout_s=dial_timeout_s)
-    director = Director(config, asker, file, peer_urls)
+    peer_client = PeerClient(peer_tls, dial_timeout_s=dial_timeout_s)
+    director = Director(config, peer_client, file, peer_urls)
     metrics = Metrics()
     forwarder = Forwarder(
         director,
@@ -88,4 +88,4 @@ async def serve_v2(config: ServerConfig, env: Env, tls: ServerTls | None) -> Non
         for listener in server.listeners:
             listener.close()
         await server.drain(0)
-        asker.close()
+        peer_client.close()

@@ -30,13 +30,13 @@ if TYPE_CHECKING:
 def step_follower(raft: Raft, message: Message) -> None:
     kind = message.type
     if kind == MSG_APP:
-        _heard_of(raft, message.from_)
+        _on_leader_contact(raft, message.from_)
         handle_append(raft, message)
     elif kind == MSG_HEARTBEAT:
-        _heard_of(raft, message.from_)
+        _on_leader_contact(raft, message.from_)
         handle_heartbeat(raft, message)
     elif kind == MSG_SNAP:
-        _heard_of(raft, message.from_)
+        _on_leader_contact(raft, message.from_)
         handle_snapshot(raft, message)
     elif kind == MSG_PROP:
         if raft.lead == 0:
@@ -72,7 +72,7 @@ def step_follower(raft: Raft, message: Message) -> None:
             raft.lead = 0
 
 
-def _heard_of(raft: Raft, lead: int) -> None:
+def _on_leader_contact(raft: Raft, lead: int) -> None:
     raft.election_elapsed = 0
     raft.lead = lead
 

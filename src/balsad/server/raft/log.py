@@ -87,8 +87,8 @@ class RaftLog:
 
     def is_up_to_date(self, index: int, term: int) -> bool:
         """Whether a log with this last entry is at least as new as ours. Raft paper 5.4.1."""
-        ours = self.last_term()
-        return term > ours or (term == ours and index >= self.last_index())
+        own_term = self.last_term()
+        return term > own_term or (term == own_term and index >= self.last_index())
 
     def snapshot(self) -> Snapshot:
         """The newest snapshot. Raises: SnapshotTemporarilyUnavailableError."""
@@ -176,11 +176,11 @@ class RaftLog:
         Another log that has `term` at `index` cannot match ours in between.
         """
         while index > 0:
-            ours = self.term(index)
-            if ours < 0:
+            own_term = self.term(index)
+            if own_term < 0:
                 return index, 0
-            if ours <= term:
-                return index, ours
+            if own_term <= term:
+                return index, own_term
             index -= 1
         return 0, 0
 

@@ -103,10 +103,10 @@ class MemoryLog:
             raise RaftPanic(f"entries' hi({high}) is out of bound lastindex({offset + count})")
         if not count:
             raise UnavailableError
-        found = self._entries[low - offset - 1 : high - offset - 1]
+        entries = self._entries[low - offset - 1 : high - offset - 1]
         if size_max >= NO_LIMIT:
-            return found
-        return limit_size(found, size_max)
+            return entries
+        return limit_size(entries, size_max)
 
     def term(self, index: int) -> int:
         place = index - self._offset

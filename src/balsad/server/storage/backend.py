@@ -76,7 +76,7 @@ class Backend:
         self.size = 0
         """The size of the file's allocated pages: etcd's dbSize."""
         self._size_in_use = 0
-        self._note_size()
+        self._update_size()
 
     @staticmethod
     def open(
@@ -116,9 +116,9 @@ class Backend:
     def _renew(self, bucket: bytes) -> None:
         """Give the bucket a new, empty dict of pending changes; the old one is not changed."""
         overlay = self._pending[bucket] = Overlay({})
-        taker = self._takers.get(bucket)
-        if taker is not None:
-            taker(overlay.changes)
+        callback = self._takers.get(bucket)
+        if callback is not None:
+            callback(overlay.changes)
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
         """Set a key. Raises: BucketNotFoundError."""
@@ -328,7 +328,7 @@ class Backend:
         in_flight, self.in_flight = self.in_flight, {}
         self._job = None
         self.commit_count += 1
-        self._note_size()
+        self._update_size()
         if self.on_commit is not None:
             self.on_commit(in_flight)
             return []
@@ -348,7 +348,7 @@ class Backend:
 
     # ---- the file as a whole
 
-    def _note_size(self) -> None:
+    def _update_size(self) -> None:
         database = self.database
         view = database.view
         self.size = view.high_water * view.page_size
@@ -366,7 +366,7 @@ class Backend:
     def find_free_pages(self) -> None:
         """Find the free pages, after `free_pages_later`. Raises: CorruptDatabaseError."""
         self.database.find_free_pages()
-        self._note_size()
+        self._update_size()
 
     @property
     def open_readers(self) -> int:
@@ -407,7 +407,7 @@ class Backend:
         """
         assert self._job is None, "a commit is under way"
         self.database = database
-        self._note_size()
+        self._update_size()
 
     def replace(self, path: str) -> None:
         """Replace this database by the file at `path`.
@@ -449,7 +449,7 @@ class Backend:
         for name in database.view.buckets:
             if name not in self._pending:
                 self._pending[name] = Overlay({})
-        self._note_size()
+        self._update_size()
         return retired
 
     def refuse(self, error: Exception) -> None:

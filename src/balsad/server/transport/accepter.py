@@ -95,7 +95,7 @@ class Accepter:
     def _accept(self) -> None:
         for _ in range(ACCEPTED_PER_ITERATION_MAX):
             if self._is_full():
-                self._take_a_rest(REST_S)
+                self._pause(REST_S)
                 return
             try:
                 client, address = self._socket.accept()
@@ -107,13 +107,13 @@ class Accepter:
                 if error.errno not in _OUT_OF:
                     raise
                 log.warning("cannot accept connections; retrying", extra={"error": error})
-                self._take_a_rest(OUT_OF_DESCRIPTORS_REST_S)
+                self._pause(OUT_OF_DESCRIPTORS_REST_S)
                 return
-            task = self._loop.create_task(self._welcome(client, address), name="client")
+            task = self._loop.create_task(self._set_up_connection(client, address), name="client")
             self.under_way.add(task)
             task.add_done_callback(self.under_way.discard)
 
-    async def _welcome(self, client: socket.socket, address: Any) -> None:
+    async def _set_up_connection(self, client: socket.socket, address: Any) -> None:
         try:
             client.setblocking(False)
             if client.family != socket.AF_UNIX:
@@ -135,7 +135,7 @@ class Accepter:
             client.close()
             raise
 
-    def _take_a_rest(self, seconds: float) -> None:
+    def _pause(self, seconds: float) -> None:
         self._loop.remove_reader(self._socket.fileno())
         self._rest = self._loop.call_later(seconds, self._resume)
 

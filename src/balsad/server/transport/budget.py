@@ -55,7 +55,7 @@ class ClientBudget:
         if held <= allowed:
             return
         connections = [connection for server in self.servers for connection in server.connections]
-        for connection in sorted(connections, key=lambda one: one.held_bytes, reverse=True):
+        for connection in sorted(connections, key=lambda candidate: candidate.held_bytes, reverse=True):
             if self.held_bytes <= allowed or not connection.held_bytes:
                 break
             self.limit_log.exceeded(Limit.CLIENT_BUDGET, self.limit_bytes, connection.peer_address)

@@ -121,7 +121,7 @@ class Dialer:
         name = self._tls.server_name if self._tls is not None else ""
         return {"ssl": context, "server_hostname": name or url.host}
 
-    async def _reach(self, url: Url) -> dict[str, Any]:
+    async def _connection_arguments(self, url: Url) -> dict[str, Any]:
         """The arguments for `create_connection`, with a connected socket. Raises: DialError, OSError."""
         arguments = self._tls_arguments(url)
         connected = await _connect_socket(url.host, url.port_number, self._local, self.timeout_s)
@@ -138,7 +138,7 @@ class Dialer:
                     tls = self._tls_arguments(url)
                     transport, _ = await loop.create_unix_connection(lambda: protocol, url.address, **tls)
                 else:
-                    transport = await _create_transport(protocol, **await self._reach(url))
+                    transport = await _create_transport(protocol, **await self._connection_arguments(url))
         except OSError as error:
             raise dial_error(url, error) from error
         return transport

@@ -152,7 +152,7 @@ class Http1Connection:
         self.paused = False
         if self.state == CLOSED:
             return
-        self._read_on()
+        self._maybe_resume_reading()
         self._count_overhead()
         before = self.queued_bytes
         if self.queued:
@@ -269,7 +269,7 @@ class Http1Connection:
             self._close_after_output()
             return
         self.state = READING_HEAD
-        self._read_on()
+        self._maybe_resume_reading()
         if not self.in_batch:
             if self.buffered and not self.is_waiting:
                 # Not at once: the code that responded is still running, and the next request must not see its partial
@@ -400,11 +400,11 @@ class Http1Connection:
     def _resume(self) -> None:
         self.is_waiting = False
         if self.state != CLOSED:
-            self._read_on()
+            self._maybe_resume_reading()
             self._advance()
             self._count_overhead()
 
-    def _read_on(self) -> None:
+    def _maybe_resume_reading(self) -> None:
         """Resume reading, unless there is another reason to pause."""
         if not self.paused and not self.is_waiting:
             self.sink.resume_reading()

@@ -378,7 +378,7 @@ class Http2Base:
         """Charge the header list of a new stream to the budget."""
         large = self.large_headers
         if len(large) > 2 * len(self.streams):
-            for ended in [one for one in large if one not in self.streams]:
+            for ended in [charged_id for charged_id in large if charged_id not in self.streams]:
                 self.count_overhead(-large.pop(ended))
         large[stream_id] = size
         self.count_overhead(size)
@@ -405,19 +405,19 @@ class Http2Base:
             self.is_waiting = True
             self.stride = 1
             self.sink.pause_reading()
-            self._take_part(1)
+            self._count_busy(1)
             assert self.server.scheduler is not None
             self.server.scheduler.call_soon(self._resume)
 
-    def _take_part(self, one: int) -> None:
+    def _count_busy(self, delta: int) -> None:
         """Add or remove one busy connection; all of them share the time of the event loop."""
         server = self.server
-        server.taking_turns += one
+        server.taking_turns += delta
         server.turn_s = max(TIME_SLICE_S_MIN, TIME_SLICE_S_MAX / (1 + server.taking_turns))
 
     def _resume(self) -> None:
         self.is_waiting = False
-        self._take_part(-1)
+        self._count_busy(-1)
         if self.state != CLOSED and not self.paused:
             self.sink.resume_reading()
             self.data_received(b"")

@@ -109,7 +109,7 @@ def _fill(top: NodeView, node: Node, *, recursive: bool, in_order: bool, now_ns:
             if recursive and child.children is not None:
                 todo.append((child_view, child))
         if in_order:
-            nodes.sort(key=lambda one: byte_order(one.key))
+            nodes.sort(key=lambda item: byte_order(item.key))
         view.nodes = nodes
 
 
@@ -166,7 +166,7 @@ class TtlHeap:
         node.ttl_entry = entry
         self._live += 1
         if len(self._entries) > 2 * self._live + 64:
-            self._entries = [one for one in self._entries if one.node is not None]
+            self._entries = [queued for queued in self._entries if queued.node is not None]
             heapq.heapify(self._entries)
         heapq.heappush(self._entries, entry)
 

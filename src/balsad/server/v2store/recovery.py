@@ -114,7 +114,7 @@ class RecoveryJob:
         match = _ROOT.match(self._text)
         if match is None or match[6] != "{":
             raise self._broken(0)
-        self._root = root = _node_of(match.groups(), None, self._heap)
+        self._root = root = _parse_node(match.groups(), None, self._heap)
         root.children = {}
         self._open = [root]
         self._place = match.end()
@@ -143,7 +143,7 @@ class RecoveryJob:
             if match is None or children is None or (char == ",") != bool(children):
                 raise self._broken(place)
             name, *fields = match.groups()
-            node = _node_of(fields, directory, heap)
+            node = _parse_node(fields, directory, heap)
             children[_unquoted(name)] = node
             place = match.end()
             if fields[5] == "{":
@@ -179,7 +179,7 @@ def _unquoted(text: str) -> str:
     return value
 
 
-def _node_of(fields: Sequence[str], parent: Node | None, heap: TtlHeap) -> Node:
+def _parse_node(fields: Sequence[str], parent: Node | None, heap: TtlHeap) -> Node:
     """A node from the groups of `_NODE`."""
     path, created, modified, expires, value, _ = fields
     node = Node(_unquoted(path), int(created), parent, value=_unquoted(value))

@@ -130,7 +130,7 @@ def fields_of(path: str, code: int, text: str, raw: bytes, response: bytes, revo
         if path == _TXN:
             changes = _add_txn(fields, raw, response)
         else:
-            request = _request_of(path)
+            request = _request_class(path)
             if request is not None:
                 decoded: Any = request.FromString(raw)
                 changes = _add_request(fields, name, decoded, response)
@@ -146,7 +146,7 @@ def fields_of(path: str, code: int, text: str, raw: bytes, response: bytes, revo
     return fields
 
 
-def _request_of(path: str) -> type[Message] | None:
+def _request_class(path: str) -> type[Message] | None:
     service, _, method = path.rpartition("/")
     if service != "/etcdserverpb." + service.rpartition(".")[2]:
         return None
@@ -392,10 +392,10 @@ def _put_lines(head: bytes, run: list[Any]) -> bytes:
     """The lines of a run of puts, in the form in which `FinishedCalls` keeps them."""
     if _PLAIN.fullmatch(b"".join(run[1::4])) is None:
         run[1::4] = [to_json(text_of(key)) for key in run[1::4]]
-        form = head + _PUT_LINE.replace(b'"%b"', b"%b")
+        template = head + _PUT_LINE.replace(b'"%b"', b"%b")
     else:
-        form = head + _PUT_LINE
-    return form * (len(run) // 4) % tuple(run)
+        template = head + _PUT_LINE
+    return template * (len(run) // 4) % tuple(run)
 
 
 def add_revoked(fields: Fields, keys: list[bytes]) -> bool:

@@ -66,10 +66,10 @@ class GatewayV1:
 
     def stream_error(self, code: int, http_status: int, text: str) -> str:
         """The last line of a stream that failed."""
-        words = go_json.quote(HTTPStatus(http_status).phrase)
+        phrase = go_json.quote(HTTPStatus(http_status).phrase)
         return (
             f'{{"error":{{"grpc_code":{code},"http_code":{http_status},'
-            f'"message":{go_json.quote(text)},"http_status":{words}}}}}'
+            f'"message":{go_json.quote(text)},"http_status":{phrase}}}}}'
         )
 
     def refuse_path(self, responder: HttpResponder) -> None:
@@ -119,15 +119,17 @@ def _check_fields(value: dict[str, Any], kind: Any) -> None:
             seen.add(oneof.full_name)
         if field.enum_type is not None:
             value[name] = _known_names(item, field.enum_type)
-        for one in item if isinstance(item, list) else (item,):
-            if field.message_type is not None and isinstance(one, dict):
-                _check_fields(one, field.message_type)
-            elif field.type == field.TYPE_BYTES and isinstance(one, str):
-                match = _BASE64.fullmatch(one)
-                if match is None or (match[1] and len(one) % 4) or len(one) % 4 == 1:
-                    raise ValueError(f"invalid value for bytes field {field.name}: {json.dumps(one)}")
-            elif field.enum_type is not None and (isinstance(one, bool) or (isinstance(one, float) and one % 1)):
-                raise ValueError(f"invalid value for enum field {field.name}: {json.dumps(one)}")
+        for element in item if isinstance(item, list) else (item,):
+            if field.message_type is not None and isinstance(element, dict):
+                _check_fields(element, field.message_type)
+            elif field.type == field.TYPE_BYTES and isinstance(element, str):
+                match = _BASE64.fullmatch(element)
+                if match is None or (match[1] and len(element) % 4) or len(element) % 4 == 1:
+                    raise ValueError(f"invalid value for bytes field {field.name}: {json.dumps(element)}")
+            elif field.enum_type is not None and (
+                isinstance(element, bool) or (isinstance(element, float) and element % 1)
+            ):
+                raise ValueError(f"invalid value for enum field {field.name}: {json.dumps(element)}")
 
 
 class GatewayV2:

@@ -26,10 +26,10 @@ SCOPE: Final = "go.opentelemetry.io/contrib/instrumentation/google.golang.org/gr
 
 def attributes_for(level: Level) -> Callable[[Call, int], Attributes]:
     """The function that gives the attributes of an ended call by its status code."""
-    return {5: _of_3_5, 6: _of_3_6}.get(level.minor, _of_3_7)
+    return {5: _attributes_3_5, 6: _attributes_3_6}.get(level.minor, _attributes_3_7)
 
 
-def _of_3_5(call: Call, code: int) -> Attributes:
+def _attributes_3_5(call: Call, code: int) -> Attributes:
     service, _, method = call.headers.path.lstrip("/").rpartition("/")
     host, colon, port = call.peer_address.rpartition(":")
     has_port = colon and port.isdecimal()  # not on a unix socket
@@ -42,15 +42,15 @@ def _of_3_5(call: Call, code: int) -> Attributes:
     }
 
 
-def _of_3_6(call: Call, code: int) -> Attributes:
-    attributes = _of_3_5(call, code)
+def _attributes_3_6(call: Call, code: int) -> Attributes:
+    attributes = _attributes_3_5(call, code)
     if code and not call.headers_sent:
         attributes.pop("net.sock.peer.addr", None)
         attributes.pop("net.sock.peer.port", None)
     return attributes
 
 
-def _of_3_7(call: Call, code: int) -> Attributes:
+def _attributes_3_7(call: Call, code: int) -> Attributes:
     return {
         "rpc.method": call.headers.path.lstrip("/"),
         "rpc.system.name": "grpc",

@@ -72,18 +72,20 @@ class ClusterApi:
 
     def member_remove(self, call: Call, request: rpc_pb2.MemberRemoveRequest) -> None:
         service = self._service
-        service.access.for_admin(call, lambda: service.member_changes.remove(request.ID, self._answerer(call)))
+        service.access.for_admin(call, lambda: service.member_changes.remove(request.ID, self._response_callback(call)))
 
     def member_update(self, call: Call, request: rpc_pb2.MemberUpdateRequest) -> None:
         service, urls = self._service, _limited(request.peerURLs)
-        service.access.for_admin(call, lambda: service.member_changes.update(request.ID, urls, self._answerer(call)))
+        service.access.for_admin(
+            call, lambda: service.member_changes.update(request.ID, urls, self._response_callback(call))
+        )
 
     def member_promote(self, call: Call, request: rpc_pb2.MemberPromoteRequest) -> None:
         service = self._service
         token = token_of(call.headers) or ""
-        service.access.for_admin(call, lambda: service.promote_member(request.ID, self._answerer(call), token))
+        service.access.for_admin(call, lambda: service.promote_member(request.ID, self._response_callback(call), token))
 
-    def _answerer(self, call: Call) -> Callable[[RequestError | None], None]:
+    def _response_callback(self, call: Call) -> Callable[[RequestError | None], None]:
         return unless_refused(call, lambda: self._respond(call))
 
 

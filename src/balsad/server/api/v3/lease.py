@@ -68,7 +68,7 @@ class LeaseApi:
                 request.ID,
                 request.keys,
                 lambda ttl, granted, keys: self._send_ttl(call, request.ID, ttl, granted, keys),
-                lambda error: self._no_times(call, request.ID, error),
+                lambda error: self._respond_without_ttl(call, request.ID, error),
             )
 
     def _look_up(self, call: Call, request: rpc_pb2.LeaseTimeToLiveRequest, error: RequestError | None) -> None:
@@ -81,7 +81,7 @@ class LeaseApi:
             return
         lease = lessor.lookup(request.ID)
         if lease is None:
-            self._no_times(call, request.ID, LeaseNotFoundError())
+            self._respond_without_ttl(call, request.ID, LeaseNotFoundError())
             return
         remaining = int(lessor.remaining(request.ID, self._parts.env.clock.monotonic()))
         keys = lessor.keys_of(lease) if request.keys else []
@@ -91,7 +91,7 @@ class LeaseApi:
             return
         self._send_ttl(call, request.ID, remaining, lease.ttl_s, sorted(keys))
 
-    def _no_times(self, call: Call, lease_id: int, error: RequestError) -> None:
+    def _respond_without_ttl(self, call: Call, lease_id: int, error: RequestError) -> None:
         if isinstance(error, LeaseNotFoundError):
             response = rpc_pb2.LeaseTimeToLiveResponse(ID=lease_id, TTL=-1)
             call.respond(self._parts.header_now() + response.SerializeToString())
@@ -226,16 +226,16 @@ class _KeepAlive:
         service = self._service
         if service.access.must_wait(self._call):
             self._asking = True
-            service.access.when_known(self._call, self._on_known)
+            service.access.when_known(self._call, self._on_caller_known)
         else:
-            self._on_known()
+            self._on_caller_known()
 
-    def _on_known(self) -> None:
+    def _on_caller_known(self) -> None:
         """Continue after the wait for the caller's login."""
         service = self._service
         self._asking = self._parts.lessor.is_primary and not service.driver.leads_surely
         if self._asking:
-            service.proposals.make_sure_to_lead(self._on_sure)
+            service.proposals.make_sure_to_lead(self._on_leadership_checked)
         else:
             self._renew_all()
 
@@ -245,7 +245,7 @@ class _KeepAlive:
             service = self._service
             service.driver.applier.auth.check_renewal(service.access.check_user(self._call), lease_id)
 
-    def _on_sure(self, error: RequestError | None) -> None:
+    def _on_leadership_checked(self, error: RequestError | None) -> None:
         """Continue after it is certain whether this member leads."""
         self._asking = False
         if error is not None:

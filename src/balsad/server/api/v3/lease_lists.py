@@ -46,9 +46,9 @@ def keys_in_order(head: bytes, keys: list[bytes]) -> Iterator[bytes]:
     parts = [head]
     while not sort.step(AT_ONCE):
         yield b""
-    stretches = iter(sort.stretches)
-    while some := list(islice(stretches, AT_ONCE // 1024)):
-        parts += [bytes_field(_KEY, key) for chunk in some for key in chunk]
+    sorted_chunks = iter(sort.stretches)
+    while chunks := list(islice(sorted_chunks, AT_ONCE // 1024)):
+        parts += [bytes_field(_KEY, key) for chunk in chunks for key in chunk]
         yield b""
     yield b"".join(parts)
 

@@ -144,7 +144,7 @@ def _latencies(family: Family, period: int) -> list[str]:
     if taken:
         fields += [("Mean", f"{sum(taken) / len(taken):.6f}s"), ("Median", f"{taken[len(taken) // 2]:.6f}s")]
         fields += [("Longest", f"{taken[-1]:.6f}s")]
-    rows = "".join([f"<tr><td>{name}: {fact}</td></tr>" for name, fact in fields])
+    rows = "".join([f"<tr><td>{name}: {value}</td></tr>" for name, value in fields])
     return [f"<h4>Latency of {html.escape(family.name)} over {text}</h4>\n<table>{rows}</table>\n"]
 
 

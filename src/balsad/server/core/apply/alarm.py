@@ -51,5 +51,5 @@ def apply(alarms: Alarms, header: bytes, request: rpc_pb2.AlarmRequest) -> bytes
     return b"".join([header, *(bytes_field(2, member.SerializeToString()) for member in changed)])
 
 
-def _log(what: str, member: rpc_pb2.AlarmMember) -> None:
-    log.warning(what, extra={"alarm": rpc_pb2.AlarmType.Name(member.alarm), "from": f"{member.memberID:x}"})
+def _log(message: str, member: rpc_pb2.AlarmMember) -> None:
+    log.warning(message, extra={"alarm": rpc_pb2.AlarmType.Name(member.alarm), "from": f"{member.memberID:x}"})

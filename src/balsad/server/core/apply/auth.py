@@ -168,11 +168,11 @@ class AuthApplier:
 
     def _grant_role(self, request: rpc_pb2.AuthUserGrantRoleRequest) -> None:
         is_new = self.store.grant_role(request.user, request.role)
-        whose = {"user-name": request.user, "user-roles": self.store.user_roles(request.user)}
+        fields = {"user-name": request.user, "user-roles": self.store.user_roles(request.user)}
         if is_new:
-            log.info("granted a role to a user", extra={**whose, "added-role-name": request.role})
+            log.info("granted a role to a user", extra={**fields, "added-role-name": request.role})
         else:
-            log.warning("ignored grant role request to a user", extra={**whose, "duplicate-role-name": request.role})
+            log.warning("ignored grant role request to a user", extra={**fields, "duplicate-role-name": request.role})
 
     def _revoke_role(self, request: rpc_pb2.AuthUserRevokeRoleRequest) -> None:
         self.store.revoke_role(request.name, request.role)

@@ -148,10 +148,10 @@ class ClusterApplier:
         if isinstance(change, MemberPromoted):
             log.info("promote member", extra={**fields, "promoted-member-id": format_id(member.id)})
             return
-        message, about, urls = _CHANGES[type(change)]
-        fields[f"{about}-id"] = format_id(member.id)
-        fields[f"{about}-{urls}"] = list(member.peer_urls)
-        fields[f"{about}-is-learner"] = member.is_learner
+        message, prefix, urls = _CHANGES[type(change)]
+        fields[f"{prefix}-id"] = format_id(member.id)
+        fields[f"{prefix}-{urls}"] = list(member.peer_urls)
+        fields[f"{prefix}-is-learner"] = member.is_learner
         log.info(message, extra=fields)
 
     def apply_v2(self, data: bytes, is_new: bool) -> tuple[int, Result]:
@@ -204,9 +204,9 @@ class ClusterApplier:
         version = parse_cluster_version(text)
         before = self.cluster.version
         self.cluster.set_version(version, apply_v3=is_new)
-        what = "set initial cluster version" if before is None else "updated cluster version"
+        message = "set initial cluster version" if before is None else "updated cluster version"
         log.info(
-            what,
+            message,
             extra={
                 "cluster-id": format_id(self.cluster.cluster_id),
                 "local-member-id": format_id(self.cluster.local_id),

@@ -107,8 +107,8 @@ class Txn:
     def __eq__(self, other: object) -> bool:
         if not isinstance(other, Txn):
             return NotImplemented
-        mine = self.compares, self.success, self.failure
-        return mine == (other.compares, other.success, other.failure)
+        fields = self.compares, self.success, self.failure
+        return fields == (other.compares, other.success, other.failure)
 
     def _add_up(self, operations: list[Operation]) -> None:
         cost = puts = deletes = 0
@@ -175,15 +175,15 @@ _WANTED: Final = ("version", "create_revision", "mod_revision", "value", "lease"
 
 
 def txn_of(message: rpc_pb2.TxnRequest) -> Txn:
-    compares = [_compare_of(compare) for compare in message.compare]
-    success = _operations_of(message.success)
-    failure = _operations_of(message.failure)
+    compares = [_convert_compare(compare) for compare in message.compare]
+    success = _convert_operations(message.success)
+    failure = _convert_operations(message.failure)
     txn = Txn(compares, success, failure)
     txn.lacks_key = not (all(map(itemgetter(2), compares)) and all(map(itemgetter(1), success + failure)))
     return txn
 
 
-def _compare_of(message: rpc_pb2.Compare) -> Compare:
+def _convert_compare(message: rpc_pb2.Compare) -> Compare:
     checkpoint()
     target: int = message.target
     result: int = message.result
@@ -196,17 +196,17 @@ def _compare_of(message: rpc_pb2.Compare) -> Compare:
     return target, result, message.key, getattr(message, _WANTED[target]), b"", message.range_end
 
 
-def _operations_of(messages: Iterable[rpc_pb2.RequestOp]) -> list[Operation]:
-    return [_operation_of(message) for message in messages]
+def _convert_operations(messages: Iterable[rpc_pb2.RequestOp]) -> list[Operation]:
+    return [_convert_operation(message) for message in messages]
 
 
-def _operation_of(message: rpc_pb2.RequestOp) -> Operation:
+def _convert_operation(message: rpc_pb2.RequestOp) -> Operation:
     checkpoint()
     kind = message.WhichOneof("request")
     if kind == "request_put":
         return put_of(message.request_put)
     if kind == "request_range":
-        return _range_of(message.request_range)
+        return _convert_range(message.request_range)
     if kind == "request_delete_range":
         return delete_of(message.request_delete_range)
     if kind == "request_txn":
@@ -225,7 +225,7 @@ def put_of(message: rpc_pb2.PutRequest) -> Operation:
     return PUT, key, key_field, value_field, message.lease, message.prev_kv, len(key) + len(value)
 
 
-def _range_of(message: rpc_pb2.RangeRequest) -> Operation:
+def _convert_range(message: rpc_pb2.RangeRequest) -> Operation:
     key = message.key
     serializable = message.serializable
     # Only its key, and perhaps `serializable`.

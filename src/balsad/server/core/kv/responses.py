@@ -52,7 +52,7 @@ class HeaderBytes:
             return self.last
         high = revision >> 14
         if high != self._high:
-            self._note_high(high)
+            self._set_high(high)
         if high:
             header = self._before + MORE[revision & 16383] + self._after
         else:
@@ -67,7 +67,7 @@ class HeaderBytes:
         self.last_revision = revision
         return header
 
-    def _note_high(self, high: int) -> None:
+    def _set_high(self, high: int) -> None:
         self._high = high
         digits = uvarint(high)
         size = len(self._stem) + 3 + len(digits) + len(self._tail)

@@ -56,7 +56,7 @@ class BusyPoll:
         if now - checked_at < LOST_S and now - self._idle_since < WINDOW_S:
             self._checked_at = now
             return True
-        self._miss()
+        self._record_miss()
         return False
 
     def request(self, now: float) -> None:
@@ -68,7 +68,7 @@ class BusyPoll:
         checked_at = self._checked_at
         if checked_at:
             if now - checked_at >= LOST_S:
-                self._miss()
+                self._record_miss()
                 return
             self._checked_at = 0.0
             if self._price > PRICE_MIN:
@@ -80,7 +80,7 @@ class BusyPoll:
         if self._credit < CREDIT_MAX:
             self._credit += 1
 
-    def _miss(self) -> None:
+    def _record_miss(self) -> None:
         # The time until the next request no longer counts.
         self._idle_since = self._checked_at = 0.0
         self._credit -= self._price

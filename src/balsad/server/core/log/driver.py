@@ -140,7 +140,7 @@ class Driver:
         self._saving: Ready | None = None
         self._in_save = False  # whether `_work` itself continues after the save
         self._after_save: list[Callable[[], None]] = []
-        self.steps = ApplySteps(applier, self.waiting, applied=self._note_applied, flush=flush, failed=self._give_up)
+        self.steps = ApplySteps(applier, self.waiting, applied=self._notify_applied, flush=flush, failed=self._give_up)
         self._stopped = False
 
     # Input: requests, messages, ticks.
@@ -420,7 +420,7 @@ class Driver:
         """Write the part of a Ready that must be durable before the rest is processed."""
         soft = ready.soft_state
         if soft is not None:
-            self._note_leader(soft.lead, (ready.hard_state or self.hard_state).term)
+            self._update_leader(soft.lead, (ready.hard_state or self.hard_state).term)
         if ready.messages and self.is_leader and not ready.only_commits:
             self._send(ready.messages)
         hard = ready.hard_state
@@ -533,9 +533,9 @@ class Driver:
         self.node.advance(ready)
         self.budget.is_exact = False
         if committed or snapshot is not None:
-            self._note_applied()
+            self._notify_applied()
 
-    def _note_applied(self) -> None:
+    def _notify_applied(self) -> None:
         self.read_index.on_applied(self.applier.applied_index)
         self._listener.on_applied()
 
@@ -551,7 +551,7 @@ class Driver:
         if outgoing:
             self.links.send(outgoing)
 
-    def _note_leader(self, leader: int, term: int) -> None:
+    def _update_leader(self, leader: int, term: int) -> None:
         if leader != self.leader:
             raft_log.info(leader_sentence(self.member_id, self.leader, leader, term))
             if leader:

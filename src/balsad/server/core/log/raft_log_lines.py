@@ -63,10 +63,10 @@ def log_event(log: logging.Logger, event: Event) -> None:
 
 def sentences(message: str, facts: Mapping[str, Any]) -> list[str]:
     """The log lines of an event. An event without a sentence here is logged by its name and fields."""
-    shown = {name: f"{fact:x}" if name in _IDS else fact for name, fact in facts.items()}
+    shown = {name: f"{value:x}" if name in _IDS else value for name, value in facts.items()}
     if message == "received vote":
-        what = "" if shown["granted"] else " rejection"
-        lines = [f"{shown['node']} received {shown['kind']}{what} from {shown['from']} at term {shown['term']}"]
+        suffix = "" if shown["granted"] else " rejection"
+        lines = [f"{shown['node']} received {shown['kind']}{suffix} from {shown['from']} at term {shown['term']}"]
         if facts["from"] != facts["node"]:
             lines.append(
                 f"{shown['node']} has received {shown['votes']} {shown['kind']} votes and "
@@ -81,7 +81,7 @@ def sentences(message: str, facts: Mapping[str, Any]) -> list[str]:
             return [sentence.format_map(shown)]
         except KeyError:
             pass
-    others = ", ".join([f"{name}: {fact}" for name, fact in shown.items() if name not in ("node", "term")])
+    others = ", ".join([f"{name}: {value}" for name, value in shown.items() if name not in ("node", "term")])
     return [f"{shown.get('node', '')} {message} at term {shown.get('term', '')}" + (f" [{others}]" if others else "")]
 
 

@@ -151,18 +151,18 @@ class ReadIndex:
         _finish(late, RequestTimedOutError())
 
     def _readers(self) -> list[_Reader]:
-        everyone = self._gathering + (self._round.readers if self._round else [])
+        all_readers = self._gathering + (self._round.readers if self._round else [])
         for _, readers in self._confirmed:
-            everyone += readers
-        return everyone
+            all_readers += readers
+        return all_readers
 
     def waiting_bytes(self) -> int:
         return sum([reader[2] for reader in self._readers()])
 
     def stop(self) -> None:
-        everyone = self._readers()
+        all_readers = self._readers()
         self._gathering, self._round, self._confirmed = [], None, []
-        _finish(everyone, StoppedError())
+        _finish(all_readers, StoppedError())
 
 
 def _without_overdue(readers: list[_Reader], now: float, late: list[_Reader]) -> list[_Reader]:

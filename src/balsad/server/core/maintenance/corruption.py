@@ -80,17 +80,17 @@ class CorruptionChecks:
         }
         mismatches = 0
         # The log is not replayed yet, so the v2 tree may lack the members. (In that case etcd contacts no member.)
-        for peer, theirs in await self._ask_all(own.current_revision, self._cluster.stored_members()):
+        for peer, response in await self._ask_all(own.current_revision, self._cluster.stored_members()):
             peer_fields = {**fields, "remote-peer-id": format_id(peer.id)}
-            if isinstance(theirs, FutureRevError):
+            if isinstance(response, FutureRevError):
                 log.warning("cannot fetch hash from slow remote peer", extra=peer_fields)
-            elif isinstance(theirs, CompactedError):
+            elif isinstance(response, CompactedError):
                 log.warning("cannot fetch hash from remote peer; local member is behind", extra=peer_fields)
-            elif isinstance(theirs, ClusterIDMismatchError):
+            elif isinstance(response, ClusterIDMismatchError):
                 log.warning("cluster ID mismatch", extra=peer_fields)
-            elif isinstance(theirs, Exception) or theirs.hash == own.hash:
+            elif isinstance(response, Exception) or response.hash == own.hash:
                 continue
-            elif theirs.compact_revision == own.compact_revision:
+            elif response.compact_revision == own.compact_revision:
                 log.warning("found different hash values from remote peer", extra=peer_fields)
                 mismatches += 1
             else:
@@ -121,9 +121,9 @@ class CorruptionChecks:
     async def _compare_all(self) -> None:
         before = await hash_in_slices(self._store)
         responses = [
-            (peer, theirs)
-            for peer, theirs in await self._ask_all(before.current_revision)
-            if not isinstance(theirs, Exception)
+            (peer, response)
+            for peer, response in await self._ask_all(before.current_revision)
+            if not isinstance(response, Exception)
         ]
         # Peers may have applied what is not applied here yet.
         error = await await_callback(self._proposals.linearize)
@@ -154,9 +154,9 @@ class CorruptionChecks:
             if not responses:
                 break
             same = [
-                (peer.id, theirs.hash)
-                for peer, theirs in responses
-                if not isinstance(theirs, Exception) and theirs.compact_revision == own.compact_revision
+                (peer.id, response.hash)
+                for peer, response in responses
+                if not isinstance(response, Exception) and response.compact_revision == own.compact_revision
             ]
             suspects = minority([(self._cluster.local_id, own.hash), *same], len(responses) + 1)
             if suspects == [0] and len(same) < len(responses) and own.revision != self._doubted_revision:
@@ -235,16 +235,16 @@ def _suspect(own_id: int, before: HashResult, after: HashResult, responses: list
     if same_place and before.hash != after.hash:
         log.warning("found hash mismatch", extra={"hash-1": before.hash, "hash-2": after.hash})
         return own_id
-    for peer, theirs in responses:
+    for peer, response in responses:
         fields = {"follower-peer-id": format_id(peer.id), "leader-revision": after.current_revision}
-        if theirs.current_revision > after.current_revision:
+        if response.current_revision > after.current_revision:
             message = "revision from follower must be less than or equal to leader's"
-        elif theirs.compact_revision > after.compact_revision:
+        elif response.compact_revision > after.compact_revision:
             message = "compact revision from follower must be less than or equal to leader's"
-        elif theirs.compact_revision == before.compact_revision and theirs.hash != before.hash:
+        elif response.compact_revision == before.compact_revision and response.hash != before.hash:
             message = "same compact revision then hashes must match"
         else:
             continue
-        log.warning(message, extra={**fields, "leader-hash": before.hash, "follower-hash": theirs.hash})
+        log.warning(message, extra={**fields, "leader-hash": before.hash, "follower-hash": response.hash})
         return peer.id
     return None

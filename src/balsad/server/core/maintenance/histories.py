@@ -77,7 +77,7 @@ class HistoryCheck:
         is_clear = is_same = True
         for peer in peers:
             try:
-                theirs = await self._ask(peer, own.revision)
+                peer_hash = await self._ask(peer, own.revision)
             except FutureRevError:
                 # A follower may be behind. A leader soon has applied all that this member has.
                 is_clear = False
@@ -91,7 +91,7 @@ class HistoryCheck:
                 )
                 is_clear = False
                 continue
-            if theirs.compact_revision == own.compact_revision and theirs.hash != own.hash:
+            if peer_hash.compact_revision == own.compact_revision and peer_hash.hash != own.hash:
                 self._report(peer, own.revision)
                 is_same = False
         if is_clear and is_same:

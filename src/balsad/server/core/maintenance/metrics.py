@@ -70,7 +70,7 @@ def observe_snapshots(metrics: Metrics) -> Callable[[str, float], None]:
         DB_SAVE: metrics.snap_db_save_s,
         MARSHALLING: metrics.snap_save_marshalling_s,
     }
-    return lambda what, seconds: times[what].observe(seconds)
+    return lambda stage, seconds: times[stage].observe(seconds)
 
 
 def observe_calls(metrics: Metrics, method: Method) -> Callable[[float, bool], None]:
@@ -81,7 +81,7 @@ def observe_calls(metrics: Metrics, method: Method) -> Callable[[float, bool], N
     handling_s = metrics.grpc_handling_s
     assert handling_s is not None
     labels = grpc_type(method.service, method.name), method.service, method.name
-    operation = _operation_of(method.service.rpartition(".")[2], method.name)
+    operation = _operation_name(method.service.rpartition(".")[2], method.name)
 
     def observe(seconds: float, failed: bool) -> None:
         handling_s.of(*labels).observe(seconds)
@@ -94,7 +94,7 @@ def observe_calls(metrics: Metrics, method: Method) -> Callable[[float, bool], N
     return observe
 
 
-def _operation_of(service: str, name: str) -> str:
+def _operation_name(service: str, name: str) -> str:
     """etcd's name for an operation on the store or the log; empty for other requests."""
     if service == "KV":
         return {"Compact": "Compaction", "RangeStream": ""}.get(name, name)

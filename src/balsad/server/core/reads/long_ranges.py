@@ -142,12 +142,12 @@ class LongRanges:
             return 1
         store = self._store
         revision = request.revision
-        few = 0 if request.count_only else fetched(request)
+        fetch_limit = 0 if request.count_only else fetched(request)
         size = store.size_of(request.key, end, revision)
-        if not request.count_only and not few:
+        if not request.count_only and not fetch_limit:
             return size
         is_old = store.compact_revision <= revision < store.head and revision > 0
-        return size if is_old and not store.knows_what_changed_since(revision) else min(size, few)
+        return size if is_old and not store.knows_what_changed_since(revision) else min(size, fetch_limit)
 
     def begin(self, call: Call, raw: bytes, request: rpc_pb2.RangeRequest) -> None:
         """Respond to `call` later. Raises: CompactedError, FutureRevError."""
@@ -262,9 +262,9 @@ class LongRanges:
             kept: list[bytes] = []
             kept_metas: list[KeyMeta] = []
             for start in range(0, len(kvs), at_once):
-                some = pass_filters(request, kvs[start : start + at_once], metas[start : start + at_once])
-                kept += some[0]
-                kept_metas += some[1]
+                filtered = pass_filters(request, kvs[start : start + at_once], metas[start : start + at_once])
+                kept += filtered[0]
+                kept_metas += filtered[1]
                 yield b""
             kvs, metas = kept, kept_metas
         header = header or self._header.at(job.current)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from balsad.server.transport import Call
 
 
-def _ranges_of(operations: list[Operation]) -> list[rpc_pb2.RangeRequest]:
+def _range_requests(operations: list[Operation]) -> list[rpc_pb2.RangeRequest]:
     return [operation[6] for operation in operations if operation[0] == RANGE]
 
 
@@ -57,7 +57,7 @@ class LongTxns:
         operations = max(len(txn.success), len(txn.failure))
         if operations * (self._store.key_count + len(self._store.index.dead)) < self._long.long_from():
             return False
-        return self._is_long(_ranges_of(txn.success)) or self._is_long(_ranges_of(txn.failure))
+        return self._is_long(_range_requests(txn.success)) or self._is_long(_range_requests(txn.failure))
 
     def _is_long(self, ranges: list[rpc_pb2.RangeRequest]) -> bool:
         return sum(map(self._long.keys_of, ranges)) >= self._long.long_from()

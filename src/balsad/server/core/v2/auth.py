@@ -101,7 +101,7 @@ class V2Auth:
 
         while True:
             try:
-                wish = flow.throw(response) if isinstance(response, Exception) else flow.send(response)
+                step = flow.throw(response) if isinstance(response, Exception) else flow.send(response)
             except StopIteration as end:
                 done(end.value)
                 return
@@ -109,22 +109,22 @@ class V2Auth:
                 failed(refusal)
                 return
             try:
-                if isinstance(wish, Request):
-                    self._requests.submit(wish, proceed)
+                if isinstance(step, Request):
+                    self._requests.submit(step, proceed)
                 else:
-                    self._compute(wish, proceed)
+                    self._compute(step, proceed)
             except RequestError as error:
                 response = error
                 continue
             return
 
-    def _compute(self, wish: Hash | Check, done: Callable[[object], None]) -> None:
+    def _compute(self, step: Hash | Check, done: Callable[[object], None]) -> None:
         """Raises TooManyRequestsError."""
-        if isinstance(wish, Check):
-            password, hashed = wish.password, wish.hashed
+        if isinstance(step, Check):
+            password, hashed = step.password, step.hashed
             self._passwords.in_thread(lambda: matches(password, hashed), done)
             return
-        secret = wish.password.encode("utf-8", "surrogateescape")
+        secret = step.password.encode("utf-8", "surrogateescape")
         salt = new_salt(self._random.token_bytes(SALT_BYTES), _BCRYPT_COST)
         self._passwords.in_thread(lambda: hash_password(secret, salt).decode(), done)
 
@@ -296,7 +296,7 @@ class V2Auth:
         """Whether the request may read members and statistics. Every request may while v3's authentication is off."""
         if not self._v3_auth.enabled or (yield from self._is_v3_root(request)):
             return True
-        return self.is_enabled() and (yield from self._user_of(request)) is not None
+        return self.is_enabled() and (yield from self._find_user(request)) is not None
 
     def allow_root(self, request: HttpRequest) -> Flow[bool]:
         """Whether the request's user has the role root."""
@@ -305,7 +305,7 @@ class V2Auth:
             return True
         if not self.is_enabled():
             return not asks_v3
-        user = yield from self._user_of(request)
+        user = yield from self._find_user(request)
         if user is None:
             return False
         if ROOT in (user.roles or ()):
@@ -326,11 +326,11 @@ class V2Auth:
         write = request.method not in ("GET", "HEAD")
         user: User | None
         if request.headers.get("authorization"):
-            user = yield from self._user_of_password(request)
+            user = yield from self._user_by_password(request)
             if user is None:
                 return False
         else:
-            user = self._user_of_certificate(request) if self._client_cert_auth else None
+            user = self._user_by_certificate(request) if self._client_cert_auth else None
             if user is None:
                 return not asks_v3 and self._allows_guest(key, write=write)
         for name in user.roles or ():
@@ -371,12 +371,12 @@ class V2Auth:
             return False
         return bool((yield Check(given[1], hashed)))
 
-    def _user_of(self, request: HttpRequest) -> Flow[User | None]:
+    def _find_user(self, request: HttpRequest) -> Flow[User | None]:
         if not request.headers.get("authorization") and self._client_cert_auth:
-            return self._user_of_certificate(request)
-        return (yield from self._user_of_password(request))
+            return self._user_by_certificate(request)
+        return (yield from self._user_by_password(request))
 
-    def _user_of_certificate(self, request: HttpRequest) -> User | None:
+    def _user_by_certificate(self, request: HttpRequest) -> User | None:
         if not request.secure or not request.peer_name:
             return None
         try:
@@ -384,7 +384,7 @@ class V2Auth:
         except (AuthRefusalError, V2Error):
             return None
 
-    def _user_of_password(self, request: HttpRequest) -> Flow[User | None]:
+    def _user_by_password(self, request: HttpRequest) -> Flow[User | None]:
         given = basic_auth(request.headers.get("authorization", ""))
         if given is None:
             log.warning("malformed basic auth encoding")
@@ -427,13 +427,13 @@ def _missing(text: str) -> contextlib.AbstractContextManager[None]:
     return _reported_as(errors.KEY_NOT_FOUND, AuthRefusalError(404, f"auth: {text}"))
 
 
-def _refuse_path(name: str, what: str) -> None:
+def _refuse_path(name: str, kind: str) -> None:
     """Refuse a name with a slash, which would lead to another place in the tree.
 
     In etcd, a user who may write a key can write a user record into it, and log in as `../../1/KEY`.
     """
     if "/" in name:
-        raise AuthRefusalError(404, f"auth: {what} {name} does not exist.")
+        raise AuthRefusalError(404, f"auth: {kind} {name} does not exist.")
 
 
 def _refuse_root(name: str) -> None:

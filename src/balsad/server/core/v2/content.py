@@ -70,10 +70,10 @@ def check_request(config: ServerConfig, request: Request) -> None:
         raise _refusal(_IN_LOG)
 
 
-def _refusal(what: str) -> StartError:
+def _refusal(message: str) -> StartError:
     remedy = (
         "start with --etcd-level=3.5 and delete all v2 keys and users, or discard them with "
         "--v2-deprecation=write-only-skip-check"
     )
-    log.error("illegal v2store content", extra={"error": what, "remedy": remedy})
-    return StartError(what)
+    log.error("illegal v2store content", extra={"error": message, "remedy": remedy})
+    return StartError(message)

@@ -87,7 +87,7 @@ class _Checker:
     def leaf(
         self, page_id: int, page: bytes, low: bytes | None, high: bytes | None, *, is_root: bool, strict: bool
     ) -> bytes | None:
-        keys = _sound_keys(page)
+        keys = _valid_leaf_keys(page)
         for at in range(0 if keys else page[10] | page[11] << 8):
             element = HEADER_SIZE + ELEMENT_SIZE * at
             if element + ELEMENT_SIZE > len(page):
@@ -151,7 +151,7 @@ class _Checker:
                     self.problems.append(f"page {page_id}: unreachable unfreed")
 
 
-def _sound_keys(page: bytes) -> list[bytes]:
+def _valid_leaf_keys(page: bytes) -> list[bytes]:
     """The keys of a leaf without errors or buckets; empty for any other, which needs the detailed check."""
     count = page[10] | page[11] << 8
     size = len(page)

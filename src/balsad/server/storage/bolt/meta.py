@@ -109,7 +109,7 @@ def read_metas(disk: Disk, fd: int, path: str) -> Meta:
         raise CorruptDatabaseError(
             path, 0, 0, "a valid meta page in page 0 or 1", f"{first} in page 0, {second} in page 1"
         )
-    meta = max(metas, key=lambda found: found.txid)
+    meta = max(metas, key=lambda valid: valid.txid)
     page_id = 0 if meta is first else 1
     page_size = meta.page_size
     broken = partial(CorruptDatabaseError, path, page_id, page_size)

@@ -30,7 +30,7 @@ _LARGE_LEAF_PAGES_MAX: Final = 16
 _headers: Final[dict[int, struct.Struct]] = {}
 
 
-def _header_of(page_size: int) -> struct.Struct:
+def _header_struct(page_size: int) -> struct.Struct:
     """A struct that unpacks a page's id, flags, count and overflow, and skips the rest of the page."""
     header = _headers.get(page_size)
     if header is None:
@@ -162,7 +162,7 @@ def _leading_leaves(data: bytes, page_id: int, count: int, page_size: int) -> in
     """The number of consecutive pages from `page_id` on that are leaves without overflow."""
     if len(data) != count * page_size or not data:
         return 0
-    headers = list(_header_of(page_size).iter_unpack(data))
+    headers = list(_header_struct(page_size).iter_unpack(data))
     ids, flags, counts, overflows = zip(*headers, strict=True)
     if (
         ids == tuple(range(page_id, page_id + count))

@@ -226,7 +226,7 @@ class WriteTx:
             left.shrunk = False
             if small:
                 self._merge(left, small)
-                left.shrunk = len(left.pages) == 1 and self._used(left.pages[0]) < self._merge_below
+                left.shrunk = len(left.pages) == 1 and self._used_bytes(left.pages[0]) < self._merge_below
             return left
         if left.level > right.level:
             left.keys.pop()
@@ -329,7 +329,7 @@ class WriteTx:
     def _threshold(self) -> int:
         return int(self.page_size * self._fill)
 
-    def _used(self, page_id: int) -> int:
+    def _used_bytes(self, page_id: int) -> int:
         branch = self.branches.get(page_id)
         return branch_size(branch.keys) if branch is not None else used_size(self._page(page_id))
 
@@ -341,7 +341,7 @@ class WriteTx:
         if at >= len(run.pages):
             return
         left, right = run.pages[at - 1], run.pages[at]
-        if self._used(left) + self._used(right) - HEADER_SIZE > self.page_size:
+        if self._used_bytes(left) + self._used_bytes(right) - HEADER_SIZE > self.page_size:
             return
         if run.level == 0:
             keys, values = decode_leaf(self._page(left))
@@ -355,7 +355,7 @@ class WriteTx:
         run.keys[at - 1 : at + 1] = merged.keys
         run.pages[at - 1 : at + 1] = merged.pages
 
-    def _root_of(self, run: Run) -> int:
+    def _make_root(self, run: Run) -> int:
         """Make the root page for a run; an empty leaf if the run is empty."""
         while len(run.pages) > 1:
             run = self._put_branches(run.keys, run.pages, run.level + 1)
@@ -405,10 +405,10 @@ class WriteTx:
         self._fill = fill
         if bucket.root == 0:
             inline_keys, inline_values = decode_leaf(bucket.inline)
-            root = self._root_of(self._put_leaves(inline_keys, inline_values))
+            root = self._make_root(self._put_leaves(inline_keys, inline_values))
         else:
             root = bucket.root
-        root = self._root_of(self._apply(root, self._level(root), keys, values, start, end))
+        root = self._make_root(self._apply(root, self._level(root), keys, values, start, end))
         self.buckets[name] = BucketRoot(root, bucket.sequence, b"")
 
     def settle(self, name: bytes) -> None:
@@ -431,7 +431,7 @@ class WriteTx:
             bucket = self.buckets[name]
             values.append(BUCKET_HEADER.pack(bucket.root, bucket.sequence) + bucket.inline)
         self._leaf_flags = BUCKET_FLAG
-        root = self._root_of(self._put_leaves(names, values))
+        root = self._make_root(self._put_leaves(names, values))
         freelist = self.meta.freelist
         if freelist != NO_FREELIST:
             overflow = self._freelist_pages(freelist)

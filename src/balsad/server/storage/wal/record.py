@@ -139,12 +139,12 @@ def encode_batch(entries: list[Entry], hard_state: HardState | None, crc: int) -
             frames.append(frame_record(ENTRY, crc, data))
             continue
         # The usual record: its checksum takes five bytes.
-        around = _AROUND_ENTRIES.get(len(data))
-        if around is None:
-            around = _around_entry(5, len(data))
+        framing = _AROUND_ENTRIES.get(len(data))
+        if framing is None:
+            framing = _around_entry(5, len(data))
             if len(_AROUND_ENTRIES) < _SIZES_MAX:
-                _AROUND_ENTRIES[len(data)] = around
-        front, middle, padding = around
+                _AROUND_ENTRIES[len(data)] = framing
+        front, middle, padding = framing
         parts = (
             front,
             _SEVEN_BITS[crc & 127],

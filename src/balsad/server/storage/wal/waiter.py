@@ -63,21 +63,21 @@ class HelperProcess:
             # The executable embeds Python, like uWSGI or a PyInstaller bundle. Running it would start that program
             # again.
             raise FileNotFoundError(errno.ENOENT, "no Python interpreter", sys.executable)
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        parent_end, child_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         program = Path(__file__).with_name("sync_helper.py")
         try:
             self._process = subprocess.Popen(
-                [sys.executable, "-I", "-S", str(program), str(theirs.fileno())],
+                [sys.executable, "-I", "-S", str(program), str(child_end.fileno())],
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
+                pass_fds=[child_end.fileno()],
             )
         except OSError:
-            ours.close()
+            parent_end.close()
             raise
         finally:
-            theirs.close()
-        self._socket = ours
+            child_end.close()
+        self._socket = parent_end
 
     @property
     def pid(self) -> int:

@@ -229,8 +229,8 @@ class Wal:
 
     def _ready(self) -> None:
         """Choose how to wait for the disk, and prepare the next segment."""
-        how = self._options.sync
-        if how == AUTO:
+        mode = self._options.sync
+        if mode == AUTO:
             cpu_wait_s = self._options.cpu_wait_s
             try:
                 seconds = measure_sync(self._disk, self._fd, self._offset, lambda: self._clock() - cpu_wait_s(0))
@@ -238,8 +238,8 @@ class Wal:
                 raise os_error(self._segments[-1].path, "fdatasync", error, offset=self._offset) from error
             self._syncer.choice = SyncChoice(by_helper=seconds > INLINE_SECONDS_MAX)
             if seconds > INLINE_SECONDS_MAX:
-                how = HELPER
-        if how == HELPER and not self._syncer.start_now(self._fd, self.path) and self._options.sync == HELPER:
+                mode = HELPER
+        if mode == HELPER and not self._syncer.start_now(self._fd, self.path) and self._options.sync == HELPER:
             raise StorageError(self.path, "cannot start the WAL sync helper process")
         self._prepare_next()
 
@@ -312,7 +312,7 @@ class Wal:
         assert self._fd >= 0 and not self._closed, "the log was not read, or is closed"
         if snapshot.index and snapshot.conf_state is None:
             raise ValueError(f"saved (not-initial) snapshot is missing ConfState: {snapshot!r}")
-        self._settle_cut()
+        self._wait_for_cut()
         record, crc = encode_record(SNAPSHOT, encode_wal_snapshot(snapshot), self._crc)
         self._write(record)
         self._crc = crc
@@ -327,7 +327,7 @@ class Wal:
         """Wait until all records are on disk. Raises StorageError."""
         if self._error is not None:
             raise self._error
-        self._settle_cut()
+        self._wait_for_cut()
         self._sync()
 
     def _write(self, data: bytes, with_zeros: bool = False) -> None:
@@ -372,9 +372,9 @@ class Wal:
             failure = os_error(self._segments[-1].path, "fdatasync", error)
             self._fail(failure)
             raise failure from error
-        self._note_sync(self._clock() - began)
+        self._record_sync(self._clock() - began)
 
-    def _note_sync(self, seconds: float) -> None:
+    def _record_sync(self, seconds: float) -> None:
         self._syncer.note(seconds)
         if self._on_sync is not None:
             self._on_sync(seconds)
@@ -419,7 +419,7 @@ class Wal:
             return
         self._done = None
         if seconds:
-            self._note_sync(seconds)
+            self._record_sync(seconds)
         covered, self._covered = self._covered, []
         done()
         for callback in covered:
@@ -441,7 +441,7 @@ class Wal:
         for callback in uncovered:
             callback()
 
-    def _settle_cut(self) -> None:
+    def _wait_for_cut(self) -> None:
         """Wait for a change of segment in progress; its `done` is still called from the event loop."""
         if self._cutting is None:
             return
@@ -453,7 +453,7 @@ class Wal:
         except StorageError as error:
             self._fail(error)
             raise
-        self._note_sync(seconds)
+        self._record_sync(seconds)
         waiter.nudge()
 
     # Segments
@@ -578,7 +578,7 @@ class Wal:
             return
         try:
             if self._error is None and self._fd >= 0:
-                self._settle_cut()
+                self._wait_for_cut()
                 self._sync()
         finally:
             self._done = None

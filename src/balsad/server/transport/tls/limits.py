@@ -38,7 +38,7 @@ def limits_of(tls: ServerTls) -> Iterator[str]:
         yield "the certificate's key usage lacks digitalSignature: clients need TLS 1.3, older ones are refused"
     if not tls.trusted_ca_file:
         return
-    if any(0 < authority.rsa_bits < RSA_BITS_MIN for authority in readable(certificates_of(tls.trusted_ca_file))):
+    if any(0 < ca.rsa_bits < RSA_BITS_MIN for ca in readable(certificates_of(tls.trusted_ca_file))):
         yield f"certificates of CAs with RSA keys below {RSA_BITS_MIN} bits are refused"
     if not HAS_MESSAGES:
         yield (

@@ -58,7 +58,7 @@ def client_tls(config: ServerConfig, env: Env) -> ServerTls | None:
         allowed = allowed_names(tls)
     except StartError as error:
         raise StartError(str(error), "listener failed") from None
-    made = ServerTls(
+    server_tls = ServerTls(
         cert_file=cert_file,
         key_file=key_file,
         trusted_ca_file=tls.trusted_ca_file,
@@ -69,14 +69,14 @@ def client_tls(config: ServerConfig, env: Env) -> ServerTls | None:
         cipher_suites=config.cipher_suites,
         allowed=allowed,
     )
-    unusable = why_unusable(made)
+    unusable = why_unusable(server_tls)
     if unusable and secure:
         raise StartError(unusable, "listener failed")
     if unusable:
         log.warning("the certificates cannot be used, so clients have no TLS", extra={"error": unusable})
         return None
-    warn_of_limits(made)
-    return made
+    warn_of_limits(server_tls)
+    return server_tls
 
 
 def _warn_of_plain(url: Url, tls: TlsConfig) -> None:

@@ -32,7 +32,7 @@ class CpuSampler:
 
     def start(self) -> None:
         """Begin to record. Raises ValueError outside the main thread."""
-        signal.signal(signal.SIGPROF, self._note)
+        signal.signal(signal.SIGPROF, self._record_sample)
         self.is_running = True
         self._counts = {}
         self._began_ns = time.time_ns()
@@ -58,7 +58,7 @@ class CpuSampler:
             duration_ns=time.time_ns() - self._began_ns,
         )
 
-    def _note(self, _number: int, frame: FrameType | None) -> None:
+    def _record_sample(self, _number: int, frame: FrameType | None) -> None:
         frames: list[tuple[CodeType, int | None, object]] = []
         while frame is not None and len(frames) < DEPTH_MAX:
             frames.append((frame.f_code, frame.f_lineno, frame.f_globals.get("__name__")))

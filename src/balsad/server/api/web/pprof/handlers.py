@@ -78,7 +78,9 @@ def _index(request: HttpRequest, responder: HttpResponder) -> None:
         f"<tr><td>{counts.get(profile, 0)}</td><td><a href='{profile}?debug=1'>{profile}</a></td></tr>\n"
         for profile in _ABOUT
     )
-    about = "".join(f"<li><div class=profile-name>{profile}:</div> {text}</li>\n" for profile, text in _ABOUT.items())
+    descriptions = "".join(
+        f"<li><div class=profile-name>{profile}:</div> {text}</li>\n" for profile, text in _ABOUT.items()
+    )
     body = f"""<html>
 <head>
 <title>/debug/pprof/</title>
@@ -98,7 +100,7 @@ def _index(request: HttpRequest, responder: HttpResponder) -> None:
 <a href="goroutine?debug=2">full stack dump</a>
 <br/>
 <ul>
-{about}</ul>
+{descriptions}</ul>
 </body>
 </html>
 """
