@@ -63,11 +63,11 @@ def test_an_election_without_a_quorum_is_answered_after_one_attempt(refusal: Req
         server = RpcServer(scheduler=asyncio.get_running_loop())
         server.unary("/etcdserverpb.KV/Range", read)
         register_concurrency(server)
-        loopback, ear = Loopback(server), Ear()
-        loopback.open("/v3electionpb.Election/Leader", (), ear).send(b"", last=True)
+        loopback, listener = Loopback(server), Ear()
+        loopback.open("/v3electionpb.Election/Leader", (), listener).send(b"", last=True)
         loopback.flush()
-        await settled(lambda: ear.heard)
-        assert (ear.heard, len(attempts)) == ([told], 1)
+        await settled(lambda: listener.heard)
+        assert (listener.heard, len(attempts)) == ([told], 1)
         loopback.close()
 
     in_loop(scenario())
@@ -126,13 +126,13 @@ def test_many_calls_are_spread_over_connections_that_bound_one_another() -> None
         server = RpcServer(scheduler=asyncio.get_running_loop())
         server.stream("/toy.Toy/Talk", Parrot)
         loopback = Loopback(server)
-        ears = [Ear() for _ in range(600)]
-        streams = [loopback.open("/toy.Toy/Talk", (), ear) for ear in ears]
+        listeners = [Ear() for _ in range(600)]
+        streams = [loopback.open("/toy.Toy/Talk", (), listener) for listener in listeners]
         for stream in streams:
             stream.send(b"hello")
         loopback.flush()
-        await settled(lambda: all(ear.heard for ear in ears))
-        assert [ear.heard for ear in ears] == [[b"hello"]] * 600
+        await settled(lambda: all(listener.heard for listener in listeners))
+        assert [listener.heard for listener in listeners] == [[b"hello"]] * 600
         assert len(server.connections) == 3
 
         next(iter(server.connections)).abort()
@@ -142,8 +142,8 @@ def test_many_calls_are_spread_over_connections_that_bound_one_another() -> None
         late = Ear()
         loopback.open("/toy.Toy/Talk", (), late).send(b"late")
         loopback.flush()
-        await settled(lambda: all(len(ear.heard) == 2 for ear in ears[-300:]) and late.heard)
-        assert [ear.heard[1] for ear in ears[-300:]] == [b"again"] * 300
+        await settled(lambda: all(len(listener.heard) == 2 for listener in listeners[-300:]) and late.heard)
+        assert [listener.heard[1] for listener in listeners[-300:]] == [b"again"] * 300
         assert late.heard == [b"late"]
         assert len(server.connections) == 2  # in the room that the third one has
         loopback.close()

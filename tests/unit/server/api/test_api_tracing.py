@@ -31,8 +31,8 @@ def taking(monkeypatch: pytest.MonkeyPatch) -> Iterator[Collector]:
 
 def call(running: Running, method: str, body: bytes, **metadata: str) -> bytes:
     with grpc.insecure_channel(f"127.0.0.1:{running.port}") as channel:
-        answer: bytes = channel.unary_unary(f"/toy.Toy/{method}")(body, metadata=tuple(metadata.items()), timeout=120)
-        return answer
+        response: bytes = channel.unary_unary(f"/toy.Toy/{method}")(body, metadata=tuple(metadata.items()), timeout=120)
+        return response
 
 
 def traced(running: Running, taking: Collector, millionths: int) -> None:

@@ -21,9 +21,9 @@ def test_every_byte_survives_escaped_or_literal() -> None:
     value = bytes(range(256))
     literal = b"=\n =\r\n_=41 \n"
 
-    (found,) = parse(b"value=" + quote_from_bytes(value, safe="").encode() + b"%c3%a4" + literal)["value"]
+    (parsed,) = parse(b"value=" + quote_from_bytes(value, safe="").encode() + b"%c3%a4" + literal)["value"]
 
-    assert found.encode("utf-8", "surrogateescape") == value + "ä".encode() + literal
+    assert parsed.encode("utf-8", "surrogateescape") == value + "ä".encode() + literal
 
 
 def test_too_many_parameters_are_rejected() -> None:

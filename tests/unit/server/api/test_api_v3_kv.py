@@ -51,8 +51,8 @@ class Api:
 
     def at_once(self, raw: bytes) -> list[bytes]:
         """What the short way says: nothing where it leaves that to the long one."""
-        answer = self.kv.range_now(self.known, None, raw)
-        return [] if answer is None else [answer]
+        response = self.kv.range_now(self.known, None, raw)
+        return [] if response is None else [response]
 
 
 def headers(**metadata: bytes) -> Headers:

@@ -42,15 +42,15 @@ async def in_slices(call: Any, sorted_at_once: list[int]) -> None:
 
 @pytest.fixture
 def sorted_at_once(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    noted: list[int] = []
+    counts: list[int] = []
     step = MergeSort.step
 
     def counted(job: MergeSort[Any], count: int) -> bool:
-        noted.append(count)
+        counts.append(count)
         return step(job, count)
 
     monkeypatch.setattr(MergeSort, "step", counted)
-    return noted
+    return counts
 
 
 def test_leases(tmp_path: Path, sorted_at_once: list[int]) -> None:
@@ -61,9 +61,9 @@ def test_leases(tmp_path: Path, sorted_at_once: list[int]) -> None:
             api.leases(call.given, rpc.LeaseLeasesRequest())
             revision = life.member.store.current_revision
             await in_slices(call, sorted_at_once)
-            answer = rpc.LeaseLeasesResponse.FromString(call.messages[0])
-            assert [lease.ID for lease in answer.leases] == [lease.id for lease in life.member.lessor.leases()]
-            assert answer.header.revision == revision
+            response = rpc.LeaseLeasesResponse.FromString(call.messages[0])
+            assert [lease.ID for lease in response.leases] == [lease.id for lease in life.member.lessor.leases()]
+            assert response.header.revision == revision
 
     in_loop(scenario())
 
@@ -77,12 +77,12 @@ def test_keys_of_a_lease(tmp_path: Path, sorted_at_once: list[int]) -> None:
             # What happens before the answer is there does not change it.
             life.member.lessor.detach(5, b"key00001")
             await in_slices(call, sorted_at_once)
-            answer = rpc.LeaseTimeToLiveResponse.FromString(call.messages[0])
-            assert list(answer.keys) == [b"key%05d" % number for number in range(COUNT)]
-            assert answer.ID == 5
+            response = rpc.LeaseTimeToLiveResponse.FromString(call.messages[0])
+            assert list(response.keys) == [b"key%05d" % number for number in range(COUNT)]
+            assert response.ID == 5
             lease = life.member.lessor.lookup(5)
             assert lease is not None
-            assert answer.grantedTTL == lease.ttl_s
+            assert response.grantedTTL == lease.ttl_s
 
             without = new_call()
             api.time_to_live(without.given, rpc.LeaseTimeToLiveRequest(ID=5))

@@ -27,7 +27,7 @@ def test_a_leader_that_was_paused_confirms_its_leadership(tmp_path: Path) -> Non
             await life.until(lambda: slept.status is not None, "the answer")
 
             for call in (awake, slept):
-                answer = rpc.LeaseTimeToLiveResponse.FromString(call.messages[0])
-                assert (answer.ID, answer.grantedTTL) == (5, 100)
+                response = rpc.LeaseTimeToLiveResponse.FromString(call.messages[0])
+                assert (response.ID, response.grantedTTL) == (5, 100)
 
     in_loop(scenario())

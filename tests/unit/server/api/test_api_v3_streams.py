@@ -45,7 +45,7 @@ class WatchClient:
 
     @property
     def events(self) -> list[tuple[bytes, int]]:
-        return [(event.kv.key, event.kv.mod_revision) for answer in self.answers for event in answer.events]
+        return [(event.kv.key, event.kv.mod_revision) for response in self.answers for event in response.events]
 
 
 def token_of_entry(life: Running, index: int) -> bytes:
@@ -225,7 +225,7 @@ def test_watched_keys_have_a_bound_on_their_bytes(tmp_path: Path, monkeypatch: p
             client = WatchClient(life)
             for number in range(5):
                 client.create(b"%d" % number + bytes(2_000), range_end=b"x" * 900)
-            assert [answer.canceled for answer in client.answers] == [False] * 3 + [True] * 2
+            assert [response.canceled for response in client.answers] == [False] * 3 + [True] * 2
             assert client.answers[-1].cancel_reason == watch_api.TOO_LONG
             cancel = rpc.WatchCancelRequest(watch_id=client.answers[0].watch_id)
             client.stream.on_message(rpc.WatchRequest(cancel_request=cancel).SerializeToString())
@@ -270,7 +270,7 @@ def test_previous_values(tmp_path: Path) -> None:
             write = life.member.store.write()
             write.delete_range(b"k")
             write.end()
-            previous = [event.prev_kv.value for answer in client.answers for event in answer.events]
+            previous = [event.prev_kv.value for response in client.answers for event in response.events]
             assert previous == [b"1", b"2"]
 
     in_loop(scenario())
@@ -283,8 +283,8 @@ def test_progress_is_notified_periodically_unless_there_were_events(tmp_path: Pa
             client.create(progress_notify=True)
             plain.create()
             await life.until(lambda: len(client.answers) > 1)
-            told = client.answers[-1]
-            assert (list(told.events), told.watch_id, told.header.revision) == ([], 0, 1)
+            notification = client.answers[-1]
+            assert (list(notification.events), notification.watch_id, notification.header.revision) == ([], 0, 1)
             await asyncio.sleep(0.05)
             assert len(plain.answers) == 1
             client.stream.on_cancel()
@@ -336,8 +336,8 @@ def test_a_watch_of_a_compacted_revision_is_cancelled(tmp_path: Path) -> None:
             client.create(start_revision=3)
             client.create(start_revision=9)
             await life.until(lambda: client.events)
-            gone = [answer for answer in client.answers if answer.canceled]
-            assert [(answer.watch_id, answer.compact_revision) for answer in gone] == [(0, 8)]
+            gone = [response for response in client.answers if response.canceled]
+            assert [(response.watch_id, response.compact_revision) for response in gone] == [(0, 8)]
             assert client.events == [(b"k", 9), (b"k", 10), (b"k", 11)]
 
     in_loop(scenario())
@@ -376,8 +376,8 @@ class Renewals:
 
     @property
     def answers(self) -> list[tuple[int, int]]:
-        found = [rpc.LeaseKeepAliveResponse.FromString(message) for message in self.call.messages]
-        return [(answer.ID, answer.TTL) for answer in found]
+        responses = [rpc.LeaseKeepAliveResponse.FromString(message) for message in self.call.messages]
+        return [(response.ID, response.TTL) for response in responses]
 
 
 def test_a_late_renewal_waits_until_its_lease_is_revoked(tmp_path: Path) -> None:
@@ -421,8 +421,8 @@ def test_a_renewal_gets_the_same_response_in_any_encoding(tmp_path: Path) -> Non
             expected = []
             for lease_id in (*ids, 404, 0):
                 client.renew(lease_id)
-                told = rpc.LeaseKeepAliveResponse(header=header, ID=lease_id, TTL=10 if lease_id in ids else 0)
-                expected.append(told.SerializeToString())
+                response = rpc.LeaseKeepAliveResponse(header=header, ID=lease_id, TTL=10 if lease_id in ids else 0)
+                expected.append(response.SerializeToString())
             assert client.call.messages == expected
             # A longer varint than need be, a field that nobody knows, the id twice.
             for raw in (b"\x08\x81\x00", b"\x10\x05\x08\x01", b"\x08\x7f\x08\x01"):
@@ -588,14 +588,14 @@ def test_status_reports_alarms_and_a_missing_leader(tmp_path: Path) -> None:
                 await life.answer(call)
                 return rpc.StatusResponse.FromString(call.messages[0])
 
-            found = await status()
-            assert (found.version, found.leader, list(found.errors)) == ("3.5.36", service.member_id, [])
-            assert found.raftIndex == found.raftAppliedIndex == life.member.applier.applied_index
-            assert found.dbSize == life.member.booted.backend.size
+            response = await status()
+            assert (response.version, response.leader, list(response.errors)) == ("3.5.36", service.member_id, [])
+            assert response.raftIndex == response.raftAppliedIndex == life.member.applier.applied_index
+            assert response.dbSize == life.member.booted.backend.size
             life.member.alarms.activate(9, 1)
             life.member.driver.leader = 0
-            found = await status()
-            assert list(found.errors) == ["etcdserver: no leader", "memberID:9 alarm:NOSPACE "]
+            response = await status()
+            assert list(response.errors) == ["etcdserver: no leader", "memberID:9 alarm:NOSPACE "]
             life.member.driver.leader = service.member_id
 
     in_loop(scenario())

@@ -155,9 +155,9 @@ def test_write_permission_is_checked_again_at_apply(tmp_path: Path, name: str) -
             served = Served(life)
             assert await served.ask(name) == OK
             revision = life.member.store.current_revision
-            under_way = served.send(name)
+            in_flight = served.send(name)
             served.auth.add_role("another")
-            assert await served.ended(under_way) == OLD
+            assert await served.ended(in_flight) == OLD
             assert life.member.store.current_revision == revision
             assert await served.ask(name) == OK
 
@@ -173,8 +173,8 @@ def test_a_batch_of_puts_skips_the_denied_ones(tmp_path: Path) -> None:
             keys = (b"k1", b"x", b"k2", b"y", b"k3")
             puts = [rpc.PutRequest(key=key, value=b"v").SerializeToString() for key in keys]
             asked = [served.client.call("/etcdserverpb.KV/Put", raw, extra=served.extra) for raw in puts]
-            found = [await served.ended(stream_id) for stream_id in asked]
-            assert found == [OK, DENIED, OK, DENIED, OK]
+            results = [await served.ended(stream_id) for stream_id in asked]
+            assert results == [OK, DENIED, OK, DENIED, OK]
             assert life.member.store.current_revision == 4
             assert (counts.puts - before[0], counts.put_bytes - before[1]) == (3, 9)
 

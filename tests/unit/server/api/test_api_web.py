@@ -105,9 +105,9 @@ def ask(
         peer_name=peer_name,
         peer_address="127.0.0.1:5",
     )
-    answer = Answer()
-    handler(request, answer)
-    return answer
+    response = Answer()
+    handler(request, response)
+    return response
 
 
 @pytest.fixture
@@ -126,14 +126,14 @@ def web(member: Member, metrics: Metrics) -> Handler:
 
 
 def health(answer: Answer) -> tuple[int, str, str]:
-    told = json.loads(answer.text)
-    return answer.status, told["health"], told["reason"]
+    body = json.loads(answer.text)
+    return answer.status, body["health"], body["reason"]
 
 
 def test_a_healthy_member(web: Handler, member: Member, metrics: Metrics) -> None:
-    answer = ask(web, "/health")
+    response = ask(web, "/health")
 
-    assert (answer.status, answer.text) == (200, '{"health":"true","reason":""}')
+    assert (response.status, response.text) == (200, '{"health":"true","reason":""}')
     assert member.reads == [False]
     assert (metrics.health_success.value, metrics.health_failures.value) == (1, 0)
 
@@ -170,30 +170,30 @@ def test_no_leader(web: Handler, member: Member) -> None:
 def test_a_failed_read(web: Handler, member: Member) -> None:
     member.errors[False] = "etcdserver: request timed out"
 
-    answer = ask(web, "/health")
+    response = ask(web, "/health")
 
-    assert health(answer) == (503, "false", "RANGE ERROR:etcdserver: request timed out")
-    assert answer.text.endswith("}\n")
+    assert health(response) == (503, "false", "RANGE ERROR:etcdserver: request timed out")
+    assert response.text.endswith("}\n")
 
 
 def test_a_slow_read(web: Handler, member: Member) -> None:
     member.waiting = []
-    answer = ask(web, "/health")
-    assert answer.status == 0
+    response = ask(web, "/health")
+    assert response.status == 0
 
     member.waiting[0]()
 
-    assert answer.status == 200
+    assert response.status == 200
 
 
 def test_a_client_that_left_is_not_answered(web: Handler, member: Member, metrics: Metrics) -> None:
     member.waiting = []
-    answer = ask(web, "/health")
-    answer.closed = True
+    response = ask(web, "/health")
+    response.closed = True
 
     member.waiting[0]()
 
-    assert answer.status == 0
+    assert response.status == 0
     assert metrics.health_success.value == 0
 
 
@@ -201,9 +201,9 @@ def test_livez_asks_for_a_local_read_only(web: Handler, member: Member) -> None:
     member.leader = 0
     member.errors[False] = "etcdserver: request timed out"
 
-    answer = ask(web, "/livez?verbose")
+    response = ask(web, "/livez?verbose")
 
-    assert (answer.status, answer.text) == (200, "[+]serializable_read ok\nok\n")
+    assert (response.status, response.text) == (200, "[+]serializable_read ok\nok\n")
     assert ask(web, "/livez").text == "ok\n"
 
 
@@ -212,10 +212,10 @@ def test_readyz_reports_failed_checks(web: Handler, member: Member, metrics: Met
     member.errors[False] = "etcdserver: request timed out"
     member.raised = [(1, "CORRUPT")]
 
-    answer = ask(web, "/readyz")
+    response = ask(web, "/readyz")
 
-    assert answer.status == 503
-    assert answer.text == (
+    assert response.status == 503
+    assert response.text == (
         "[-]data_corruption failed: alarm activated: CORRUPT\n"
         "[+]serializable_read ok\n"
         "[-]linearizable_read failed: etcdserver: request timed out\n"
@@ -243,9 +243,9 @@ def test_checks_can_be_excluded(web: Handler, member: Member, caplog: pytest.Log
     member.is_learner = True
 
     with caplog.at_level(logging.WARNING, "balsad"):
-        answer = ask(web, "/readyz?exclude=linearizable_read&exclude=non_learner&exclude=nope&verbose")
+        response = ask(web, "/readyz?exclude=linearizable_read&exclude=non_learner&exclude=nope&verbose")
 
-    assert answer.text == "[+]data_corruption ok\n[+]serializable_read ok\nok\n"
+    assert response.text == "[+]data_corruption ok\n[+]serializable_read ok\nok\n"
     assert "some health checks cannot be excluded" in caplog.messages
 
 
@@ -253,22 +253,22 @@ def test_each_check_has_an_endpoint(web: Handler, member: Member) -> None:
     member.is_learner = True
 
     assert ask(web, "/readyz/serializable_read").text == "ok\n"
-    answer = ask(web, "/readyz/non_learner?exclude=non_learner")
-    assert (answer.status, answer.text) == (503, "[-]non_learner failed: not supported for learner\n\n")
+    response = ask(web, "/readyz/non_learner?exclude=non_learner")
+    assert (response.status, response.text) == (503, "[-]non_learner failed: not supported for learner\n\n")
     assert ask(web, "/livez/linearizable_read").status == 404
     assert ask(web, "/readyz/nope").status == 404
 
 
 def test_checks_run_sequentially(web: Handler, member: Member) -> None:
     member.waiting = []
-    answer = ask(web, "/readyz")
+    response = ask(web, "/readyz")
 
     for number in (1, 2):
-        assert answer.status == 0
+        assert response.status == 0
         assert len(member.waiting) == number
         member.waiting[-1]()
 
-    assert answer.text == "ok\n"
+    assert response.text == "ok\n"
 
 
 def test_version(web: Handler, member: Member) -> None:
@@ -282,12 +282,12 @@ def test_version(web: Handler, member: Member) -> None:
 
 
 def test_variables(web: Handler) -> None:
-    answer = ask(web, "/debug/vars")
+    response = ask(web, "/debug/vars")
 
-    told = json.loads(answer.text)
-    assert list(told) == ["cmdline", "file_descriptor_limit", "memstats", "raft.status"]
-    assert told["memstats"]["Sys"] > 1_000_000
-    assert answer.text.splitlines()[4] == (
+    variables = json.loads(response.text)
+    assert list(variables) == ["cmdline", "file_descriptor_limit", "memstats", "raft.status"]
+    assert variables["memstats"]["Sys"] > 1_000_000
+    assert response.text.splitlines()[4] == (
         '"raft.status": {"id":"a1","term":2,"vote":"a1","commit":4,"lead":"a1","raftState":"StateLeader","applied":4,'
         '"progress":{"a1":{"match":4,"next":5,"state":"StateReplicate"}},"leadtransferee":"0"}'
     )
@@ -386,9 +386,9 @@ def test_the_longest_path_prefix_wins() -> None:
     for pattern in ("/", "/a/", "/a/b/", "/a/c"):
         mux.add(pattern, lambda request, responder, name=pattern: responder.respond(200, {}, name.encode()))
 
-    answers = {path: ask(mux, path).text for path in ("/x", "/a/x", "/a/b/x", "/a/c", "/a/c/d", "/%61/c")}
+    bodies = {path: ask(mux, path).text for path in ("/x", "/a/x", "/a/b/x", "/a/c", "/a/c/d", "/%61/c")}
 
-    assert answers == {"/x": "/", "/a/x": "/a/", "/a/b/x": "/a/b/", "/a/c": "/a/c", "/a/c/d": "/a/", "/%61/c": "/a/c"}
+    assert bodies == {"/x": "/", "/a/x": "/a/", "/a/b/x": "/a/b/", "/a/c": "/a/c", "/a/c/d": "/a/", "/%61/c": "/a/c"}
 
 
 # The real etcd judges what it has too.
@@ -429,16 +429,16 @@ REQUESTS = [
 def test_responses_match_etcd(web: Handler, real: str, method: str, target: str) -> None:
     connection = http.client.HTTPConnection(real, timeout=10)
     connection.request(method, target, headers={"Host": real})
-    judged = connection.getresponse()
-    body = judged.read()
-    wanted = {name: value for name, value in judged.getheaders() if name not in ("Date", "Content-Length")}
+    etcd_response = connection.getresponse()
+    body = etcd_response.read()
+    wanted = {name: value for name, value in etcd_response.getheaders() if name not in ("Date", "Content-Length")}
     connection.close()
 
-    answer = ask(web, target, method=method)
+    response = ask(web, target, method=method)
 
-    assert (answer.status, answer.body) == (judged.status, body)
+    assert (response.status, response.body) == (etcd_response.status, body)
     # Without a type Go looks at the body; a 200 of /health says what it would find.
-    assert answer.headers == wanted
+    assert response.headers == wanted
 
 
 @pytest.mark.real
@@ -446,13 +446,13 @@ def test_content_types_and_shapes_match_etcd(web: Handler, real: str) -> None:
     for target in ("/metrics", "/debug/vars"):
         connection = http.client.HTTPConnection(real, timeout=10)
         connection.request("GET", target)
-        judged = connection.getresponse()
-        body = judged.read()
+        etcd_response = connection.getresponse()
+        body = etcd_response.read()
         connection.close()
-        answer = ask(web, target)
+        response = ask(web, target)
 
-        assert answer.headers["Content-Type"] == judged.getheader("Content-Type")
+        assert response.headers["Content-Type"] == etcd_response.getheader("Content-Type")
         if target == "/debug/vars":
-            ours, theirs = json.loads(answer.text), json.loads(body)
+            ours, theirs = json.loads(response.text), json.loads(body)
             assert list(ours) == list(theirs)
             assert list(ours["raft.status"]) == list(theirs["raft.status"])

@@ -60,17 +60,17 @@ def lines(text: str) -> list[dict[str, object]]:
 def test_startup_logs_the_server_identity(room: types.ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
     code = main(["etcd", "--name", "a"])
 
-    told = lines(capfd.readouterr().err)
+    logged = lines(capfd.readouterr().err)
     assert code == 7
     assert served[0].name == "a"
-    assert [line["msg"] for line in told if line["msg"] != "failed to detect default host"] == [
+    assert [line["msg"] for line in logged if line["msg"] != "failed to detect default host"] == [
         "Running: ",
         "'data-dir' was empty; using default",
         "balsad runs in place of etcd",
     ]
-    assert told[0]["args"] == ["etcd", "--name", "a"]
-    assert told[-1]["version"] == __version__
-    assert told[-1]["compiled"] in (True, False)
+    assert logged[0]["args"] == ["etcd", "--name", "a"]
+    assert logged[-1]["version"] == __version__
+    assert logged[-1]["compiled"] in (True, False)
 
 
 def test_a_member_that_cannot_start(room: types.ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
@@ -82,12 +82,12 @@ def test_a_member_that_cannot_start(room: types.ModuleType, capfd: pytest.Captur
     room.serve = serve  # type: ignore[attr-defined]
 
     assert main(["etcd"]) == 1
-    told = lines(capfd.readouterr().err)
-    assert [(line["level"], line["msg"]) for line in told[-2:]] == [
+    logged = lines(capfd.readouterr().err)
+    assert [(line["level"], line["msg"]) for line in logged[-2:]] == [
         ("warn", "failed to start etcd"),
         ("fatal", "discovery failed"),
     ]
-    assert told[-1]["error"] == "listen tcp 127.0.0.1:2380: bind: address already in use"
+    assert logged[-1]["error"] == "listen tcp 127.0.0.1:2380: bind: address already in use"
 
 
 @pytest.mark.parametrize(
@@ -115,9 +115,9 @@ def test_the_contents_of_the_data_dir_are_logged(
 
     main(["etcd", "--data-dir=d"])
 
-    told = {str(line["msg"]): line for line in lines(capfd.readouterr().err)}
-    assert told["found invalid file under data directory"]["filename"] == "note"
-    assert told["server has been already initialized"]["dir-type"] == "member"
+    logged = {str(line["msg"]): line for line in lines(capfd.readouterr().err)}
+    assert logged["found invalid file under data directory"]["filename"] == "note"
+    assert logged["server has been already initialized"]["dir-type"] == "member"
 
 
 @pytest.mark.parametrize(
@@ -141,8 +141,8 @@ def test_the_data_dir_selects_member_or_proxy(
 def test_a_data_dir_of_both_member_and_proxy(
     room: types.ModuleType, capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    for folder in ("member", "proxy"):
-        (tmp_path / "d" / folder).mkdir(parents=True)
+    for directory in ("member", "proxy"):
+        (tmp_path / "d" / directory).mkdir(parents=True)
 
     assert main(["etcd", "--data-dir=d"]) == 1
     error = lines(capfd.readouterr().err)[-1]["error"]

@@ -77,7 +77,7 @@ def test_names_are_unique() -> None:
 def test_help_shows_the_defaults() -> None:
     """What the help says in quotes is what a start without flags does."""
     config = ServerConfig()
-    told_otherwise = {
+    shown_differently = {
         "data-dir",  # depends on the name
         "quota-backend-bytes",  # 0 stands for 2 GiB
         "backend-batch-interval",  # likewise 100 ms
@@ -88,10 +88,10 @@ def test_help_shows_the_defaults() -> None:
     stanzas = re.findall(r"(?m)^  --(\S+) (.+)$", FLAGS_HELP)
     assert len(stanzas) > 120
     for name, shown in stanzas:
-        if name not in told_otherwise:
+        if name not in shown_differently:
             flag, text = FLAGS[name], shown.strip("'")
-            told = () if not text and flag.kind in (SET, LIST, URLS) else flag.kind.parse(text)
-            assert told == default_of(flag), name
+            shown_default = () if not text and flag.kind in (SET, LIST, URLS) else flag.kind.parse(text)
+            assert shown_default == default_of(flag), name
     assert config.name == "default"
 
 

@@ -53,10 +53,12 @@ def test_an_invalid_level_is_refused(text: str) -> None:
 
 def test_defaults_follow_a_named_level_unless_a_flag_says_otherwise() -> None:
     at_36 = config_of(load(["--etcd-level=3.6"], {}, no_host))
-    told = config_of(load(["--etcd-level=3.6", "--snapshot-count=100000", "--discovery-fallback=proxy"], {}, no_host))
+    overridden = config_of(
+        load(["--etcd-level=3.6", "--snapshot-count=100000", "--discovery-fallback=proxy"], {}, no_host)
+    )
 
     assert (at_36.snapshot_count, at_36.discovery_fallback, at_36.serves_v2) == (10_000, "exit", False)
-    assert (told.snapshot_count, told.discovery_fallback, told.serves_v2) == (100_000, "proxy", False)
+    assert (overridden.snapshot_count, overridden.discovery_fallback, overridden.serves_v2) == (100_000, "proxy", False)
 
 
 def test_requesting_v2_at_a_level_without_it_is_reported() -> None:
@@ -69,10 +71,10 @@ def test_requesting_v2_at_a_level_without_it_is_reported() -> None:
 
 def test_an_obsolete_v2_deprecation_stage_is_refused() -> None:
     """Source: real etcd 3.6.17 and 3.7.4."""
-    said = 'invalid value "not-yet" for '
+    prefix = 'invalid value "not-yet" for '
     by_flag = load(["--etcd-level=3.6", "--v2-deprecation=not-yet"], {}, no_host)
     by_variable = load(["--etcd-level=3.7"], {"ETCD_V2_DEPRECATION": "not-yet"}, no_host)
 
-    assert (by_flag.exit_code, by_flag.stderr.startswith(said)) == (2, True)
-    assert by_variable.problem.startswith(f"{said}ETCD_V2_DEPRECATION: ")
+    assert (by_flag.exit_code, by_flag.stderr.startswith(prefix)) == (2, True)
+    assert by_variable.problem.startswith(f"{prefix}ETCD_V2_DEPRECATION: ")
     assert load(["--etcd-level=3.5", "--v2-deprecation=not-yet"], {}, no_host).config is not None

@@ -200,12 +200,12 @@ def test_version_logs_a_line_that_identifies_balsad(capfd: pytest.CaptureFixture
     """What reads etcd's four lines, reads them and nothing else."""
     assert main(["etcd", "--version"]) == 0
 
-    said = capfd.readouterr()
-    of_etcd = said.out.splitlines()
+    output = capfd.readouterr()
+    of_etcd = output.out.splitlines()
     assert [line.partition(": ")[0] for line in of_etcd] == ["etcd Version", "Git SHA", "Go Version", "Go OS/Arch"]
     assert of_etcd[1].startswith("Git SHA: none")
     assert of_etcd[2].startswith("Go Version: none")
-    (line,) = said.err.splitlines()
+    (line,) = output.err.splitlines()
     ours = json.loads(line)
     assert ours["msg"] == "balsad runs in place of etcd"
     assert (ours["version"], ours["compiled"]) == (balsad.__version__, is_compiled())

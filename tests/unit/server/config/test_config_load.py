@@ -227,12 +227,12 @@ def test_a_wrong_feature_gate_on_the_command_line_is_a_usage_error() -> None:
 
 @pytest.mark.parametrize(("level", "is_told"), [("3.5", False), ("3.6", True), ("3.7", True)])
 def test_the_default_name_is_warned_of_since_3_6(level: str, is_told: bool) -> None:
-    def told(*arguments: str) -> bool:
+    def warns(*arguments: str) -> bool:
         loaded = load([f"--etcd-level={level}", *arguments], {}, nowhere)
         return any("use default name" in note.message for note in loaded.notes)
 
-    assert told() == is_told
-    assert not told("--name=a")
+    assert warns() == is_told
+    assert not warns("--name=a")
 
 
 @pytest.mark.parametrize(

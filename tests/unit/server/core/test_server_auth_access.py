@@ -52,14 +52,14 @@ class AskingCall:
     @property
     def answer(self) -> bytes:
         self._client.connection.flush()
-        found = self._client.answers.get(self._stream_id)
-        return b"" if found is None else b"".join(found.messages)
+        response = self._client.answers.get(self._stream_id)
+        return b"" if response is None else b"".join(response.messages)
 
     @property
     def refusal(self) -> str:
         self._client.connection.flush()
-        found = self._client.answers.get(self._stream_id)
-        return "" if found is None else dict(found.headers[-1]).get("grpc-message", "")
+        response = self._client.answers.get(self._stream_id)
+        return "" if response is None else dict(response.headers[-1]).get("grpc-message", "")
 
 
 class Asked:
@@ -90,9 +90,9 @@ class Asked:
         return self.auth.authenticate(name, prefix="p" * 16, index=index, now=0.0, unix_now=self.clock.time())
 
     def who(self, call: AskingCall) -> Identity:
-        found: list[Identity] = []
-        self.access.identify(call.given, found.append)
-        return found[0]
+        identities: list[Identity] = []
+        self.access.identify(call.given, identities.append)
+        return identities[0]
 
     def apply_up_to(self, index: int) -> None:
         self.applied = index
@@ -179,39 +179,39 @@ def test_a_request_waits_for_the_entry_that_made_its_token() -> None:
     """etcd isValidSimpleToken waits for the index: another member may have given the token out a moment ago."""
     asked = Asked()
     first, later = AskingCall(token="pppppppppppppppp.11"), AskingCall(token="pppppppppppppppp.12")
-    found: list[Identity] = []
+    identities: list[Identity] = []
     for call in (first, later):
         assert asked.access.must_wait(call.given)
-        asked.access.identify(call.given, found.append)
+        asked.access.identify(call.given, identities.append)
     asked.apply_up_to(11)
-    assert found == []
+    assert identities == []
 
     asked.login("u", 12)
     asked.apply_up_to(12)
 
-    assert found == [Identity("u", asked.auth.revision)]
+    assert identities == [Identity("u", asked.auth.revision)]
     asked.apply_up_to(20)
-    assert (found[1:], later.refusal) == ([], "etcdserver: invalid auth token")
+    assert (identities[1:], later.refusal) == ([], "etcdserver: invalid auth token")
 
 
 def test_a_disconnected_caller_stops_waiting() -> None:
     asked = Asked()
     gone = AskingCall(token="pppppppppppppppp.99")
-    found: list[Identity] = []
-    asked.access.identify(gone.given, found.append)
+    identities: list[Identity] = []
+    asked.access.identify(gone.given, identities.append)
     gone.given.closed = True
 
     asked.apply_up_to(200)
 
-    assert (found, gone.refusal) == ([], "")
+    assert (identities, gone.refusal) == ([], "")
 
 
 def test_a_token_whose_entry_is_never_applied_is_refused() -> None:
     """It may be from before a restore, when the log was longer. etcd lets such a request wait for ever."""
     asked = Asked()
     call = AskingCall(token="pppppppppppppppp.9999")
-    found: list[Identity] = []
-    asked.access.identify(call.given, found.append)
+    identities: list[Identity] = []
+    asked.access.identify(call.given, identities.append)
     asked.clock.now = 6.9
     asked.access.poll()
     assert call.refusal == ""
@@ -219,7 +219,7 @@ def test_a_token_whose_entry_is_never_applied_is_refused() -> None:
     asked.clock.now = 7.0
     asked.access.poll()
 
-    assert (found, call.refusal) == ([], InvalidAuthTokenError.message)
+    assert (identities, call.refusal) == ([], InvalidAuthTokenError.message)
 
 
 def test_the_number_of_waiting_requests_is_bounded() -> None:
@@ -272,12 +272,12 @@ def test_a_read_is_refused_if_users_or_roles_changed_meanwhile() -> None:
     asked = Asked()
     call = AskingCall(token=asked.user)
 
-    def answer() -> bytes:
+    def respond() -> bytes:
         asked.auth.add_role("another")
         return b"answer"
 
     with pytest.raises(AuthOldRevisionError):
-        read(asked, call, b"a", answer)
+        read(asked, call, b"a", respond)
     assert call.answer == b""
 
 
@@ -302,14 +302,14 @@ def test_admin_calls_require_root(show: str, mapped: str, bare: str) -> None:
         "root": AskingCall(token=asked.root),
     }[show]
     done: list[str] = []
-    for guard, words in ((asked.access.for_admin, mapped), (asked.access.for_maintenance, bare)):
+    for guard, expected in ((asked.access.for_admin, mapped), (asked.access.for_maintenance, bare)):
         try:
             guard(call.given, lambda: done.append("done"))
         except RequestError as refusal:
-            assert refusal.text == words
-            assert isinstance(refusal, UnknownError) == (words == bare)
+            assert refusal.text == expected
+            assert isinstance(refusal, UnknownError) == (expected == bare)
         else:
-            assert words == ""
+            assert expected == ""
     assert len(done) == (2 if show == "root" else 0)
 
 

@@ -102,10 +102,10 @@ class Member:
         message.header.auth_revision = who.revision
         getattr(message, field).CopyFrom(request)
         getattr(message, field).SetInParent()
-        heard: list[Result] = []
-        waiting = {REQUEST_ID: Pending(REQUEST_ID, None, heard.append)}
+        results: list[Result] = []
+        waiting = {REQUEST_ID: Pending(REQUEST_ID, None, results.append)}
         self.applier.apply([Entry(0, 1, self.applier.applied_index + 1, message.SerializeToString())], waiting)
-        return heard[0]
+        return results[0]
 
     def words(self, field: str, request: Any, who: Identity = ANONYMOUS) -> str:
         """The refusal, or nothing."""
@@ -131,10 +131,10 @@ BOTH_X = permission(2, b"x")
 
 
 def member() -> Member:
-    made = Member(user_permissions=(READ_R, WRITE_W, BOTH_X))
+    new_member = Member(user_permissions=(READ_R, WRITE_W, BOTH_X))
     for key in (b"r", b"w", b"x", b"z"):
-        made.apply("put", rpc.PutRequest(key=key, value=b"0"), made.root)
-    return made
+        new_member.apply("put", rpc.PutRequest(key=key, value=b"0"), new_member.root)
+    return new_member
 
 
 def put(key: bytes, **fields: Any) -> rpc.RequestOp:
@@ -259,19 +259,19 @@ def test_a_write_in_flight_when_auth_is_enabled_fails_with_an_empty_user_name(
     at = member()
     at.auth.disable()
     first = at.applier.applied_index + 1
-    heard: list[Result] = []
+    results: list[Result] = []
     enable = raft_internal_pb2.InternalRaftRequest(auth_enable=rpc.AuthEnableRequest())
     enable.header.username, enable.header.auth_revision = "root", at.auth.revision
     entries = [Entry(0, 1, first, enable.SerializeToString())]
     waiting = {}
     for place in (1, 2):
-        entry, pending = make(b"new", first + place, heard)
+        entry, pending = make(b"new", first + place, results)
         entries.append(entry)
         waiting[pending.id] = pending
 
     at.applier.apply(entries, waiting)
 
-    assert [result.text for result in heard if isinstance(result, RequestError)] == [
+    assert [result.text for result in results if isinstance(result, RequestError)] == [
         "etcdserver: user name is empty"
     ] * 2
     assert at.store.get(b"new") is None
@@ -325,10 +325,10 @@ def test_users_may_read_their_own_user_and_roles() -> None:
 def test_auth_responses_carry_the_member_id_and_store_revision() -> None:
     at = member()
 
-    answer = at.apply("auth_status", rpc.AuthStatusRequest(), at.root)
+    response = at.apply("auth_status", rpc.AuthStatusRequest(), at.root)
 
-    assert isinstance(answer, bytes)
-    status = rpc.AuthStatusResponse.FromString(answer)
+    assert isinstance(response, bytes)
+    status = rpc.AuthStatusResponse.FromString(response)
     header = status.header
     assert (header.cluster_id, header.member_id, header.revision) == (1, 2, at.store.current_revision)
     assert (status.enabled, status.authRevision) == (True, at.auth.revision)
@@ -338,10 +338,10 @@ def test_a_login_gets_a_token_with_the_index_before_its_entry() -> None:
     at = member()
     login = raft_internal_pb2.InternalAuthenticateRequest(name="u", simple_token="p" * 16)
 
-    answer = at.apply("authenticate", login)
+    response = at.apply("authenticate", login)
 
-    assert isinstance(answer, bytes)
-    token = rpc.AuthenticateResponse.FromString(answer).token
+    assert isinstance(response, bytes)
+    token = rpc.AuthenticateResponse.FromString(response).token
     assert token == f"{'p' * 16}.{at.applier.applied_index - 1}"
     assert at.auth.identify(token, now=50.0, unix_now=0.0) == at.user
 

@@ -41,10 +41,10 @@ class World:
 
 @asynccontextmanager
 async def world(folder: Path, *, interval_s: float = 3600.0, operations_max: int = 10_000) -> AsyncIterator[World]:
-    made = World(folder, interval_s=interval_s, operations_max=operations_max)
-    yield made
-    await made.commits.stop()
-    made.backend.close()
+    new_world = World(folder, interval_s=interval_s, operations_max=operations_max)
+    yield new_world
+    await new_world.commits.stop()
+    new_world.backend.close()
 
 
 def on_disk(folder: Path) -> bytes | None:
@@ -137,20 +137,20 @@ def test_commit_callback_runs_after_all_earlier_writes_are_on_disk(tmp_path: Pat
 
     async def scenario() -> None:
         async with world(tmp_path) as w:
-            told: list[tuple[bytes | None, bool]] = []
+            calls: list[tuple[bytes | None, bool]] = []
 
             def done() -> None:
-                told.append((on_disk(tmp_path), w.backend.committing))
+                calls.append((on_disk(tmp_path), w.backend.committing))
 
             w.backend.put(BUCKET, b"k", b"1")
             w.commits.commit_then(done)
             w.backend.put(BUCKET, b"k", b"2")  # after the first commit began
             w.commits.commit_then(done)
-            await w.until(lambda: len(told) == 2)
-            assert told == [(b"1", False), (b"2", False)]
+            await w.until(lambda: len(calls) == 2)
+            assert calls == [(b"1", False), (b"2", False)]
             # With nothing to commit it is told all the same.
             w.commits.commit_then(done)
-            await w.until(lambda: len(told) == 3)
+            await w.until(lambda: len(calls) == 3)
 
     in_loop(scenario())
 
@@ -158,15 +158,15 @@ def test_commit_callback_runs_after_all_earlier_writes_are_on_disk(tmp_path: Pat
 def test_a_callback_may_ask_for_another_commit(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with world(tmp_path) as w:
-            told: list[str] = []
+            calls: list[str] = []
 
             def first() -> None:
-                told.append("first")
+                calls.append("first")
                 w.backend.put(BUCKET, b"k", b"3")
-                w.commits.commit_then(lambda: told.append("second"))
+                w.commits.commit_then(lambda: calls.append("second"))
 
             w.commits.commit_then(first)
-            await w.until(lambda: told == ["first", "second"])
+            await w.until(lambda: calls == ["first", "second"])
             assert on_disk(tmp_path) == b"3"
 
     in_loop(scenario())
@@ -177,21 +177,21 @@ def test_no_commit_is_in_progress_during_the_callbacks_of_one_commit(tmp_path: P
 
     async def scenario() -> None:
         async with world(tmp_path) as w:
-            told: list[bool] = []
+            calls: list[bool] = []
 
             def first() -> None:
                 w.backend.put(BUCKET, b"k", b"2")
                 w.commits.commit_then(second)
 
             def second() -> None:
-                told.append(w.backend.committing)
+                calls.append(w.backend.committing)
 
             w.backend.put(BUCKET, b"k", b"1")
             w.commits.commit_then(lambda: None)
             w.commits.commit_then(first)
             w.commits.commit_then(second)
-            await w.until(lambda: len(told) == 2)
-            assert told == [False, False]
+            await w.until(lambda: len(calls) == 2)
+            assert calls == [False, False]
 
     in_loop(scenario())
 
@@ -203,20 +203,20 @@ def test_repeated_commit_requests_share_one_timer(tmp_path: Path, monkeypatch: p
             call_later = loop.call_later
             timers: list[asyncio.TimerHandle] = []
 
-            def noted(delay: float, *args: Any, **kwargs: Any) -> asyncio.TimerHandle:
+            def recording_call_later(delay: float, *args: Any, **kwargs: Any) -> asyncio.TimerHandle:
                 timers.append(call_later(delay, *args, **kwargs))
                 return timers[-1]
 
-            monkeypatch.setattr(loop, "call_later", noted)
-            told: list[int] = []
+            monkeypatch.setattr(loop, "call_later", recording_call_later)
+            calls: list[int] = []
 
             def again() -> None:
-                told.append(len(told))
-                if len(told) < 10:
+                calls.append(len(calls))
+                if len(calls) < 10:
                     w.commits.commit_then(again)
 
             w.commits.commit_then(again)
-            await w.until(lambda: len(told) == 10)
+            await w.until(lambda: len(calls) == 10)
             assert sum(not timer.cancelled() for timer in timers) <= 1
 
     in_loop(scenario())
@@ -226,15 +226,15 @@ def test_repeated_commit_requests_share_one_timer(tmp_path: Path, monkeypatch: p
 def test_a_failed_commit_is_reported_and_runs_no_callbacks(tmp_path: Path, operation: str) -> None:
     async def scenario() -> None:
         w = World(tmp_path, interval_s=3600.0, operations_max=10_000)
-        told: list[str] = []
+        calls: list[str] = []
         w.disk.fail(operation, errno.EIO)
         for number in range(3000):
             w.backend.put(BUCKET, b"%05d" % number, bytes(100))
-        w.commits.commit_then(lambda: told.append("done"))
+        w.commits.commit_then(lambda: calls.append("done"))
         await w.until(lambda: w.failures)
         assert isinstance(w.failures[0], StorageError)
         assert str(tmp_path / "db") in str(w.failures[0])
-        assert told == []
+        assert calls == []
         await w.commits.stop()
         with pytest.raises(StorageError):
             w.backend.commit()

@@ -332,9 +332,9 @@ def test_the_quota_is_exact(tmp_path: Path) -> None:
             request = put(b"key", bytes(1000))
             cost = 256 + 3 + 1000
             quota = member.applier.quota
-            for room, expected in ((cost - 1, False), (cost, False), (cost + 1, True)):
-                quota.limit_bytes = member.booted.backend.size + room
-                assert isinstance(feed.result("put", request), bytes) == expected, (way, room)
+            for free_bytes, expected in ((cost - 1, False), (cost, False), (cost + 1, True)):
+                quota.limit_bytes = member.booted.backend.size + free_bytes
+                assert isinstance(feed.result("put", request), bytes) == expected, (way, free_bytes)
             quota.limit_bytes = -1
             assert isinstance(feed.result("put", request), bytes)
 
@@ -350,13 +350,15 @@ def test_a_txn_costs_the_puts_of_its_larger_branch(tmp_path: Path, way: str) -> 
         async with still(tmp_path, way=way, quota_backend_bytes=-1) as feed:
             member = feed.member
             member.booted.backend.commit()
-            dear = rpc.TxnRequest(success=[put_op(b"key", bytes(10)), put_op(b"b")], failure=[put_op(b"c", bytes(900))])
+            costly = rpc.TxnRequest(
+                success=[put_op(b"key", bytes(10)), put_op(b"b")], failure=[put_op(b"c", bytes(900))]
+            )
             cost = 256 + 1 + 900
             quota = member.applier.quota
-            for room, expected in ((cost - 1, False), (cost, False), (cost + 1, True)):
-                quota.limit_bytes = member.booted.backend.size + room
+            for free_bytes, expected in ((cost - 1, False), (cost, False), (cost + 1, True)):
+                quota.limit_bytes = member.booted.backend.size + free_bytes
                 revision = member.store.current_revision
-                assert isinstance(feed.result("txn", dear), bytes) == expected, room
+                assert isinstance(feed.result("txn", costly), bytes) == expected, free_bytes
                 assert member.store.current_revision == revision + 1
             quota.limit_bytes = 0
             delete = rpc.RequestOp(request_delete_range=rpc.DeleteRangeRequest(key=b"key"))
@@ -394,8 +396,8 @@ def test_lease_entries_are_applied(tmp_path: Path) -> None:
             store = feed.member.store
             granted = feed.result("lease_grant", rpc.LeaseGrantRequest(ID=5, TTL=60))
             assert isinstance(granted, bytes)
-            answer = rpc.LeaseGrantResponse.FromString(granted)
-            assert (answer.ID, answer.TTL, answer.header.revision, answer.header.raft_term) == (5, 60, 1, 2)
+            response = rpc.LeaseGrantResponse.FromString(granted)
+            assert (response.ID, response.TTL, response.header.revision, response.header.raft_term) == (5, 60, 1, 2)
             assert feed.result("lease_grant", rpc.LeaseGrantRequest(ID=5, TTL=60)) == (
                 9,
                 "etcdserver: lease already exists",
@@ -484,13 +486,13 @@ def test_a_rejected_conf_change_changes_nothing(tmp_path: Path) -> None:
         async with still(tmp_path) as feed:
             member = feed.member
             before = member.applier.conf_state
-            heard: list[Any] = []
+            results: list[Any] = []
             change = ConfChange(ConfChangeType.REMOVE_NODE, 404, b"")
             change.id = 55
-            member.applier.apply([conf_change(member, change)], {55: Pending(55, None, heard.append)})
+            member.applier.apply([conf_change(member, change)], {55: Pending(55, None, results.append)})
             assert member.applier.conf_state == before
             assert member.applier.consistent_index == member.applier.applied_index
-            assert heard[0].text == "etcdserver: member not found"
+            assert results[0].text == "etcdserver: member not found"
 
     in_loop(scenario())
 
@@ -513,8 +515,8 @@ def test_conf_changes_are_logged_as_in_etcd(tmp_path: Path, caplog: pytest.LogCa
 
     caplog.set_level("INFO", "balsad.server.core.apply.cluster")
     in_loop(scenario())
-    told = [message for message in caplog.messages if message.endswith(" member")]
-    assert told[-4:] == ["added member", "promote member", "updated member", "removed member"]
+    logged = [message for message in caplog.messages if message.endswith(" member")]
+    assert logged[-4:] == ["added member", "promote member", "updated member", "removed member"]
 
 
 def test_cluster_requests_of_newer_etcd_versions(tmp_path: Path) -> None:
@@ -627,11 +629,11 @@ def test_puts_of_other_members_are_parsed_as_by_protobuf() -> None:
             data[chance.randrange(len(data))] = chance.randrange(256)
         if number % 8 == 3:
             del data[chance.randrange(len(data)) :]
-        found = reader.read(bytes(data))
-        if found is None:
+        parsed = reader.read(bytes(data))
+        if parsed is None:
             continue
         taken += 1
-        request_id, put, who = found
+        request_id, put, who = parsed
         read = raft_internal_pb2.InternalRaftRequest.FromString(bytes(data))
         assert [field.name for field, _ in read.ListFields()] == ["put", "header"]
         assert who == Identity(read.header.username, read.header.auth_revision)
@@ -649,11 +651,11 @@ def test_consecutive_puts_of_other_members_are_applied_as_one_batch(tmp_path: Pa
             others = [feed.entry("put", put(b"b", bytes(size)))[0] for size in (1, 300)]
             for behind, entry in enumerate(others, 1):
                 entry.index += behind
-            told: list[tuple[object, ...]] = []
-            applier.on_applied = lambda *what: told.append((*what[:3], what[4]))
+            reports: list[tuple[object, ...]] = []
+            applier.on_applied = lambda *what: reports.append((*what[:3], what[4]))
             before = (applier.counts.puts, applier.counts.put_bytes)
             applier.apply([first, *others], {mine.id: mine})
-            assert told == [("v3", "Put", True, 3)]
+            assert reports == [("v3", "Put", True, 3)]
             assert (applier.counts.puts - before[0], applier.counts.put_bytes - before[1]) == (3, 4 + 2 + 301)
             assert call.messages == [feed.member.applier.header.at(2)]
             assert applier.applied_index == applier.consistent_index == others[-1].index

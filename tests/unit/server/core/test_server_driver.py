@@ -211,8 +211,8 @@ class World:
         self.told.clear()
 
     def propose(self, number: int, data: bytes = b"", *, field: str = "put") -> None:
-        heard = self.answers.setdefault(number, [])
-        self.driver.propose(data or b"entry %d" % number, Pending(number, None, heard.append, field))
+        results = self.answers.setdefault(number, [])
+        self.driver.propose(data or b"entry %d" % number, Pending(number, None, results.append, field))
 
     def steps(self, kind: str) -> list[Any]:
         return [step[1] for step in self.told if step[0] == kind]
@@ -284,7 +284,7 @@ def test_a_leader_that_is_not_the_only_voter_does_not_apply_before_commit() -> N
 
 
 def append_of(leader: int, after: int, data: list[bytes], commit: int, *, log_term: int = 2) -> Message:
-    entries = [Entry(0, 2, after + 1 + at, one) for at, one in enumerate(data)]
+    entries = [Entry(0, 2, after + 1 + at, payload) for at, payload in enumerate(data)]
     return Message(MessageType.APP, 1, leader, 2, log_term=log_term, index=after, entries=entries, commit=commit)
 
 
@@ -800,14 +800,14 @@ def test_a_deposed_leader_does_not_forward_leader_only_proposals() -> None:
     """After a pause there is another leader, so its earlier decisions may be stale. Client requests continue."""
 
     async def scenario(world: World) -> None:
-        heard: list[Result] = []
-        world.driver.propose(b"revoke", Pending(7, None, heard.append), only_as_leader=True)
+        results: list[Result] = []
+        world.driver.propose(b"revoke", Pending(7, None, results.append), only_as_leader=True)
         world.propose(1)
         world.driver.step([Message(MessageType.HEARTBEAT, 1, 2, world.driver.hard_state.term + 1)])
         world.driver.drain()
 
         assert not world.driver.is_leader
-        assert words(heard) == [NotLeaderError.message]
+        assert words(results) == [NotLeaderError.message]
         assert list(world.driver.waiting) == [1]
         assert world.steps("apply") == []
 
@@ -816,11 +816,11 @@ def test_a_deposed_leader_does_not_forward_leader_only_proposals() -> None:
 
 def test_a_leader_accepts_leader_only_proposals() -> None:
     async def scenario(world: World) -> None:
-        heard: list[Result] = []
-        world.driver.propose(b"revoke", Pending(7, None, heard.append), only_as_leader=True)
+        results: list[Result] = []
+        world.driver.propose(b"revoke", Pending(7, None, results.append), only_as_leader=True)
         await turns()
 
-        assert heard == [b"revoke"]
+        assert results == [b"revoke"]
 
     in_world(scenario)
 
@@ -927,9 +927,9 @@ def in_polled_world(scenario: Callable[[World, Watch], Any]) -> None:
         for number in range(CREDIT_WANTED):
             world.propose(1000 + number)
             await turns()
-            looks = watch.looks
+            polls = watch.looks
             await turns()
-            assert watch.looks == looks  # it sleeps
+            assert watch.looks == polls  # it sleeps
         await scenario(world, watch)
 
     in_loop(run())
@@ -939,15 +939,15 @@ def test_the_driver_busy_polls_briefly_between_single_requests() -> None:
     async def scenario(world: World, watch: Watch) -> None:
         world.propose(1)
         await turns()
-        looks = watch.looks
+        polls = watch.looks
         await turns(10)
-        assert watch.looks >= looks + 9
+        assert watch.looks >= polls + 9
 
         watch.now += WINDOW_S
         await turns()
-        looks = watch.looks
+        polls = watch.looks
         await turns(10)
-        assert watch.looks == looks
+        assert watch.looks == polls
 
     in_polled_world(scenario)
 
@@ -961,9 +961,9 @@ def test_a_request_ends_busy_polling() -> None:
         await turns()
         world.propose(2)
         await turns()
-        looks = watch.looks
+        polls = watch.looks
         await turns(10)
-        assert watch.looks == looks
+        assert watch.looks == polls
         world.wal.finish()
         assert world.answers == {**world.answers, 1: [b"entry 1"], 2: [b"entry 2"]}
 
@@ -975,9 +975,9 @@ def test_the_driver_does_not_busy_poll_under_concurrent_load() -> None:
         for number in range(FEW + 1):
             world.propose(number)
         await turns()
-        looks = watch.looks
+        polls = watch.looks
         await turns(10)
-        assert watch.looks == looks
+        assert watch.looks == polls
 
     in_polled_world(scenario)
 
@@ -987,9 +987,9 @@ def test_only_requests_trigger_busy_polling() -> None:
         world.driver.tick()
         world.driver.wake()
         await turns()
-        looks = watch.looks
+        polls = watch.looks
         await turns(10)
-        assert watch.looks == looks
+        assert watch.looks == polls
 
     in_polled_world(scenario)
 

@@ -38,9 +38,9 @@ class Asked:
 
     def ask(self, request: rpc.RangeRequest) -> bytes:
         """The answer as it should be, having been found right."""
-        answer = self.large.execute(request.SerializeToString(), request)
-        assert answer == execute_range(self.store, request, self.header.at)
-        return answer
+        response = self.large.execute(request.SerializeToString(), request)
+        assert response == execute_range(self.store, request, self.header.at)
+        return response
 
 
 ALL = rpc.RangeRequest(key=b"k", range_end=b"l")
@@ -96,6 +96,6 @@ def test_the_cache_is_bounded_and_skips_small_responses() -> None:
         request = rpc.RangeRequest(key=b"k", range_end=b"l", limit=limit)
         size += len(asked.ask(request))
         raws.append(request.SerializeToString())
-    kept = [answer for answer in map(asked.large.find, raws) if answer is not None]
+    kept = [response for response in map(asked.large.find, raws) if response is not None]
     assert size > RESPONSES_CACHED_BYTES_MAX > sum(map(len, kept)) > 0
     assert asked.large.find(raws[-1]) is not None

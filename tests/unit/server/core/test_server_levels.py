@@ -118,10 +118,10 @@ def test_defaults_follow_the_level_unless_overridden() -> None:
     unset = frozenset(("snapshot_count", "discovery_fallback"))
 
     lifted = at_version(ServerConfig(unset=unset), Version(3, 6))
-    told = at_version(ServerConfig(snapshot_count=7), Version(3, 6))
+    overridden = at_version(ServerConfig(snapshot_count=7), Version(3, 6))
 
     assert (lifted.snapshot_count, lifted.discovery_fallback) == (10_000, "exit")
-    assert (told.snapshot_count, told.discovery_fallback) == (7, "proxy")
+    assert (overridden.snapshot_count, overridden.discovery_fallback) == (7, "proxy")
 
 
 def test_a_foreign_backend_may_lack_the_bucket() -> None:

@@ -107,8 +107,8 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
             call = new_call()
             api.range(call.given, ASKED[0].SerializeToString())
             await life.answer(call)
-            answer = rpc.RangeResponse.FromString(call.messages[0])
-            assert answer.count == KEYS - 400 + 2
+            response = rpc.RangeResponse.FromString(call.messages[0])
+            assert response.count == KEYS - 400 + 2
 
     in_loop(scenario())
 

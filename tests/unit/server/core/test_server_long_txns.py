@@ -87,9 +87,9 @@ def test_a_sliced_txn_equals_an_atomic_one(tmp_path: Path, monkeypatch: pytest.M
             call = new_call()
             api.txn(call.given, ASKED[0].SerializeToString())
             await life.answer(call)
-            answer = rpc.TxnResponse.FromString(call.messages[0])
-            assert answer.responses[0].response_range.count == KEYS - 400 + 2
-            assert answer.header.revision == service.parts.store.current_revision
+            response = rpc.TxnResponse.FromString(call.messages[0])
+            assert response.responses[0].response_range.count == KEYS - 400 + 2
+            assert response.header.revision == service.parts.store.current_revision
 
     in_loop(scenario())
 

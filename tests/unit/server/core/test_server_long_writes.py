@@ -45,10 +45,10 @@ def propose(life: Running, field: str, request: Any) -> list[Any]:
 
 
 async def ask(life: Running, field: str, request: Any) -> Any:
-    answers = propose(life, field, request)
-    await life.until(lambda: answers)
-    assert not isinstance(answers[0], RequestError)
-    return answers[0]
+    results = propose(life, field, request)
+    await life.until(lambda: results)
+    assert not isinstance(results[0], RequestError)
+    return results[0]
 
 
 def lives(life: Running) -> int:
@@ -70,20 +70,20 @@ def test_readers_never_see_a_partial_write(tmp_path: Path, request_: tuple[str, 
             store = member.store
             before = store.current_revision
             index = member.applier.applied_index
-            heard: list[WatchBatch] = []
+            batches: list[WatchBatch] = []
 
             def sink(watch_id: int, batch: WatchBatch) -> bool:
-                heard.append(batch)
+                batches.append(batch)
                 return True
 
             store.watchers.open(sink).watch(b"k", b"l", 0)
-            answers = propose(life, field, request)
+            results = propose(life, field, request)
             behind = propose(life, "put", rpc.PutRequest(key=b"k000", value=b"new"))
             counts: list[int] = []
             while not member.applier.is_long:
                 await asyncio.sleep(0)
             while member.applier.is_long:
-                assert not (answers or behind or heard or life.failures)
+                assert not (results or behind or batches or life.failures)
                 assert (member.applier.applied_index, store.current_revision) == (index, before)
                 kv = store.get(b"k000")
                 assert kv is not None and kv == store.get_at(b"k000", before)
@@ -95,15 +95,15 @@ def test_readers_never_see_a_partial_write(tmp_path: Path, request_: tuple[str, 
                 member.booted.backend.commit()
                 await asyncio.sleep(0)
             assert len(counts) >= KEYS // SLICE and set(counts) == {KEYS}
-            assert answers and behind
+            assert results and behind
             assert store.current_revision == before + 2
             assert lives(life) == 1 and store.range(b"k", b"l", revision=before + 1).count == 0
-            assert [len(batch.events) for batch in heard] == [KEYS, 1]
+            assert [len(batch.events) for batch in batches] == [KEYS, 1]
             if field == "delete_range":
-                answer = rpc.DeleteRangeResponse.FromString(answers[0])
-                assert answer.deleted == KEYS and answer.header.revision == before + 1
+                response = rpc.DeleteRangeResponse.FromString(results[0])
+                assert response.deleted == KEYS and response.header.revision == before + 1
                 wanted = [b"v%d" % number for number in range(KEYS)] if request.prev_kv else []
-                assert [kv.value for kv in answer.prev_kvs] == wanted
+                assert [kv.value for kv in response.prev_kvs] == wanted
             else:
                 assert member.lessor.lookup(LEASE) is None
             assert not member.lessor.lease_by_key
@@ -143,14 +143,14 @@ def test_a_membership_change_finishes_a_long_write_immediately(tmp_path: Path) -
         async with running(tmp_path) as life:
             await fill(life)
             life.member.driver.steps.pause_s = 3600.0
-            answers = propose(life, *delete())
+            results = propose(life, *delete())
             await life.until(lambda: life.member.applier.is_long)
             added: list[Any] = []
             life.member.service.member_changes.add(
                 Member(id=7, peer_urls=("http://127.0.0.1:2",), is_learner=True), added.append
             )
             await life.until(lambda: added)
-            assert added == [None] and answers and not life.member.applier.is_long
+            assert added == [None] and results and not life.member.applier.is_long
 
     in_loop(scenario())
 
@@ -160,13 +160,13 @@ def test_raft_continues_during_a_long_write_and_stop_fails_waiting_requests(tmp_
         async with running(tmp_path) as life:
             await fill(life)
             life.member.driver.steps.pause_s = 3600.0
-            answers = propose(life, *delete())
+            results = propose(life, *delete())
             await life.until(lambda: life.member.applier.is_long)
             behind = propose(life, "put", rpc.PutRequest(key=b"x"))
             committed = life.member.driver.committed_index
             await life.until(lambda: life.member.driver.committed_index > committed)
             assert lives(life) == KEYS
-        assert [type(answer).__name__ for answer in answers + behind] == ["StoppedError"] * 2
+        assert [type(result).__name__ for result in results + behind] == ["StoppedError"] * 2
 
     in_loop(scenario())
 
@@ -190,8 +190,8 @@ def test_a_long_range_during_a_long_write_is_consistent(tmp_path: Path) -> None:
             await life.until(lambda: not life.member.applier.is_long)
             for call, number in calls:
                 await life.answer(call)
-                found = rpc.RangeResponse.FromString(call.messages[0])
-                assert (found.count, len(found.kvs), found.header.revision) == (KEYS, number, KEYS + 1)
+                response = rpc.RangeResponse.FromString(call.messages[0])
+                assert (response.count, len(response.kvs), response.header.revision) == (KEYS, number, KEYS + 1)
 
     in_loop(scenario())
 

@@ -82,7 +82,7 @@ class Client:
             value = b"v%d" % number
             if number % 8 == 5:
                 self.open = {key: value, b"twin": value}
-                ops = [rpc.RequestOp(request_put=rpc.PutRequest(key=one, value=value)) for one in self.open]
+                ops = [rpc.RequestOp(request_put=rpc.PutRequest(key=open_key, value=value)) for open_key in self.open]
                 call = ask(life, "txn", rpc.TxnRequest(success=ops))
             elif number % 8 == 7:
                 self.open = {key: None}
@@ -125,11 +125,11 @@ class Client:
         return True
 
     def check(self, life: Running) -> None:
-        found = {key: value_at(life, key) for key in {*self.acked, *self.open}}
-        wanted = {key: self.acked.get(key) for key in found}
-        if found != wanted:
+        actual = {key: value_at(life, key) for key in {*self.acked, *self.open}}
+        wanted = {key: self.acked.get(key) for key in actual}
+        if actual != wanted:
             assert self.open
-            assert found == {**wanted, **self.open}
+            assert actual == {**wanted, **self.open}
         assert life.member.store.current_revision >= self.revision
 
 
@@ -332,14 +332,14 @@ def test_lease_ttls_are_reset_after_a_restart(tmp_path: Path) -> None:
 def test_generated_lease_ids_are_positive_and_distinct(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path) as life:
-            found = set()
+            lease_ids = set()
             for _ in range(20):
                 call = new_call()
                 life.member.service.lease_grant(call.given, rpc.LeaseGrantRequest(TTL=50))
-                answer = rpc.LeaseGrantResponse.FromString((await life.answer(call)).messages[0])
-                found.add(answer.ID)
-            assert len(found) == 20
-            assert min(found) > 0
+                response = rpc.LeaseGrantResponse.FromString((await life.answer(call)).messages[0])
+                lease_ids.add(response.ID)
+            assert len(lease_ids) == 20
+            assert min(lease_ids) > 0
 
     in_loop(scenario())
 

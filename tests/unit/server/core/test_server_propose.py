@@ -16,11 +16,11 @@ from tests.kit.clusters.server_kit import new_call
 
 def agrees_with_protobuf(raw: bytes) -> bool:
     """Whether a put is read from `raw`; if so, protobuf has to read the same, and write just these bytes."""
-    found = read_put(raw)
-    if found is None:
+    parsed = read_put(raw)
+    if parsed is None:
         return False
     request = rpc.PutRequest.FromString(raw)
-    assert found == put_of(request)
+    assert parsed == put_of(request)
     assert request.key
     assert request.SerializeToString() == raw
     return True
@@ -83,25 +83,25 @@ def test_unusual_puts_fall_back_to_protobuf() -> None:
 
 def test_a_pending_request_completes_its_call_or_callback() -> None:
     call = new_call()
-    heard: list[Result] = []
+    results: list[Result] = []
     Pending(1, call.given).resolve(b"answer")
-    Pending(2, None, heard.append).resolve(b"answer")
+    Pending(2, None, results.append).resolve(b"answer")
     refusal = KeyNotFoundError()
-    Pending(3, None, heard.append).resolve(refusal)
+    Pending(3, None, results.append).resolve(refusal)
     Pending(4, None).resolve(b"nobody waits")
     refused = new_call()
     Pending(5, refused.given).resolve(refusal)
 
     assert (call.messages, call.status) == ([b"answer"], (0, ""))
-    assert heard == [b"answer", refusal]
+    assert results == [b"answer", refusal]
     assert refused.status == (3, "etcdserver: key not found")
 
 
 def test_a_callback_takes_precedence_over_the_call() -> None:
     call = new_call()
-    heard: list[Result] = []
+    results: list[Result] = []
 
-    Pending(1, call.given, heard.append).resolve(b"answer")
+    Pending(1, call.given, results.append).resolve(b"answer")
 
-    assert heard == [b"answer"]
+    assert results == [b"answer"]
     assert call.status is None

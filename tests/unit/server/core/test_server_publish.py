@@ -104,10 +104,10 @@ def monitor_of(service: FakeMember) -> VersionMonitor:
 def test_publish_is_retried_until_it_is_applied() -> None:
     async def scenario() -> None:
         service = FakeMember()
-        told: list[bool] = []
+        published: list[bool] = []
         attributes = Attributes(name="n", client_urls=("http://c:1",))
         publisher = publisher_of(service, attributes)
-        publisher.start(lambda: told.append(True))
+        publisher.start(lambda: published.append(True))
         (field, first), done = service.proposed.pop()
         assert field == "cluster_member_attr_set"
         assert (first.member_ID, first.member_attributes.name) == (ME, "n")
@@ -116,14 +116,14 @@ def test_publish_is_retried_until_it_is_applied() -> None:
         service.refusal = TooManyRequestsError()
         done(RequestTimedOutError())
         await asyncio.sleep(0.12)
-        assert told == []
+        assert published == []
         service.refusal = None
         await until(lambda: service.proposed)
         (_, again), done = service.proposed.pop()
         assert again == first
         done(b"")
         done(b"")
-        assert told == [True]
+        assert published == [True]
 
     in_loop(scenario())
 

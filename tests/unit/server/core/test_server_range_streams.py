@@ -20,9 +20,9 @@ HEADER = HeaderBytes(cluster_id=1, member_id=2)
 
 @pytest.fixture
 def store() -> Store:
-    made = Store(MemoryBackend(), leases=NoLeases())
-    made.restore()
-    return made
+    new_store = Store(MemoryBackend(), leases=NoLeases())
+    new_store.restore()
+    return new_store
 
 
 def delete(store: Store, key: bytes, end: bytes = b"") -> None:
@@ -38,8 +38,8 @@ def parts(store: Store, request: rpc.RangeRequest) -> list[rpc.RangeResponse]:
 
 def merged(answers: list[rpc.RangeResponse]) -> rpc.RangeResponse:
     whole = rpc.RangeResponse()
-    for answer in answers:
-        whole.MergeFrom(answer)
+    for response in answers:
+        whole.MergeFrom(response)
     return whole
 
 
@@ -73,8 +73,8 @@ def test_chunk_sizes_grow_up_to_a_limit(store: Store) -> None:
     for number in range(20):
         put(store, b"large%02d" % number, bytes(CHUNK_BYTES // 2 + 1))
 
-    small = [len(answer.kvs) for answer in parts(store, rpc.RangeRequest(key=b"k", range_end=b"l"))]
-    large = [len(answer.kvs) for answer in parts(store, rpc.RangeRequest(key=b"l", range_end=b"m"))]
+    small = [len(response.kvs) for response in parts(store, rpc.RangeRequest(key=b"k", range_end=b"l"))]
+    large = [len(response.kvs) for response in parts(store, rpc.RangeRequest(key=b"l", range_end=b"m"))]
 
     assert small == [FIRST_KEYS, 20, 40, 80, 160, 90]
     assert large == [2] * 10

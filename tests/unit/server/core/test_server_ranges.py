@@ -194,9 +194,9 @@ def test_unknown_sort_orders_and_targets_are_ignored() -> None:
     write(store, *[(b"%d" % number, b"v") for number in range(5)])
 
     for fields in ({"sort_order": 9}, {"sort_target": 9}, {"sort_order": 2, "sort_target": 9}):
-        answer = ask(store, rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=3, **fields))
-        assert [kv.key for kv in answer.kvs] == [b"0", b"1", b"2"]
-        assert (answer.more, answer.count) == (True, 5)
+        response = ask(store, rpc.RangeRequest(key=b"\0", range_end=b"\0", limit=3, **fields))
+        assert [kv.key for kv in response.kvs] == [b"0", b"1", b"2"]
+        assert (response.more, response.count) == (True, 5)
 
 
 # Bytes of a KeyValue
@@ -267,6 +267,6 @@ def test_more_than_twelve_rows_are_sorted_too() -> None:
 
     for order, reverse in ((1, False), (2, True)):
         request = rpc.RangeRequest(key=b"\0", range_end=b"\0", sort_target=4, sort_order=order)  # type: ignore[arg-type]
-        found = [kv.value for kv in ask(store, request).kvs]
-        assert found == sorted(found, reverse=reverse)
-        assert len(found) == 200
+        values = [kv.value for kv in ask(store, request).kvs]
+        assert values == sorted(values, reverse=reverse)
+        assert len(values) == 200

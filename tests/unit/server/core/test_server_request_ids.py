@@ -37,9 +37,9 @@ def test_ids_of_other_members_and_later_starts_differ(first: int, second: int, a
 
 def test_the_counter_wraps_within_its_bits() -> None:
     ids = RequestIds(1, unix_ms=(1 << 40) - 1)
-    found = [ids.next() for _ in range(600)]
-    assert len(set(found)) == 600
-    assert all(request_id >> 48 == 1 for request_id in found)
+    generated = [ids.next() for _ in range(600)]
+    assert len(set(generated)) == 600
+    assert all(request_id >> 48 == 1 for request_id in generated)
 
 
 @given(

@@ -33,14 +33,14 @@ class Ports:
 
     def __init__(self) -> None:
         self._sockets = [socket.socket() for _ in range(2)]
-        for one in self._sockets:
-            one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            one.bind(("127.0.0.1", 0))
-        self.client, self.peer = (one.getsockname()[1] for one in self._sockets)
+        for sock in self._sockets:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            sock.bind(("127.0.0.1", 0))
+        self.client, self.peer = (sock.getsockname()[1] for sock in self._sockets)
 
     def close(self) -> None:
-        for one in self._sockets:
-            one.close()
+        for sock in self._sockets:
+            sock.close()
 
 
 @pytest.fixture
@@ -69,13 +69,13 @@ def env_with(disk: Disk | None = None) -> Env:
 
 def open_files() -> set[str]:
     """The sockets and data files that this process has open."""
-    found = set()
+    paths = set()
     for name in os.listdir("/proc/self/fd"):
         with contextlib.suppress(OSError):
             target = os.readlink(f"/proc/self/fd/{name}")
             if "/data/" in target or "socket" in target:
-                found.add(target)
-    return found
+                paths.add(target)
+    return paths
 
 
 async def answers(port: int) -> bool:
@@ -147,8 +147,8 @@ def test_a_failure_is_reported_and_closes_everything(tmp_path: Path, ports: Port
                 await asyncio.wait_for(running, WAIT_S)
         async with served(config, env_with(), ports.client) as running:
             with connect(f"127.0.0.1:{ports.client}") as client:
-                found = await asyncio.to_thread(client.range, b"0", range_end=b"1", count_only=True)
-                assert acknowledged <= found.count <= acknowledged + 1
+                response = await asyncio.to_thread(client.range, b"0", range_end=b"1", count_only=True)
+                assert acknowledged <= response.count <= acknowledged + 1
             running.cancel()
             with pytest.raises(asyncio.CancelledError):
                 await running

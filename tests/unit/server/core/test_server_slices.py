@@ -216,16 +216,16 @@ def test_no_commit_starts_until_the_defragmented_file_switch_is_durable(tmp_path
                 life.member.service.defrags.start(lambda: done.append(True), lambda text: done.append(False))
                 await life.until(lambda: backend.database is not old, "the switch")
                 commits = backend.commit_count
-                told: list[int] = []
-                life.member.commits.commit_then(lambda: told.append(backend.commit_count))
+                commit_counts: list[int] = []
+                life.member.commits.commit_then(lambda: commit_counts.append(backend.commit_count))
                 for number in range(20):
                     call = new_call()
                     server_kit.put(life.member, call, rpc.PutRequest(key=b"%d" % number))
                     await life.answer(call)
                     await asyncio.sleep(0.001)
-                assert (backend.commit_count, told, done) == (commits, [], [])
+                assert (backend.commit_count, commit_counts, done) == (commits, [], [])
                 settled.set()
-                await life.until(lambda: done == [True] and told, "the end")
+                await life.until(lambda: done == [True] and commit_counts, "the end")
                 assert backend.commit_count > commits
 
     in_loop(scenario())

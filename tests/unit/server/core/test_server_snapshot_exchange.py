@@ -85,9 +85,9 @@ def receive(life: Running, brought: Brought, message: Message, db: bytes | None 
     assert message.snapshot is not None
     snapshotter: Snapshotter = life.member.booted.snapshotter
     Path(snapshotter.db_path(message.snapshot.index)).write_bytes(brought.db if db is None else db)
-    answers: list[str] = []
-    life.member.exchange.receive(message, answers.append)
-    return answers
+    results: list[str] = []
+    life.member.exchange.receive(message, results.append)
+    return results
 
 
 def has_old(life: Running) -> bool:
@@ -130,25 +130,25 @@ def test_a_snapshot_is_installed_in_slices_while_the_old_state_serves_reads(
 
             monkeypatch.setattr(Preparation, "step", counted)
             progress = life.member.metrics.snapshot_apply_in_progress
-            told: list[int] = []
+            revisions: list[int] = []
 
             def tell(_watch_id: int, batch: WatchBatch) -> bool:
-                told.append(batch.revision)
+                revisions.append(batch.revision)
                 return True
 
             stream = life.member.store.watchers.open(tell)
             stream.watch(b"k", b"l", 0)
             turns = 0
-            answers = receive(life, brought, brought.message())
+            results = receive(life, brought, brought.message())
             while life.member.applier.applied_index < 1000:
                 assert has_old(life)
                 assert progress.value == 1
-                if not answers:
+                if not results:
                     # Raft knows of nothing yet: it is still the leader.
                     assert life.member.driver.node.incoming_snapshot is None
                 turns += 1
                 await asyncio.sleep(0)
-            assert answers == [""]
+            assert results == [""]
             assert progress.value == 0
             assert not has_old(life)
             check_installed(life, brought)
@@ -157,7 +157,9 @@ def test_a_snapshot_is_installed_in_slices_while_the_old_state_serves_reads(
             assert len(steps) >= KEYS // 100 + (KEYS // 3 + KEYS // 4) // SLICE
             # Of keys, and then of rows of one more page; a row may make an entry in three places.
             assert max(grown for _, _, grown in steps) <= 3 * (SLICE + 4096 // 40)
-            await life.until(lambda: told and told[-1] == brought.store.current_revision, "the watcher's events")
+            await life.until(
+                lambda: revisions and revisions[-1] == brought.store.current_revision, "the watcher's events"
+            )
             await life.until(lambda: life.member.driver.is_leader, "to lead again")
             assert (await ask(life, "put", rpc.PutRequest(key=b"after", value=b"1"))).status == (0, "")
             # The lease that came with it takes its keys along.
@@ -199,7 +201,7 @@ def test_a_cluster_version_from_a_snapshot_is_reported(tmp_path: Path, caplog: p
     async def scenario() -> None:
         async with follower(tmp_path) as (life, brought):
             cluster = life.member.booted.cluster
-            told: list[list[Any]] = []
+            versions: list[list[Any]] = []
             # Of one that has joined, nothing is known before; then the same comes once more.
             cluster.version = None
             for index in (1000, 1001):
@@ -207,9 +209,9 @@ def test_a_cluster_version_from_a_snapshot_is_reported(tmp_path: Path, caplog: p
                 receive(life, brought, brought.message(index))
                 await life.until(lambda index=index: life.member.applier.applied_index >= index, "it")  # type: ignore[misc]
                 assert cluster.version is not None
-                lines = [one for one in caplog.records if one.message == "enabled capabilities for version"]
-                told.append([_fields(line)["cluster-version"] for line in lines])
-            assert told == [["3.5"], []]
+                lines = [record for record in caplog.records if record.message == "enabled capabilities for version"]
+                versions.append([_fields(line)["cluster-version"] for line in lines])
+            assert versions == [["3.5"], []]
 
     with caplog.at_level(logging.INFO):
         in_loop(scenario())
@@ -225,7 +227,7 @@ def test_a_snapshot_from_a_divergent_history_is_logged(tmp_path: Path, caplog: p
                 caplog.clear()
                 receive(life, brought, brought.message(index))
                 await life.until(lambda index=index: life.member.applier.applied_index >= index, "it")  # type: ignore[misc]
-                named.append(any("has another history than this member" in one.message for one in caplog.records))
+                named.append(any("has another history than this member" in record.message for record in caplog.records))
             assert named == [True, False]
 
     in_loop(scenario())
@@ -269,18 +271,18 @@ def test_reads_continue_after_a_snapshot_without_another_write(tmp_path: Path) -
             message.snapshot.conf_state = ConfState(voters=(brought.member_id, LEADER, LEADER + 1))
             receive(life, brought, message)
             await life.until(lambda: member.applier.applied_index >= 1000, "the installation")
-            told: list[Any] = []
-            member.proposals.linearize(told.append)
-            assert (len(links.contexts), told) == (0, [])
+            results: list[Any] = []
+            member.proposals.linearize(results.append)
+            assert (len(links.contexts), results) == (0, [])
             await life.until(lambda: links.contexts, "the question")
             entry = Entry(0, 0, 0, links.contexts[0])
-            answer = Message(MessageType.READ_INDEX_RESP, brought.member_id, LEADER, 9, index=1000, entries=[entry])
+            response = Message(MessageType.READ_INDEX_RESP, brought.member_id, LEADER, 9, index=1000, entries=[entry])
 
-            member.driver.step([answer])
+            member.driver.step([response])
             for _ in range(10):
                 await asyncio.sleep(0)
 
-            assert told == [None]
+            assert results == [None]
 
     in_loop(scenario())
 
@@ -369,13 +371,13 @@ def test_a_snapshot_that_raft_rejects_is_discarded(tmp_path: Path) -> None:
 
     async def scenario() -> None:
         async with follower(tmp_path) as (life, brought):
-            answers = receive(life, brought, brought.message(1000, term=1))
-            await life.until(lambda: answers, "the answer")
-            assert answers == [""]
+            results = receive(life, brought, brought.message(1000, term=1))
+            await life.until(lambda: results, "the answer")
+            assert results == [""]
             assert has_old(life)
             assert life.member.metrics.snapshot_apply_in_progress.value == 0
             # And its file is free for the next.
-            answers = receive(life, brought, brought.message(1000))
+            results = receive(life, brought, brought.message(1000))
             await life.until(lambda: life.member.applier.applied_index >= 1000, "the installation")
             check_installed(life, brought)
 
@@ -396,15 +398,15 @@ def test_a_corrupt_snapshot_is_refused_and_the_next_one_installed(tmp_path: Path
                 db = db[: 4 * 4096] + bytes(len(db) - 4 * 4096)
             else:
                 db = bytes(4096)
-            answers = receive(life, brought, message, db)
-            await life.until(lambda: answers, "the answer")
-            assert answers[0]
+            results = receive(life, brought, message, db)
+            await life.until(lambda: results, "the answer")
+            assert results[0]
             assert has_old(life)
             assert life.failures == []
             assert life.member.metrics.snapshot_apply_in_progress.value == 0
             assert (await ask(life, "put", rpc.PutRequest(key=b"x", value=b"1"))).status == (0, "")
 
-            answers = receive(life, brought, brought.message())
+            results = receive(life, brought, brought.message())
             await life.until(lambda: life.member.applier.applied_index >= 1000, "the installation")
             check_installed(life, brought)
 
@@ -418,16 +420,16 @@ def test_a_member_stopped_during_a_snapshot_install_restarts_with_its_old_state(
         async with running(tmp_path / "follower") as life:
             life.member.exchange.at_once = SLICE
             await ask(life, "put", rpc.PutRequest(key=b"old", value=b"old"))
-            answers = receive(life, brought, brought.message())
+            results = receive(life, brought, brought.message())
             await asyncio.sleep(0)
             await asyncio.sleep(0)
             if how == "power cut":
                 life.vanish()
-        assert answers == ["etcdserver: server stopped"]
+        assert results == ["etcdserver: server stopped"]
         async with running(tmp_path / "follower") as again:
             assert has_old(again)
             again.member.exchange.at_once = SLICE
-            answers = receive(again, brought, brought.message())
+            results = receive(again, brought, brought.message())
             await again.until(lambda: again.member.applier.applied_index >= 1000, "the installation")
             check_installed(again, brought)
 

@@ -78,16 +78,16 @@ def test_storage_version_is_deleted_on_downgrade_or_at_level_3_5(tmp_path: Path)
 def test_status_and_hash_responses_have_more_fields_from_3_6(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path / "old") as life:
-            found = rpc_pb2.StatusResponse.FromString(await answer(life, "status", rpc_pb2.StatusRequest()))
+            response = rpc_pb2.StatusResponse.FromString(await answer(life, "status", rpc_pb2.StatusRequest()))
             hashed = rpc_pb2.HashKVResponse.FromString(await answer(life, "hash_kv", rpc_pb2.HashKVRequest()))
-            assert (found.storageVersion, found.dbSizeQuota, found.HasField("downgradeInfo")) == ("", 0, False)
+            assert (response.storageVersion, response.dbSizeQuota, response.HasField("downgradeInfo")) == ("", 0, False)
             assert hashed.hash_revision == 0
         async with running(tmp_path / "new", etcd_level="3.6") as life:
             storage = life.member.storage_version
             await life.until(lambda: storage.written, "the storage version")
-            found = rpc_pb2.StatusResponse.FromString(await answer(life, "status", rpc_pb2.StatusRequest()))
+            response = rpc_pb2.StatusResponse.FromString(await answer(life, "status", rpc_pb2.StatusRequest()))
             hashed = rpc_pb2.HashKVResponse.FromString(await answer(life, "hash_kv", rpc_pb2.HashKVRequest()))
-            assert (found.storageVersion, found.dbSizeQuota, found.HasField("downgradeInfo")) == (
+            assert (response.storageVersion, response.dbSizeQuota, response.HasField("downgradeInfo")) == (
                 "3.6.0",
                 2 << 30,
                 True,

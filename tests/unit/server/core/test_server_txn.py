@@ -46,8 +46,8 @@ class World:
         return rpc.TxnResponse.FromString(execute.read(self.store, txn_of(request), inner_header, Tally()))
 
     def all(self) -> dict[bytes, bytes]:
-        found = self.store.range(b"\0", b"\0").kvs
-        return {kv.key: kv.value for kv in map(kv_pb2.KeyValue.FromString, found)}
+        kvs = self.store.range(b"\0", b"\0").kvs
+        return {kv.key: kv.value for kv in map(kv_pb2.KeyValue.FromString, kvs)}
 
 
 def put(key: bytes, value: bytes = b"", **fields: Any) -> rpc.RequestOp:
@@ -121,8 +121,8 @@ def test_numeric_compares_treat_a_missing_key_as_zero(target: int, result: int, 
         stored = 0
 
     for wanted in (0, stored - 1, stored, stored + 1):
-        found = holds(world, key=b"k", target=target, result=result, **{name: wanted})
-        assert found == [stored == wanted, stored > wanted, stored < wanted, stored != wanted][result], wanted
+        actual = holds(world, key=b"k", target=target, result=result, **{name: wanted})
+        assert actual == [stored == wanted, stored > wanted, stored < wanted, stored != wanted][result], wanted
 
 
 def test_a_range_compare_must_hold_for_every_key() -> None:
@@ -193,9 +193,9 @@ def test_nested_branches_are_chosen_before_anything_is_written() -> None:
     world = World()
     there = rpc.Compare(key=b"a", target=rpc.Compare.VERSION, result=GREATER, version=0)
 
-    answer = world.apply(txn(put(b"a"), nest(put(b"inner"), failure=(put(b"outer"),), compare=(there,))))
+    response = world.apply(txn(put(b"a"), nest(put(b"inner"), failure=(put(b"outer"),), compare=(there,))))
 
-    assert not answer.responses[1].response_txn.succeeded
+    assert not response.responses[1].response_txn.succeeded
     assert set(world.all()) == {b"a", b"outer"}
 
 
@@ -206,7 +206,7 @@ def test_deeply_nested_sibling_txns() -> None:
     yes = (rpc.Compare(key=b"t", target=rpc.Compare.VALUE, value=b"1"),)
     no = (rpc.Compare(key=b"t", target=rpc.Compare.VALUE, value=b"2"),)
 
-    answer = world.apply(
+    response = world.apply(
         txn(
             nest(
                 nest(put(b"a"), failure=(put(b"b"),), compare=no),
@@ -219,7 +219,7 @@ def test_deeply_nested_sibling_txns() -> None:
     )
 
     assert set(world.all()) == {b"t", b"b", b"c", b"f", b"g", b"h"}
-    outer = answer.responses
+    outer = response.responses
     assert [inner.response_txn.succeeded for inner in outer[0].response_txn.responses] == [False, True]
     assert not outer[1].response_txn.succeeded
     assert len(outer[1].response_txn.responses) == 2
@@ -239,11 +239,11 @@ def test_ranges_see_what_was_written_before_them_in_the_same_txn() -> None:
     world = World()
     world.put(b"a", b"old")
 
-    answer = world.apply(
+    response = world.apply(
         txn(get(b"a"), put(b"a", b"new", prev_kv=True), get(b"a"), delete(b"b"), get(b"a", revision=2))
     )
 
-    before, written, after, _, past = answer.responses
+    before, written, after, _, past = response.responses
     assert before.response_range.kvs[0].value == b"old"
     assert written.response_put.prev_kv.value == b"old"
     assert after.response_range.kvs[0].value == b"new"
@@ -252,7 +252,7 @@ def test_ranges_see_what_was_written_before_them_in_the_same_txn() -> None:
     assert before.response_range.header.revision == 2
     assert written.response_put.header.revision == 3
     assert after.response_range.header.revision == 3
-    assert answer.header.revision == 3
+    assert response.header.revision == 3
 
 
 def test_delete_then_put_of_one_key() -> None:
@@ -261,26 +261,26 @@ def test_delete_then_put_of_one_key() -> None:
     for key in (b"a", b"b", b"c"):
         world.put(key, b"old")
 
-    answer = world.apply(txn(delete(b"a", b"\0", prev_kv=True), put(b"b", b"new"), get(b"a", range_end=b"\0")))
+    response = world.apply(txn(delete(b"a", b"\0", prev_kv=True), put(b"b", b"new"), get(b"a", range_end=b"\0")))
 
-    assert answer.responses[0].response_delete_range.deleted == 3
-    assert [kv.key for kv in answer.responses[2].response_range.kvs] == [b"b"]
+    assert response.responses[0].response_delete_range.deleted == 3
+    assert [kv.key for kv in response.responses[2].response_range.kvs] == [b"b"]
     assert world.all() == {b"b": b"new"}
     kv = kv_of(world, b"b")
     assert (kv.create_revision, kv.mod_revision, kv.version) == (5, 5, 1)
-    assert answer.header.revision == 5
+    assert response.header.revision == 5
 
 
 def test_put_then_delete_of_one_key() -> None:
     world = World()
 
-    answer = world.apply(txn(put(b"a", b"1"), delete(b"a", b"\0", prev_kv=True), get(b"a")))
+    response = world.apply(txn(put(b"a", b"1"), delete(b"a", b"\0", prev_kv=True), get(b"a")))
 
-    deleted = answer.responses[1].response_delete_range
+    deleted = response.responses[1].response_delete_range
     assert (deleted.deleted, deleted.prev_kvs[0].value) == (1, b"1")
-    assert answer.responses[2].response_range.count == 0
+    assert response.responses[2].response_range.count == 0
     assert world.all() == {}
-    assert answer.header.revision == 2
+    assert response.header.revision == 2
 
 
 def test_a_put_that_keeps_the_value_of_a_key_deleted_in_the_same_txn() -> None:
@@ -288,9 +288,9 @@ def test_a_put_that_keeps_the_value_of_a_key_deleted_in_the_same_txn() -> None:
     world = World()
     world.put(b"a", b"old", LEASE)
 
-    answer = world.apply(txn(delete(b"a", b"\0"), put(b"a", ignore_value=True, ignore_lease=True)))
+    response = world.apply(txn(delete(b"a", b"\0"), put(b"a", ignore_value=True, ignore_lease=True)))
 
-    assert answer.header.revision == 3
+    assert response.header.revision == 3
     assert (kv_of(world, b"a").value, kv_of(world, b"a").lease) == (b"", 0)
 
 
@@ -313,12 +313,12 @@ def test_headers_of_a_txn_that_changes_nothing() -> None:
     world = World()
     world.put(b"a", b"1")
 
-    answer = world.apply(txn(delete(b"none"), get(b"a"), nest(delete(b"none"))))
+    response = world.apply(txn(delete(b"none"), get(b"a"), nest(delete(b"none"))))
 
-    assert answer.header.revision == 2
+    assert response.header.revision == 2
     assert world.store.current_revision == 2
-    assert answer.responses[0].response_delete_range.header.revision == 2
-    inner = answer.responses[2].response_txn
+    assert response.responses[0].response_delete_range.header.revision == 2
+    inner = response.responses[2].response_txn
     assert inner.HasField("header")
     assert inner.header.revision == 0
 
@@ -326,9 +326,9 @@ def test_headers_of_a_txn_that_changes_nothing() -> None:
 def test_the_revision_of_a_delete_after_a_change_is_the_new_one() -> None:
     world = World()
 
-    answer = world.apply(txn(delete(b"none"), put(b"a"), delete(b"none")))
+    txn_response = world.apply(txn(delete(b"none"), put(b"a"), delete(b"none")))
 
-    revisions = [response.response_delete_range.header.revision for response in answer.responses]
+    revisions = [response.response_delete_range.header.revision for response in txn_response.responses]
     assert (revisions[0], revisions[2]) == (1, 2)
 
 
@@ -424,7 +424,7 @@ def test_txn_without_a_waiting_client_writes_but_reads_no_values() -> None:
 
     response = execute.apply(world.store, world.lessor, request, inner_header, Tally(), is_awaited=False)
 
-    assert [one.WhichOneof("response") for one in rpc.TxnResponse.FromString(response).responses] == ["response_put"]
+    assert [item.WhichOneof("response") for item in rpc.TxnResponse.FromString(response).responses] == ["response_put"]
     assert world.all() == {b"a": b"1", b"b": b"2"}
 
 

@@ -29,9 +29,9 @@ def nest(success: list[Operation], failure: list[Operation]) -> Operation:
 
 def model(operations: list[Operation]) -> tuple[set[bytes], list[tuple[bytes, bytes]]]:
     """etcd's rule, by comparing all pairs. Returns the puts and deletes. Raises: DuplicateKeyError."""
-    deletes = [(one[1], one[2] or one[1] + b"\0") for one in operations if one[0] == DELETE]
-    steps = [(model(one[6].success), model(one[6].failure)) for one in operations if one[0] == TXN]
-    steps += [(({one[1]}, []), (set(), [])) for one in operations if one[0] == PUT]
+    deletes = [(op[1], op[2] or op[1] + b"\0") for op in operations if op[0] == DELETE]
+    steps = [(model(op[6].success), model(op[6].failure)) for op in operations if op[0] == TXN]
+    steps += [(({op[1]}, []), (set(), [])) for op in operations if op[0] == PUT]
     puts: set[bytes] = set()
     for (then_puts, then_deletes), (else_puts, else_deletes) in steps:
         for key in then_puts | else_puts:

@@ -34,21 +34,21 @@ def test_the_first_unsynced_watcher_is_synced_promptly_and_later_ones_in_batches
     store = Store(MemoryBackend(), leases=NoLeases())
     store.restore()
     put(store, b"a", b"1")
-    told: list[float] = []
+    sync_times: list[float] = []
     moments = Moments()
     late = UnsyncedWatchers(store, cast(Timers, moments), lambda: None)
 
     def watch() -> None:
-        stream = store.watchers.open(lambda _id, _batch: told.append(moments.now) is None)
+        stream = store.watchers.open(lambda _id, _batch: sync_times.append(moments.now) is None)
         stream.watch(b"a", b"", 1)
         late.poll()
 
     watch()
     moments.go_on()
-    assert told == pytest.approx([SYNC_SOON_S])
+    assert sync_times == pytest.approx([SYNC_SOON_S])
 
     watch()
     watch()
     while moments.waiting:
         moments.go_on()
-    assert told[1:] == pytest.approx([SYNC_SOON_S + SYNC_S + SYNC_SOON_S] * 2)
+    assert sync_times[1:] == pytest.approx([SYNC_SOON_S + SYNC_S + SYNC_SOON_S] * 2)

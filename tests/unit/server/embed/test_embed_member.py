@@ -37,9 +37,9 @@ def test_an_embedded_member_does_not_expire_leases(tmp_path: Path) -> None:
 
 def test_members_in_one_process_are_independent(tmp_path: Path) -> None:
     async def scenario() -> list[int]:
-        async with open_member(str(tmp_path / "a")) as one, open_member(str(tmp_path / "b")) as other:
-            await one.kv.put("a", "1")
-            return [(await client.kv.get("a")).count for client in (one, other)]
+        async with open_member(str(tmp_path / "a")) as first, open_member(str(tmp_path / "b")) as other:
+            await first.kv.put("a", "1")
+            return [(await client.kv.get("a")).count for client in (first, other)]
 
     assert asyncio.run(scenario()) == [1, 0]
 

@@ -51,8 +51,8 @@ def make_cluster() -> tuple[Cluster, FakeTree, FakeBuckets]:
     tree, buckets = FakeTree(), FakeBuckets()
     cluster.use_tree(tree)
     cluster.use_buckets(buckets)
-    for one in (member(2), member(1), member(3, learner=True), member(9)):
-        cluster.add(one, apply_v3=True)
+    for new_member in (member(2), member(1), member(3, learner=True), member(9)):
+        cluster.add(new_member, apply_v3=True)
     cluster.remove(9, apply_v3=True)
     return cluster, tree, buckets
 
@@ -168,16 +168,16 @@ def test_recovery_gives_the_same_cluster(from_tree: bool) -> None:
     cluster.update_attributes(2, Attributes(name="b", client_urls=("http://c:2",)), apply_v3=True)
     cluster.set_version(Version(3, 5), apply_v3=True)
 
-    found = Cluster(server_version=SERVER)
+    recovered = Cluster(server_version=SERVER)
     if from_tree:
-        found.use_tree(tree)
+        recovered.use_tree(tree)
     else:
-        found.use_buckets(buckets)
-    found.recover()
+        recovered.use_buckets(buckets)
+    recovered.recover()
 
-    assert found.members() == cluster.members()
-    assert found.removed_ids() == [9]
-    assert found.version == Version(3, 5)
+    assert recovered.members() == cluster.members()
+    assert recovered.removed_ids() == [9]
+    assert recovered.version == Version(3, 5)
 
 
 def test_recovery_refuses_a_cluster_ahead_of_the_server() -> None:
@@ -257,7 +257,7 @@ def test_joining_member_takes_its_id_from_the_cluster() -> None:
 
     local.take_ids_of(existing)
 
-    assert [(one.id, one.name) for one in local.members()] == [(1, "b"), (2, "a")]
+    assert [(listed.id, listed.name) for listed in local.members()] == [(1, "b"), (2, "a")]
 
 
 @pytest.mark.parametrize(
@@ -302,7 +302,7 @@ def test_learners_are_counted_separately_in_the_v2_tree_and_the_buckets() -> Non
         again.recover()
         return again
 
-    assert [one.id for one in restarted(1).members() if one.is_learner] == [3]
+    assert [listed.id for listed in restarted(1).members() if listed.is_learner] == [3]
     restarted(1).check_learners()
     with pytest.raises(TooManyLearnersError):
         restarted(0).check_learners()

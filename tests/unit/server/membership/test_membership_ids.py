@@ -17,10 +17,10 @@ def test_ids_of_the_default_single_member_are_those_etcd_prints() -> None:
 
 
 def test_member_id_does_not_depend_on_the_order_of_urls() -> None:
-    one = member_id(["http://b:1", "http://a:1"], "t")
+    first_id = member_id(["http://b:1", "http://a:1"], "t")
 
-    assert one == member_id(["http://a:1", "http://b:1"], "t")
-    assert one != member_id(["http://a:1", "http://b:1"], "u")
+    assert first_id == member_id(["http://a:1", "http://b:1"], "t")
+    assert first_id != member_id(["http://a:1", "http://b:1"], "u")
 
 
 def test_a_member_id_generated_at_run_time_includes_the_time() -> None:

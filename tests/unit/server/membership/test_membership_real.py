@@ -94,22 +94,22 @@ def test_the_life_of_a_learner(version: str, tmp_path: Path) -> None:
     # The buckets.
     shutil.copyfile(DataDir(str(data_dir)).db, tmp_path / "db")
     backend = Backend.open(real_env().disk, str(tmp_path / "db"))
-    found = {name: dict(backend.scan(name, b"", None)) for name in (b"members", b"members_removed", b"cluster")}
+    stored = {name: dict(backend.scan(name, b"", None)) for name in (b"members", b"members_removed", b"cluster")}
     backend.close()
     if version == "3.5" and real_release() == "3.5.1":
         # It never writes over a member's value, and so leaves out what it published.
         founders_key = format_id(founder).encode()
-        assert found[b"members"].pop(founders_key) == contexts[0]
+        assert stored[b"members"].pop(founders_key) == contexts[0]
         assert Attributes(name="default", client_urls=(server.client_url,)) == decode_attributes(
             buckets.data[b"members"].pop(founders_key)
         )
-    assert found == buckets.data
+    assert stored == buckets.data
 
 
 def member_named(listing: str, peer_url: str) -> int:
     """The id of the member with that peer URL in `member list -w json`."""
-    (found,) = [one["ID"] for one in json.loads(listing)["members"] if one["peerURLs"] == [peer_url]]
-    return int(found)
+    (found_id,) = [listed["ID"] for listed in json.loads(listing)["members"] if listed["peerURLs"] == [peer_url]]
+    return int(found_id)
 
 
 def test_peers_get_the_same_member_json(tmp_path: Path) -> None:

@@ -69,7 +69,7 @@ def test_removing_a_voter(
     members: list[Member], target: int, connections: Connections, refusal: type[RequestError] | None
 ) -> None:
     """etcd TestIsReadyToRemoveVotingMember, mayRemoveMember."""
-    known = next(one for one in members if one.id == target)
+    known = next(candidate for candidate in members if candidate.id == target)
     if refusal is None:
         check_remove(members, known, target, connections=connections)
     else:

@@ -71,11 +71,11 @@ def test_the_lowest_server_version_decides(servers: list[str | None], decided: s
 )
 def test_leader_proposes_what_may_change(current: str | None, decided: str | None, proposed: str | None) -> None:
     """etcd monitorVersions: the minimum at first, then upwards, or one minor down."""
-    found = next_cluster_version(
+    actual = next_cluster_version(
         V(current) if current else None, V(decided) if decided else None, leader=V("3.5.36"), downgrade_target=None
     )
 
-    assert found == (V(proposed) if proposed else None)
+    assert actual == (V(proposed) if proposed else None)
 
 
 @pytest.mark.parametrize(
@@ -94,14 +94,14 @@ def test_from_3_6_only_a_downgrade_lowers_the_cluster_version_ahead_of_its_membe
     current: str, decided: str | None, target: str | None, proposed: str | None
 ) -> None:
     """etcd version/monitor.go (3.6), decideClusterVersion."""
-    found = next_cluster_version(
+    actual = next_cluster_version(
         V(current),
         V(decided) if decided else None,
         leader=V("3.6.17"),
         downgrade_target=V(target) if target else None,
     )
 
-    assert found == (V(proposed) if proposed else None)
+    assert actual == (V(proposed) if proposed else None)
 
 
 def test_version_change_within_one_major() -> None:

@@ -37,23 +37,23 @@ def close(store: Store) -> None:
 
 def both_ways(path: Path, monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     """What a store knows when it takes in many rows at a time, and when one by one; an error in its own words."""
-    found: list[Any] = []
+    outcomes: list[Any] = []
     for runs in (Backend.runs, lambda *_: None):
         monkeypatch.setattr(Backend, "runs", runs)
         try:
             store = opened(path)
         except StorageError as error:
-            found.append(str(error))
+            outcomes.append(str(error))
             continue
         try:
             store.restore()
-            found.append(index_of(store))
+            outcomes.append(index_of(store))
         except StorageError as error:
-            found.append(str(error))
+            outcomes.append(str(error))
         finally:
             close(store)
             monkeypatch.undo()
-    return found
+    return outcomes
 
 
 def write(path: Path, seed: int, rounds: int, change_rate: float) -> None:

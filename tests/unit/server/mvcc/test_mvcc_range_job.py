@@ -81,24 +81,24 @@ def test_a_step_is_bounded_also_among_deleted_keys(monkeypatch: pytest.MonkeyPat
     write = store.write()
     write.delete_range(b"00100", b"02900")
     write.end()
-    looked_at: list[int] = []
+    visited: list[int] = []
     select = type(store.index).select
 
     def counted(index: object, *args: object) -> object:
         outcome = select(index, *args)  # type: ignore[arg-type]
-        looked_at.append(len(outcome[0]))
+        visited.append(len(outcome[0]))
         return outcome
 
     monkeypatch.setattr(type(store.index), "select", counted)
     for at, count in ((revision, 3000), (0, 200)):
-        looked_at.clear()
+        visited.clear()
         job = RangeJob(store, b"0", b"1", revision=at, limit=0, count_only=False)
         while not job.step(200):
             pass
         assert job.count == len(job.kvs) == count
         # As many that live, and as many that do not.
-        assert max(looked_at) <= 400
-        assert sum(looked_at) == count
+        assert max(visited) <= 400
+        assert sum(visited) == count
 
 
 def test_a_range_job_restarts_when_the_store_is_replaced() -> None:

@@ -82,8 +82,8 @@ def apply_to_etcd(etcd: RealEtcd, ops: list[Op]) -> None:
 
 
 def everything(etcd: RealEtcd, revision: int = 0) -> tuple[list[bytes], int]:
-    answer = etcd.range(rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", revision=revision))
-    return [kv.SerializeToString() for kv in answer.kvs], answer.header.revision
+    response = etcd.range(rpc_pb2.RangeRequest(key=b"\0", range_end=b"\0", revision=revision))
+    return [kv.SerializeToString() for kv in response.kvs], response.header.revision
 
 
 Seen = tuple[dict[int, list[bytes]], dict[int, tuple[int, int]], dict[int, list[bytes]], int]
@@ -95,8 +95,8 @@ def look(etcd: RealEtcd, lowest: int, lowest_hash: int) -> Seen:
     ranges = {revision: everything(etcd, revision)[0] for revision in range(lowest, current + 1, 7)}
     hashes: dict[int, tuple[int, int]] = {}
     for revision in [*range(lowest_hash, current, 11), current]:
-        answer = etcd.hash_kv(revision)
-        hashes[revision] = (answer.hash, answer.compact_revision)
+        response = etcd.hash_kv(revision)
+        hashes[revision] = (response.hash, response.compact_revision)
     return ranges, hashes, {lease: etcd.lease_keys(lease) for lease in LEASES[:2]}, current
 
 
@@ -177,8 +177,8 @@ def test_balsad_and_etcd_read_each_others_files(etcd: RealEtcd, tmp_path: Path) 
     for revision, kvs in our_view[0].items():
         assert everything(etcd, revision)[0] == kvs
     for revision, expected in our_view[1].items():
-        answer = etcd.hash_kv(revision)
-        assert (answer.hash, answer.compact_revision) == expected, f"at {revision}"
+        response = etcd.hash_kv(revision)
+        assert (response.hash, response.compact_revision) == expected, f"at {revision}"
     assert etcd.lease_keys(LEASES[1]) == our_view[2][LEASES[1]]
 
 
@@ -208,12 +208,12 @@ def test_an_interrupted_compaction_is_finished_on_open(etcd: RealEtcd) -> None:
     etcd.start()
     assert everything(etcd, compacted)[0] == expected
     etcd.compact(compacted + 1)  # waits behind the one that was left
-    answer = etcd.hash_kv(current)
-    assert answer.compact_revision == compacted + 1
+    response = etcd.hash_kv(current)
+    assert response.compact_revision == compacted + 1
     etcd.stop()
 
     ours = OurStore(etcd.db)
     assert (ours.store.compact_revision, len(ours.store.compactions)) == (compacted + 1, 0)
-    assert ours.store.hash_by_revision(current).hash == answer.hash
+    assert ours.store.hash_by_revision(current).hash == response.hash
     assert len(ours.backend.scan(b"key", b"", None)) < 40
     ours.close()

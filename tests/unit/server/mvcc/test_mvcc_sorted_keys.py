@@ -34,10 +34,10 @@ def test_ranges_and_many_keys_are_dropped(seed: int) -> None:
             del wanted[first : max(first, last)]
         elif what == 1 and last > first:
             share = chances.choice((0.001, 0.02, 0.5, 1.0))
-            gone = [one for one in wanted[first:last] if chances.random() < share]
+            gone = [candidate for candidate in wanted[first:last] if chances.random() < share]
             keys.remove_all(gone)
             left = set(wanted) - set(gone)
-            wanted = [one for one in wanted if one in left]
+            wanted = [candidate for candidate in wanted if candidate in left]
         elif what == 2:
             count = chances.choice((3, 300, numbers // 3))
             new = sorted(set(map(key_of, chances.sample(range(numbers), count))) - set(wanted))
@@ -54,17 +54,17 @@ def test_ranges_and_many_keys_are_dropped(seed: int) -> None:
 
 
 def test_a_range_is_dropped_without_visiting_each_key() -> None:
-    looks = 0
+    visits = 0
 
     class Key(bytes):
         def __lt__(self, other: bytes) -> bool:
-            nonlocal looks
-            looks += 1
+            nonlocal visits
+            visits += 1
             return bytes.__lt__(self, other)
 
     keys = SortedKeys()
     keys.reset(Key(b"%06d" % number) for number in range(50_000))
-    looks = 0
+    visits = 0
     keys.remove_between(Key(b"001000"), Key(b"049000"))
     assert len(keys) == 2000
-    assert looks < 200
+    assert visits < 200

@@ -409,15 +409,15 @@ def test_a_sync_pass_is_bounded_by_the_total_of_events_sent(store: Store, inbox:
     for _ in range(watches):
         inbox.stream.watch(b"a", end, 1)
 
-    told: list[int] = []
+    events_per_pass: list[int] = []
     while store.watchers.wants_sync:
         before = sum(len(batch.events) for _, batch in inbox.batches)
         store.watchers.sync_step()
-        told.append(sum(len(batch.events) for _, batch in inbox.batches) - before)
+        events_per_pass.append(sum(len(batch.events) for _, batch in inbox.batches) - before)
         assert store.watchers.wants_sync_soon == store.watchers.wants_sync
 
-    assert sum(told) == count * watches
-    assert EVENTS_PER_PASS <= max(told) <= EVENTS_PER_PASS * 5 // 4
+    assert sum(events_per_pass) == count * watches
+    assert EVENTS_PER_PASS <= max(events_per_pass) <= EVENTS_PER_PASS * 5 // 4
 
 
 def test_sync_passes_serve_many_watchers_in_rotation(store: Store) -> None:

@@ -61,15 +61,15 @@ def test_a_db_in_use(data_dir: DataDir) -> None:
 
 def test_defrag_waits_for_the_lock_and_reports_it(data_dir: DataDir) -> None:
     backend = Backend.open(RealDisk(), data_dir.db)
-    words: list[str] = []
+    messages: list[str] = []
 
     def waiting(text: str) -> None:
-        words.append(text)
+        messages.append(text)
         threading.Thread(target=backend.close).start()
 
     defrag_data_dir(data_dir.path, waiting=waiting)
 
-    assert words == [
+    assert messages == [
         f'waiting for etcd to close and release its lock on "{data_dir.db}". '
         "To defrag a running etcd instance, omit --data-dir."
     ]

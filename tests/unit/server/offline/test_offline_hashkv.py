@@ -70,7 +70,7 @@ def test_the_hash_matches_an_etcd_member(tmp_path: Path) -> None:
         member.etcdctl("snapshot", "save", str(snapshot))
         revision = json.loads(member.etcdctl("endpoint", "status", "-w", "json"))[0]["Status"]["header"]["revision"]
 
-    for rev, found in zip((0, 20), theirs, strict=True):
+    for rev, response in zip((0, 20), theirs, strict=True):
         assert hashkv(str(snapshot), rev) == HashKv(
-            hash=found.hash, hash_revision=rev or revision, compact_revision=found.compact_revision
+            hash=response.hash, hash_revision=rev or revision, compact_revision=response.compact_revision
         )

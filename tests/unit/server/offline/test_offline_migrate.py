@@ -58,30 +58,30 @@ def storage_of(folder: Path) -> str:
     ],
 )
 def test_the_db_is_of_the_target_version(tmp_path: Path, before: str, target: str, after: str) -> None:
-    folder = data_dir(tmp_path / "d", storage=before)
+    directory = data_dir(tmp_path / "d", storage=before)
 
-    migrate(str(folder), target)
+    migrate(str(directory), target)
 
-    assert storage_of(folder) == after
+    assert storage_of(directory) == after
 
 
 def test_newer_entries_block_a_downgrade_unless_forced(tmp_path: Path) -> None:
-    folder = data_dir(tmp_path / "d", storage="3.7.0", needs="3.6.0")
-    migrate(str(folder), "3.6")
+    directory = data_dir(tmp_path / "d", storage="3.7.0", needs="3.6.0")
+    migrate(str(directory), "3.6")
 
     with pytest.raises(OpsError, match="WAL contains newer entries"):
-        migrate(str(folder), "3.5")
-    assert storage_of(folder) == "3.6.0"
-    migrate(str(folder), "3.5", force=True)
-    assert storage_of(folder) == ""
+        migrate(str(directory), "3.5")
+    assert storage_of(directory) == "3.6.0"
+    migrate(str(directory), "3.5", force=True)
+    assert storage_of(directory) == ""
 
 
 def test_a_forced_migration_is_reported(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    folder = data_dir(tmp_path / "d", storage="3.7.0")
+    directory = data_dir(tmp_path / "d", storage="3.7.0")
 
-    migrate(str(folder), "3.8", force=True)
+    migrate(str(directory), "3.8", force=True)
 
-    assert storage_of(folder) == "3.8.0"
+    assert storage_of(directory) == "3.8.0"
     assert caplog.messages[-1] == "forcefully set storage version"
 
 
@@ -89,14 +89,14 @@ def test_a_forced_migration_is_reported(tmp_path: Path, caplog: pytest.LogCaptur
 @pytest.mark.parametrize("target", ["3.5", "3.6", "3.7", "3.8", "4.0", "3.4", "3", "3.6.1", "x.y", "3.", ""])
 @pytest.mark.parametrize("storage", ["", "3.7.0"])
 def test_migrate_output_matches_etcdutl(tmp_path: Path, storage: str, target: str) -> None:
-    folder = data_dir(tmp_path / "ours", storage=storage, needs="3.6.0")
-    shutil.copytree(folder, tmp_path / "theirs")
+    directory = data_dir(tmp_path / "ours", storage=storage, needs="3.6.0")
+    shutil.copytree(directory, tmp_path / "theirs")
     arguments = ("migrate", f"--target-version={target}", "--data-dir")
 
     status, theirs = finish(judge("3.7", "etcdutl"), *arguments, str(tmp_path / "theirs"))
-    ours = our_etcdutl(*arguments, str(folder), check=False)
+    ours = our_etcdutl(*arguments, str(directory), check=False)
 
-    assert storage_of(folder) == storage_of(tmp_path / "theirs")
+    assert storage_of(directory) == storage_of(tmp_path / "theirs")
     assert re.findall("^Error: .*", ours, re.M) == re.findall("^Error: .*", theirs, re.M)
     assert bool(status) == ("Error: " in ours)
 
@@ -108,12 +108,12 @@ def test_a_directory_that_is_not_a_data_dir_is_unchanged(tmp_path: Path) -> None
 
 
 def test_the_log_stays_readable(tmp_path: Path) -> None:
-    folder = data_dir(tmp_path / "d", storage="3.6.0")
+    directory = data_dir(tmp_path / "d", storage="3.6.0")
 
-    migrate(str(folder), "3.5")
+    migrate(str(directory), "3.5")
 
     wal, replay = Wal.open_and_read(
-        real_env().disk, str(folder / "member" / "wal"), WalSnapshot(), WalOptions(sync=INLINE)
+        real_env().disk, str(directory / "member" / "wal"), WalSnapshot(), WalOptions(sync=INLINE)
     )
     wal.close()
     assert len(replay.entries) == 2

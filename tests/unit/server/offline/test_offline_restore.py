@@ -83,22 +83,22 @@ def restore_theirs(asked: RestoreOptions, *, recent: bool = False) -> str:
 def contents(path: str) -> dict[tuple[bytes, bytes], bytes]:
     """Every item of every bucket."""
     database = Database.open(DISK, path, read_only=True)
-    found = {
+    rows = {
         (bucket, key): value
         for bucket in database.view.buckets
         for key, value in zip(*database.view.scan(bucket, b"", None), strict=True)
     }
     database.close()
-    return found
+    return rows
 
 
 def log_of(path: str) -> list[tuple[int, bytes]]:
     decoder = Decoder(DISK, list_segments(DISK, path))
-    found = []
+    records = []
     while kind := decoder.next():
-        found.append((kind, decoder.data))
+        records.append((kind, decoder.data))
     decoder.close()
-    return found
+    return records
 
 
 def files_below(path: Path) -> list[str]:
@@ -232,9 +232,9 @@ def test_bump_revision(tmp_path: Path, snapshot: Path) -> None:
 
     db = DataDir(asked.data_dir).db
     assert restored.revision == snapshot_status(db).revision == 1_000_032
-    found = contents(db)
-    assert found[schema.META, schema.SCHEDULED_COMPACT] == schema.encode_revision(1_000_032, 0)
-    assert found[schema.KEY, schema.encode_revision(1_000_032, 0)] == b""
+    rows = contents(db)
+    assert rows[schema.META, schema.SCHEDULED_COMPACT] == schema.encode_revision(1_000_032, 0)
+    assert rows[schema.KEY, schema.encode_revision(1_000_032, 0)] == b""
 
 
 def test_a_bumped_store_of_ours(tmp_path: Path, snapshot: Path) -> None:
@@ -327,9 +327,9 @@ def test_errors_match_etcdutl(
     asked = replace(RestoreOptions(snapshot_path="s.db", data_dir="data"), **fields)
 
     # 3.5.1 has other words for URLs that differ.
-    said = restore_theirs(asked, recent="resolved urls" in words)
+    message = restore_theirs(asked, recent="resolved urls" in words)
 
-    assert said == words.format(hash=surroundings[0], found=surroundings[1])
+    assert message == words.format(hash=surroundings[0], found=surroundings[1])
 
 
 def test_flags_that_belong_together(tmp_path: Path, snapshot: Path) -> None:
@@ -463,13 +463,13 @@ def test_three_real_members_from_one_snapshot(tmp_path: Path, snapshot: Path) ->
     second: Any = ports[1]
     third: Any = ports[2]
     with (
-        start(real(), tmp_path / "m0", *flags(0), like=first, healthy=False) as one,
+        start(real(), tmp_path / "m0", *flags(0), like=first, healthy=False) as first_member,
         start(real(), tmp_path / "m1", *flags(1), like=second, healthy=False) as two,
         start(real(), tmp_path / "m2", *flags(2), like=third, healthy=False) as three,
     ):
-        for member in (one, two, three):
+        for member in (first_member, two, three):
             member.wait_healthy()
-        one.etcdctl("put", "more", "1")
+        first_member.etcdctl("put", "more", "1")
         assert two.etcdctl("get", "more", "--print-value-only") == "1\n"
         assert three.etcdctl("get", "key0", "--print-value-only") == "value 20\n"
 

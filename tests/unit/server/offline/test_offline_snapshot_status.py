@@ -19,9 +19,9 @@ from tests.real import real_etcdutl
 
 
 def theirs(path: Path) -> SnapshotStatus:
-    found = json.loads(etcdutl("snapshot", "status", str(path), "-w", "json"))
+    fields = json.loads(etcdutl("snapshot", "status", str(path), "-w", "json"))
     return SnapshotStatus(
-        hash=found["hash"], revision=found["revision"], total_key=found["totalKey"], total_size=found["totalSize"]
+        hash=fields["hash"], revision=fields["revision"], total_key=fields["totalKey"], total_size=fields["totalSize"]
     )
 
 
@@ -190,6 +190,6 @@ def test_a_failed_check_lists_what_is_wrong(tmp_path: Path) -> None:
     with pytest.raises(OpsError) as caught:
         snapshot_status(str(path))
 
-    said = str(caught.value).splitlines()
-    assert said[0] == f"snapshot file integrity check failed. {len(said) - 1} errors found."
-    assert any(line.endswith(": multiple references") for line in said)
+    lines = str(caught.value).splitlines()
+    assert lines[0] == f"snapshot file integrity check failed. {len(lines) - 1} errors found."
+    assert any(line.endswith(": multiple references") for line in lines)

@@ -59,18 +59,18 @@ def data_dir(folder: Path, tree: dict[str, str], requests: list[str]) -> Path:
 def test_the_check_reports_where_v2_content_is(
     tmp_path: Path, tree: dict[str, str], requests: list[str], says: str
 ) -> None:
-    folder = data_dir(tmp_path / "d", tree, requests)
+    directory = data_dir(tmp_path / "d", tree, requests)
 
-    ours = our_etcdutl("check", "v2store", f"--data-dir={folder}", check=False)
+    ours = our_etcdutl("check", "v2store", f"--data-dir={directory}", check=False)
 
     assert ours == says + "\n"
 
 
 @pytest.mark.parametrize(("tree", "requests"), [({}, []), ({"/1/a": "1"}, ["key"]), ({"/2/enabled": "false"}, [])])
 def test_the_check_output_matches_etcdutl(tmp_path: Path, tree: dict[str, str], requests: list[str]) -> None:
-    folder = data_dir(tmp_path / "d", tree, requests)
-    shutil.move(folder / "member" / "wal", tmp_path / "log")
-    arguments = ("check", "v2store", f"--data-dir={folder}", f"--wal-dir={tmp_path / 'log'}")
+    directory = data_dir(tmp_path / "d", tree, requests)
+    shutil.move(directory / "member" / "wal", tmp_path / "log")
+    arguments = ("check", "v2store", f"--data-dir={directory}", f"--wal-dir={tmp_path / 'log'}")
 
     status, theirs = finish(judge("3.5", "etcdutl"), *arguments)
 

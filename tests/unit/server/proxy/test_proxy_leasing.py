@@ -81,42 +81,42 @@ class Store:
         self.expire()
         before = self.revision
         self.revision += 1
-        answer = self._txn(request)
+        response = self._txn(request)
         if not self.events or self.events[-1].kv.mod_revision != self.revision:
             self.revision = before
-        answer.header.revision = self.revision
-        return answer
+        response.header.revision = self.revision
+        return response
 
     def _txn(self, request: rpc_pb2.TxnRequest) -> rpc_pb2.TxnResponse:
         succeeded = all(self._holds(compare) for compare in request.compare)
-        answer = rpc_pb2.TxnResponse(succeeded=succeeded)
+        response = rpc_pb2.TxnResponse(succeeded=succeeded)
         for operation in request.success if succeeded else request.failure:
             kind = operation.WhichOneof("request")
             if kind == "request_range":
                 asked = operation.request_range
-                found = self.range(asked.key, asked.range_end)
-                answer.responses.add(response_range=rpc_pb2.RangeResponse(kvs=found, count=len(found)))
+                pairs = self.range(asked.key, asked.range_end)
+                response.responses.add(response_range=rpc_pb2.RangeResponse(kvs=pairs, count=len(pairs)))
             elif kind == "request_txn":
-                answer.responses.add(response_txn=self._txn(operation.request_txn))
+                response.responses.add(response_txn=self._txn(operation.request_txn))
             elif kind == "request_put":
                 self._put(operation.request_put)
-                answer.responses.add(response_put=rpc_pb2.PutResponse())
+                response.responses.add(response_put=rpc_pb2.PutResponse())
             else:
                 gone = operation.request_delete_range
                 keys = [pair.key for pair in self.range(gone.key, gone.range_end)]
                 for key in keys:
                     self._delete(key)
-                answer.responses.add(response_delete_range=rpc_pb2.DeleteRangeResponse(deleted=len(keys)))
-        return answer
+                response.responses.add(response_delete_range=rpc_pb2.DeleteRangeResponse(deleted=len(keys)))
+        return response
 
     def _holds(self, compare: rpc_pb2.Compare) -> bool:
-        found = self.range(compare.key, compare.range_end) or [kv_pb2.KeyValue()]
+        pairs = self.range(compare.key, compare.range_end) or [kv_pb2.KeyValue()]
         if compare.target == compare.LEASE:
-            return all(pair.lease == compare.lease for pair in found)
+            return all(pair.lease == compare.lease for pair in pairs)
         assert compare.target == compare.CREATE
         if compare.result == compare.LESS:
-            return all(pair.create_revision < compare.create_revision for pair in found)
-        return all(pair.create_revision == compare.create_revision for pair in found)
+            return all(pair.create_revision < compare.create_revision for pair in pairs)
+        return all(pair.create_revision == compare.create_revision for pair in pairs)
 
     def _put(self, put: rpc_pb2.PutRequest) -> None:
         old = self.kvs.get(put.key)
@@ -155,13 +155,13 @@ class Link:
     def ask(self, path: str, metadata: object, message: bytes, done: Callable[[Status, bytes], None]) -> None:
         def arrive() -> None:
             if path.endswith("Txn"):
-                answer: Any = self.store.txn(rpc_pb2.TxnRequest.FromString(message))
+                response: Any = self.store.txn(rpc_pb2.TxnRequest.FromString(message))
             else:
                 asked = rpc_pb2.RangeRequest.FromString(message)
-                answer = rpc_pb2.RangeResponse(kvs=self.store.range(asked.key, asked.range_end))
-                answer.header.revision = self.store.revision
+                response = rpc_pb2.RangeResponse(kvs=self.store.range(asked.key, asked.range_end))
+                response.header.revision = self.store.revision
             if fate >= 0.04:
-                self._later(lambda: done(Status(OK, ""), answer.SerializeToString()))
+                self._later(lambda: done(Status(OK, ""), response.SerializeToString()))
 
         fate = 1.0 if not self.is_cut else 0.0
         fate *= self.chance.random() if self.chance.random() < 0.5 else 1.0
@@ -217,9 +217,9 @@ class Link:
                 if self.is_cut:
                     continue
                 new, place = self.store.events[place:], len(self.store.events)
-                found = [each for each in new if each.kv.key.startswith(start) and each.kv.mod_revision >= revision]
-                if found:
-                    yield SimpleNamespace(events=found)
+                matching = [each for each in new if each.kv.key.startswith(start) and each.kv.mod_revision >= revision]
+                if matching:
+                    yield SimpleNamespace(events=matching)
 
         watcher = events()
         return _Watcher(watcher)
@@ -239,9 +239,9 @@ class _Watcher:
 async def _ask(proxy: Leasing, kind: str, request: Any) -> tuple[Status, bytes]:
     headers = SimpleNamespace(path=f"/etcdserverpb.KV/{kind}", metadata={})
     call: Any = SimpleNamespace(headers=headers, closed=False, deadline=None)
-    answer: asyncio.Future[tuple[Status, bytes]] = asyncio.get_running_loop().create_future()
-    proxy.pass_on(call, request.SerializeToString(), lambda status, data: answer.set_result((status, data)))
-    return await answer
+    future: asyncio.Future[tuple[Status, bytes]] = asyncio.get_running_loop().create_future()
+    proxy.pass_on(call, request.SerializeToString(), lambda status, data: future.set_result((status, data)))
+    return await future
 
 
 def _write(chance: random.Random, number: int) -> tuple[str, Any]:
@@ -277,9 +277,9 @@ async def _live(store: Store, chance: random.Random) -> tuple[int, int]:
         while not all(writer.done() for writer in writers):
             key = chance.choice(KEYS)
             begun, began = store.revision, store.loop.now
-            status, answer = await _ask(proxy, "Range", rpc_pb2.RangeRequest(key=key))
+            status, response = await _ask(proxy, "Range", rpc_pb2.RangeRequest(key=key))
             if status.code == OK:
-                kvs = rpc_pb2.RangeResponse.FromString(answer).kvs
+                kvs = rpc_pb2.RangeResponse.FromString(response).kvs
                 assert (kvs[0].value if kvs else None) in store.values(key, begun, store.revision)
                 reads += 1
                 alone += store.loop.now == began

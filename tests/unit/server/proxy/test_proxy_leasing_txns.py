@@ -51,9 +51,9 @@ def test_ranges_are_all_that_may_be_written(operation: rpc.RequestOp, ranges: li
 
 
 def test_own_leasing_keys_do_not_block_a_write() -> None:
-    made = write(txn(put(b"a"), put(b"b"), delete(b"x", b"z"), compare=[CONDITION]))
-    made.seen_revision = 9
-    asked = rpc.TxnRequest.FromString(made.txn(lambda key: 5 if key == b"a" else 0))
+    pending = write(txn(put(b"a"), put(b"b"), delete(b"x", b"z"), compare=[CONDITION]))
+    pending.seen_revision = 9
+    asked = rpc.TxnRequest.FromString(pending.txn(lambda key: 5 if key == b"a" else 0))
     assert [(each.key, each.range_end, each.create_revision) for each in asked.compare] == [
         (b"La", b"", 6),
         (b"Lb", b"", 1),
@@ -64,9 +64,9 @@ def test_own_leasing_keys_do_not_block_a_write() -> None:
 @pytest.mark.parametrize("conditions", [0, 1])
 def test_a_large_transaction_stays_within_the_limits_of_members(conditions: int) -> None:
     puts = [put(b"%03d" % number) for number in range(OPERATIONS_MAX - conditions)]
-    made = write(txn(*puts, compare=[CONDITION] * conditions))
-    asked = rpc.TxnRequest.FromString(made.txn(lambda _: 0))
+    pending = write(txn(*puts, compare=[CONDITION] * conditions))
+    asked = rpc.TxnRequest.FromString(pending.txn(lambda _: 0))
     outer = max(len(asked.compare), len(asked.success), len(asked.failure))
     inner = len(puts) if conditions else 0
     assert outer + inner <= OPERATIONS_MAX
-    assert made.ranges[0][0] == b"000"
+    assert pending.ranges[0][0] == b"000"

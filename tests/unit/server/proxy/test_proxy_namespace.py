@@ -51,7 +51,7 @@ def test_nested_txns_are_prefixed_and_unprefixed_at_every_depth() -> None:
     assert request.failure[0].request_delete_range.key == b"n/e"
 
     pair = kv_pb2.KeyValue(key=b"n/b")
-    answer = rpc_pb2.TxnResponse(
+    response = rpc_pb2.TxnResponse(
         responses=[
             rpc_pb2.ResponseOp(
                 response_txn=rpc_pb2.TxnResponse(
@@ -62,10 +62,10 @@ def test_nested_txns_are_prefixed_and_unprefixed_at_every_depth() -> None:
             rpc_pb2.ResponseOp(response_delete_range=rpc_pb2.DeleteRangeResponse(prev_kvs=[pair])),
         ]
     )
-    namespace.leave_txn(answer)
-    assert answer.responses[0].response_txn.responses[0].response_put.prev_kv.key == b"b"
-    assert answer.responses[1].response_range.kvs[0].key == b"b"
-    assert answer.responses[2].response_delete_range.prev_kvs[0].key == b"b"
+    namespace.leave_txn(response)
+    assert response.responses[0].response_txn.responses[0].response_put.prev_kv.key == b"b"
+    assert response.responses[1].response_range.kvs[0].key == b"b"
+    assert response.responses[2].response_delete_range.prev_kvs[0].key == b"b"
 
 
 def test_lease_keys_outside_the_namespace_are_hidden() -> None:

@@ -11,9 +11,9 @@ from tests.kit.clusters.server_kit import FakeCall
 
 def test_a_negative_start_revision_is_refused_locally() -> None:
     """Source: etcd grpcproxy watchProxyStream.recvLoop."""
-    call, nobody = FakeCall(), object()
+    call, unused = FakeCall(), object()
     given: Any = call.given
-    stream = WatchStream(given, nobody, nobody)  # type: ignore[arg-type]
+    stream = WatchStream(given, unused, unused)  # type: ignore[arg-type]
     create = rpc_pb2.WatchCreateRequest(key=b"b", range_end=b"a", start_revision=-1)
 
     stream.on_message(rpc_pb2.WatchRequest(create_request=create).SerializeToString())

@@ -271,7 +271,7 @@ class TestCheckQuorum:
 
         request.context = CAMPAIGN_TRANSFER
         cluster.nodes[2].step(request)
-        assert [answer[3] for answer in sent_by(cluster.nodes[2])] == [False]
+        assert [response[3] for response in sent_by(cluster.nodes[2])] == [False]
 
     def test_a_node_with_a_newer_term_makes_the_leader_step_down_so_that_it_can_join(self) -> None:
         """Source: raft's TestFreeStuckCandidateWithCheckQuorum."""
@@ -298,7 +298,7 @@ class TestCheckQuorum:
 
         cluster.nodes[2].step(Message(MSG_VOTE, 2, 3, term=2, index=1, log_term=1))
 
-        assert [answer[3] for answer in sent_by(cluster.nodes[2])] == [False]
+        assert [response[3] for response in sent_by(cluster.nodes[2])] == [False]
 
     def test_a_leader_is_not_forgotten_while_it_reads_by_its_lease(self) -> None:
         cluster = Cluster(1, 2, 3, check_quorum=True, read_only_lease_based=True)

@@ -69,7 +69,7 @@ def test_conflicting_entries_are_replaced() -> None:
     sent = answer(node, Message(MSG_APP, 1, 2, term=5, index=1, log_term=1, entries=stored(3, 3, first=2), commit=2))
 
     assert (sent.index, sent.reject) == (3, False)
-    assert [made.term for made in node.raft.log.slice(1, 4, 10**9)] == [1, 3, 3]
+    assert [stored_entry.term for stored_entry in node.raft.log.slice(1, 4, 10**9)] == [1, 3, 3]
     assert node.raft.log.committed == 2
 
 

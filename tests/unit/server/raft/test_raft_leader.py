@@ -71,8 +71,11 @@ class TestProposing:
         node.propose(batch)
         ready = node.ready()
 
-        assert [made is given for made, given in zip(ready.entries, batch, strict=True)] == [True, True]
-        assert [(made.term, made.index, made.context) for made in ready.entries] == [(1, 2, "one"), (1, 3, "two")]
+        assert [appended is given for appended, given in zip(ready.entries, batch, strict=True)] == [True, True]
+        assert [(appended.term, appended.index, appended.context) for appended in ready.entries] == [
+            (1, 2, "one"),
+            (1, 3, "two"),
+        ]
 
     def test_it_is_committed_once_a_quorum_has_it_on_disk(self) -> None:
         node = leader_of(1, 2, 3)
@@ -429,8 +432,8 @@ class TestReading:
         (request,) = work(cluster.nodes[3])[0]
         leader.step(request)
 
-        (answer,) = work(leader)[0]
-        assert (answer.type, answer.to, answer.index) == (MSG_READ_INDEX_RESP, 3, 1)
+        (response,) = work(leader)[0]
+        assert (response.type, response.to, response.index) == (MSG_READ_INDEX_RESP, 3, 1)
 
     @pytest.mark.parametrize("log_term, voters", [(0, (1, 2, 3)), (2, (1, 2, 3)), (1, (1, 2, 3, 4, 5))])
     def test_heartbeats_go_out_where_it_does_not(self, log_term: int, voters: tuple[int, ...]) -> None:
@@ -466,12 +469,12 @@ class TestConfigurationChanges:
         work(node)
 
         node.propose_conf_change(ConfChange(0, 4))
-        assert [found.type for found in node.raft.log.entries(4, 1 << 20)] == [0]
+        assert [logged.type for logged in node.raft.log.entries(4, 1 << 20)] == [0]
 
         ack(node, 2, 4)
         work(node)
         node.propose_conf_change(ConfChange(0, 4))
-        assert [found.type for found in node.raft.log.entries(5, 1 << 20)] == [1]
+        assert [logged.type for logged in node.raft.log.entries(5, 1 << 20)] == [1]
 
     def test_a_second_change_before_the_first_is_applied_becomes_an_empty_entry_with_its_context(self) -> None:
         node = leader_of(1, 2, 3)
@@ -484,9 +487,9 @@ class TestConfigurationChanges:
 
         node.propose([entry(b"a"), second])
 
-        made = node.ready().entries
-        assert [(one.type, one.data, one.context) for one in made[1:]] == [(0, b"a", None), (0, b"", "waiter")]
-        assert made[-1].index == made[0].index + 2
+        appended = node.ready().entries
+        assert [(item.type, item.data, item.context) for item in appended[1:]] == [(0, b"a", None), (0, b"", "waiter")]
+        assert appended[-1].index == appended[0].index + 2
 
     def test_a_change_that_cannot_be_read_never_gets_into_the_log(self) -> None:
         node = leader_of(1)

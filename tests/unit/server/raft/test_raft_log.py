@@ -147,8 +147,8 @@ def test_what_is_compacted_cannot_be_read() -> None:
 def test_committed_entries_are_returned_once_and_in_bounded_batches() -> None:
     """Source: raft's TestNextCommittedEnts, TestAppliedTo."""
     entries = stored(1, 1, 1)
-    for made in entries:
-        made.data = b"x" * 100
+    for entry in entries:
+        entry.data = b"x" * 100
     log = RaftLog(make_log(()), applying_size_max=entries_size(entries[:2]))
     log.append(entries)
     log.commit_to(3)

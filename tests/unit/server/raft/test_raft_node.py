@@ -57,7 +57,7 @@ def test_a_lone_voter_commits_in_two_rounds() -> None:
     node.advance(first)
     second = node.ready()
     assert (second.entries, second.hard_state, second.must_sync) == ([], HardState(1, 1, 3), False)
-    assert [made is given for made, given in zip(second.committed_entries, batch, strict=True)] == [True, True]
+    assert [item is given for item, given in zip(second.committed_entries, batch, strict=True)] == [True, True]
     node.advance(second)
 
     assert not node.has_ready()
@@ -104,8 +104,8 @@ def test_input_and_output_lists_are_not_mutated() -> None:
     ready = node.ready()
     node.propose([entry(b"d")])
 
-    assert [made.data for made in mine] == [b"a"]
-    assert [made.data for made in ready.entries] == [b"a", b"b", b"c"]
+    assert [item.data for item in mine] == [b"a"]
+    assert [item.data for item in ready.entries] == [b"a", b"b", b"c"]
 
 
 def test_a_second_ready_before_advance_is_an_error() -> None:
@@ -162,7 +162,7 @@ def test_a_restarted_node_resumes_its_state() -> None:
     assert (status.term, status.vote, status.commit, status.applied, status.config.incoming) == (1, 1, 3, 2, (1, 2))
     ready = node.ready()
     assert (ready.hard_state, ready.entries, ready.must_sync) == (None, [], False)
-    assert [made.index for made in ready.committed_entries] == [3]
+    assert [entry.index for entry in ready.committed_entries] == [3]
 
 
 def test_a_commit_beyond_the_log_stops_a_restart() -> None:
@@ -183,9 +183,9 @@ def test_bootstrap_brings_the_members_as_committed_changes() -> None:
 
     assert ready.hard_state == HardState(1, 0, 2)
     assert ready.entries == ready.committed_entries
-    changes = [decode_conf_change(made.data) for made in ready.entries]
+    changes = [decode_conf_change(entry.data) for entry in ready.entries]
     assert [(change.type, change.node_id, change.context) for change in changes] == [(0, 1, b"one"), (0, 2, b"two")]
-    assert [(made.type, made.term, made.index) for made in ready.entries] == [(1, 1, 1), (1, 1, 2)]
+    assert [(entry.type, entry.term, entry.index) for entry in ready.entries] == [(1, 1, 1), (1, 1, 2)]
     save(node, ready)
     for change in changes:
         node.apply_conf_change(change)
@@ -289,7 +289,7 @@ class TestAsynchronousStorage:
 
         (append,) = node.ready().messages
         assert (append.type, append.to, append.entries[0].data) == (MSG_STORAGE_APPEND, APPEND_THREAD, b"a")
-        assert [(one.type, one.from_, one.index) for one in append.responses] == [
+        assert [(response.type, response.from_, response.index) for response in append.responses] == [
             (MSG_APP_RESP, 1, 2),
             (MSG_STORAGE_APPEND_RESP, APPEND_THREAD, 2),
         ]
@@ -297,7 +297,7 @@ class TestAsynchronousStorage:
         commit, apply = node.ready().messages
         assert (commit.type, commit.commit, commit.responses) == (MSG_STORAGE_APPEND, 2, [])
         assert (apply.type, apply.to, apply.term) == (MSG_STORAGE_APPLY, APPLY_THREAD, 0)
-        assert [one.type for one in apply.responses] == [MSG_STORAGE_APPLY_RESP]
+        assert [response.type for response in apply.responses] == [MSG_STORAGE_APPLY_RESP]
         assert node.status().applied == 1
         self.do(node, apply)
         assert node.status().applied == 2
@@ -308,7 +308,7 @@ class TestAsynchronousStorage:
         (first,) = node.ready().messages
         node.propose([entry(b"b")])
         (second,) = node.ready().messages
-        assert [made.data for made in second.entries] == [b"b"]
+        assert [item.data for item in second.entries] == [b"b"]
 
         self.do(node, first)
         self.do(node, second)

@@ -12,12 +12,12 @@ def progress(match: int = 1, next: int = 5, *, window: int = 256) -> Progress:
 
 
 def tracker(*voters: int, outgoing: tuple[int, ...] = (), learners: tuple[int, ...] = ()) -> Tracker:
-    made = Tracker(10)
+    peers = Tracker(10)
     everyone = {node_id: progress() for node_id in {*voters, *outgoing, *learners}}
     for node_id in learners:
         everyone[node_id].is_learner = True
-    made.switch(Configuration(tuple(sorted(voters)), outgoing, learners), everyone)
-    return made
+    peers.switch(Configuration(tuple(sorted(voters)), outgoing, learners), everyone)
+    return peers
 
 
 def test_a_window_counts_messages_and_frees_them_in_order() -> None:
@@ -147,48 +147,48 @@ def test_the_commit_index_is_worth_sending_once() -> None:
 
 
 def test_committed_is_what_a_quorum_matches() -> None:
-    made = tracker(1, 2, 3, learners=(4,))
+    peers = tracker(1, 2, 3, learners=(4,))
     for node_id, match in ((1, 9), (2, 5), (3, 2), (4, 9)):
-        made.progress[node_id].match = match
+        peers.progress[node_id].match = match
 
-    assert made.committed() == 5
+    assert peers.committed() == 5
     assert tracker(1).committed() == 1
 
 
 def test_a_joint_configuration_needs_both_majorities() -> None:
-    made = tracker(1, 2, 3, outgoing=(3, 4, 5))
+    peers = tracker(1, 2, 3, outgoing=(3, 4, 5))
     for node_id, match in ((1, 9), (2, 9), (3, 2), (4, 3), (5, 1)):
-        made.progress[node_id].match = match
+        peers.progress[node_id].match = match
 
-    assert made.committed() == 2
+    assert peers.committed() == 2
 
 
 def test_a_quorum_of_active_voters() -> None:
-    made = tracker(1, 2, 3, learners=(4,))
-    made.progress[2].recent_active = False
-    assert made.quorum_active()
+    peers = tracker(1, 2, 3, learners=(4,))
+    peers.progress[2].recent_active = False
+    assert peers.quorum_active()
 
-    made.progress[3].recent_active = False
-    assert not made.quorum_active()
+    peers.progress[3].recent_active = False
+    assert not peers.quorum_active()
 
 
 def test_the_first_answer_of_a_voter_counts() -> None:
     """Source: raft's tracker.RecordVote, TallyVotes."""
-    made = tracker(1, 2, 3, learners=(4,))
-    made.record_vote(1, True)
-    made.record_vote(4, True)
-    assert made.tally() == (1, 0, VOTE_PENDING)
+    peers = tracker(1, 2, 3, learners=(4,))
+    peers.record_vote(1, True)
+    peers.record_vote(4, True)
+    assert peers.tally() == (1, 0, VOTE_PENDING)
 
-    made.record_vote(2, False)
-    made.record_vote(2, True)
-    assert made.tally() == (1, 1, VOTE_PENDING)
-    made.record_vote(3, False)
-    assert made.tally() == (1, 2, VOTE_LOST)
+    peers.record_vote(2, False)
+    peers.record_vote(2, True)
+    assert peers.tally() == (1, 1, VOTE_PENDING)
+    peers.record_vote(3, False)
+    assert peers.tally() == (1, 2, VOTE_LOST)
 
-    made.reset_votes()
+    peers.reset_votes()
     for node_id in (1, 3):
-        made.record_vote(node_id, True)
-    assert made.tally() == (2, 0, VOTE_WON)
+        peers.record_vote(node_id, True)
+    assert peers.tally() == (2, 0, VOTE_WON)
 
 
 def test_progress_as_text() -> None:

@@ -98,8 +98,8 @@ def test_scan_joins_all_three_within_bounds_and_limit(backend: Backend) -> None:
 
     keys = [number for number in range(90) if number not in (30, 31)]
     assert [key for key, _ in backend.scan(KEY, b"", None)] == [rev(number) for number in keys]
-    found = backend.scan(KEY, rev(28), rev(36), 5)
-    assert found == [
+    items = backend.scan(KEY, rev(28), rev(36), 5)
+    assert items == [
         (rev(28), b"flight"),
         (rev(29), b"pending"),
         (rev(32), b"pending"),
@@ -108,7 +108,7 @@ def test_scan_joins_all_three_within_bounds_and_limit(backend: Backend) -> None:
     ]
     assert backend.scan(KEY, rev(36), rev(28)) == []
     job.complete()
-    assert backend.scan(KEY, rev(28), rev(36), 5) == found
+    assert backend.scan(KEY, rev(28), rev(36), 5) == items
 
 
 def test_a_limited_scan_reads_in_chunks(backend: Backend) -> None:
@@ -129,8 +129,8 @@ def test_a_limited_scan_reads_in_chunks(backend: Backend) -> None:
 
     live = [400, *range(2500, 3000), 8000]
     for limit in (1, 2, 10, 501, 502, 503, 0):
-        found = [key for key, _ in backend.scan(KEY, b"", None, limit)]
-        assert found == [rev(number) for number in live][: limit or None]
+        keys = [key for key, _ in backend.scan(KEY, b"", None, limit)]
+        assert keys == [rev(number) for number in live][: limit or None]
     assert backend.scan(KEY, rev(401), rev(2500), 3) == []
     job.complete()
 
@@ -539,9 +539,9 @@ def test_the_hash_of_everything_is_over_names_keys_and_values(tmp_path: Path) ->
         history.write()
     history.backend.commit()
 
-    found = hash_contents(history.backend.database.view)
-    assert found.value == content_hash(history.model)
-    assert found.item_count == sum(len(history.model[name]) for name in BUCKETS)
+    result = hash_contents(history.backend.database.view)
+    assert result.value == content_hash(history.model)
+    assert result.item_count == sum(len(history.model[name]) for name in BUCKETS)
     history.close()
 
 

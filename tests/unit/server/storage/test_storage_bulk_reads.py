@@ -105,12 +105,12 @@ def test_a_range_is_read_in_pieces_wherever_its_items_are(tmp_path: Path, page_b
     backend.delete(KEY, b"0007")
 
     for start, end in ((b"", b"9"), (b"0007", b"0051"), (b"00070", b"0099"), (b"0500", b"0501"), (b"0090", b"0010")):
-        found: list[tuple[bytes, bytes]] = []
+        items: list[tuple[bytes, bytes]] = []
         following: bytes | None = start
         while following is not None:
             stretches, following = backend.stretches_between(KEY, following, end, page_bytes)
-            found.extend(split(iter(stretches)))
-        assert found == backend.scan(KEY, start, end)
+            items.extend(split(iter(stretches)))
+        assert items == backend.scan(KEY, start, end)
 
     job.complete()
     backend.close()

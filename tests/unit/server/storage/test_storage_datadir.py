@@ -99,9 +99,9 @@ def test_what_a_killed_process_renamed_outlives_a_power_cut() -> None:
     data_dir.prepare(disk)
     disk.makedirs(data_dir.wal)
     disk.sync_dir(data_dir.member)
-    for folder in (data_dir.wal, data_dir.snap):
-        disk.close(disk.open(f"{folder}/new.tmp", os.O_RDWR | os.O_CREAT))
-        disk.rename(f"{folder}/new.tmp", f"{folder}/new")
+    for directory in (data_dir.wal, data_dir.snap):
+        disk.close(disk.open(f"{directory}/new.tmp", os.O_RDWR | os.O_CREAT))
+        disk.rename(f"{directory}/new.tmp", f"{directory}/new")
 
     data_dir.prepare(disk)
     data_dir.prepare_wal_dir(disk)

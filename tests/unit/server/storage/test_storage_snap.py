@@ -47,9 +47,9 @@ def test_snap_file_bytes_match_etcd(snapshotter: Snapshotter) -> None:
     snapshotter.save(snapshot(10))
 
     content = Path(snapshotter.path, snap_name(1, 10)).read_bytes()
-    made = snap_pb2.snapshot.FromString(content)
-    assert made.data == encode_snapshot(snapshot(10))
-    assert made.SerializeToString() == content
+    decoded = snap_pb2.snapshot.FromString(content)
+    assert decoded.data == encode_snapshot(snapshot(10))
+    assert decoded.SerializeToString() == content
 
 
 def test_an_empty_snapshot_is_not_written(snapshotter: Snapshotter) -> None:

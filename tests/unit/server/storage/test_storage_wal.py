@@ -117,11 +117,11 @@ def test_leftovers_of_an_interrupted_create_are_replaced(path: str) -> None:
 def test_a_wal_is_created_in_a_directory_that_cannot_be_replaced(path: str) -> None:
     """A dedicated disk is mounted there: it contains lost+found and cannot be renamed."""
     os.makedirs(f"{path}/lost+found")
-    folder = os.stat(path).st_ino
+    inode = os.stat(path).st_ino
 
     Wal.create(DISK, path, WHOSE, SMALL).close()
 
-    assert os.stat(path).st_ino == folder
+    assert os.stat(path).st_ino == inode
     assert sorted(os.listdir(path)) == [segment_name(0, 0), "lost+found"]
 
 
@@ -135,10 +135,10 @@ def test_what_was_saved_reads_back(path: str) -> None:
     wal.save(None, [entry(3)])
     wal.close()
 
-    wal, hard_state, found = reopen(path)
+    wal, hard_state, replayed = reopen(path)
 
     assert hard_state == HardState(1, 7, 2)
-    assert found == [entry(1), entry(2, data=b""), entry(3)]
+    assert replayed == [entry(1), entry(2, data=b""), entry(3)]
     assert wal.metadata == WHOSE
     wal.save(HardState(2, 1, 3), [entry(4, 2)])
     wal.close()
@@ -148,9 +148,9 @@ def test_what_was_saved_reads_back(path: str) -> None:
 def test_an_empty_wal(path: str) -> None:
     Wal.create(DISK, path, WHOSE, SMALL).close()
 
-    wal, hard_state, found = reopen(path)
+    wal, hard_state, replayed = reopen(path)
 
-    assert (hard_state, found) == (HardState(), [])
+    assert (hard_state, replayed) == (HardState(), [])
     wal.close()
 
 
@@ -161,9 +161,9 @@ def test_a_later_entry_overwrites_and_truncates_the_following_ones(path: str) ->
     wal.save(HardState(2, 2, 0), [entry(3, 2)])
     wal.close()
 
-    wal, _hard_state, found = reopen(path)
+    wal, _hard_state, replayed = reopen(path)
 
-    assert [(each.index, each.term) for each in found] == [(1, 1), (2, 1), (3, 2)]
+    assert [(each.index, each.term) for each in replayed] == [(1, 1), (2, 1), (3, 2)]
     wal.close()
 
 
@@ -177,13 +177,13 @@ def test_segments_are_cut_and_chained(path: str) -> None:
     assert len(paths) > 4
     assert [head[0] for head in heads if head] == list(range(len(paths)))
     assert all(4096 <= size < 4096 + 600 for size in sizes[:-1])  # cut back to what is used
-    wal, hard_state, found = reopen(path)
-    assert [each.index for each in found] == list(range(1, 101))
+    wal, hard_state, replayed = reopen(path)
+    assert [each.index for each in replayed] == list(range(1, 101))
     assert hard_state == HardState(1, 1, 99)
     # Each segment is named after the first entry in it.
     for head in heads[1:]:
         assert head is not None
-        assert found[head[1] - 1].index == head[1]
+        assert replayed[head[1] - 1].index == head[1]
     wal.close()
 
 
@@ -214,9 +214,9 @@ def test_a_segment_begins_with_checksum_metadata_and_state(path: str) -> None:
 def test_reading_begins_at_a_snapshot(path: str) -> None:
     many_segments(path).close()
 
-    wal, _hard_state, found = reopen(path, WalSnapshot(60, 1))
+    wal, _hard_state, replayed = reopen(path, WalSnapshot(60, 1))
 
-    assert [each.index for each in found] == list(range(61, 101))
+    assert [each.index for each in replayed] == list(range(61, 101))
     assert (parse_segment_name(os.path.basename(wal.segment_paths[0])) or (0, 0))[1] <= 61
     wal.close()
 
@@ -232,9 +232,9 @@ def test_the_tail_is_allocated_again_and_clean(path: str) -> None:
         file.seek(end + 16)
         file.write(b"left over" * 20)
 
-    wal, _hard_state, found = reopen(path)
+    wal, _hard_state, replayed = reopen(path)
 
-    assert len(found) == 3
+    assert len(replayed) == 3
     with open(segment, "rb") as file:
         assert not any(file.read()[end:])
     assert os.stat(segment).st_size == 4096
@@ -247,10 +247,10 @@ def test_snapshots_of_the_log(path: str) -> None:
     wal.save_snapshot(WalSnapshot(100, 1, VOTERS))
     wal.close()
 
-    found = valid_snapshot_entries(DISK, path)
+    snapshots = valid_snapshot_entries(DISK, path)
 
-    assert [(each.index, each.term) for each in found] == [(0, 0), (30, 1), (60, 1)]
-    assert found[1].conf_state == VOTERS
+    assert [(each.index, each.term) for each in snapshots] == [(0, 0), (30, 1), (60, 1)]
+    assert snapshots[1].conf_state == VOTERS
 
 
 def test_a_snapshot_without_its_members_is_refused(path: str) -> None:
@@ -271,9 +271,9 @@ def test_the_index_goes_on_after_a_snapshot_from_the_leader(path: str) -> None:
     assert os.path.basename(wal.segment_paths[1]) == segment_name(1, 502)
     wal.close()
 
-    wal, hard_state, found = reopen(path, WalSnapshot(500, 3))
+    wal, hard_state, replayed = reopen(path, WalSnapshot(500, 3))
 
-    assert ([each.index for each in found], hard_state.commit) == ([501, 502], 500)
+    assert ([each.index for each in replayed], hard_state.commit) == ([501, 502], 500)
     wal.close()
 
 
@@ -440,9 +440,9 @@ def test_zeros_are_periodically_written_ahead_of_the_log(path: str) -> None:
     assert os.path.getsize(wal.segment_paths[0]) == segment_bytes
     wal.close()
 
-    assert [found.index for found in read_log(DISK, path, WalSnapshot()).entries] == list(range(1, 12))
-    wal, _hard_state, found = reopen(path)
-    assert len(found) == 11
+    assert [replayed.index for replayed in read_log(DISK, path, WalSnapshot()).entries] == list(range(1, 12))
+    wal, _hard_state, replayed = reopen(path)
+    assert len(replayed) == 11
     wal.close()
 
 
@@ -484,9 +484,9 @@ def test_the_wal_rejects_writes_after_a_failure(path: str, where: str) -> None:
     with pytest.raises(StorageError, match="input/output error"):
         wal.save_snapshot(WalSnapshot(1, 1, VOTERS))
     wal.close()
-    wal, _hard_state, found = reopen(path)
-    assert found[0] == entry(1)
-    assert len(found) <= 2
+    wal, _hard_state, replayed = reopen(path)
+    assert replayed[0] == entry(1)
+    assert len(replayed) <= 2
     wal.close()
 
 
@@ -532,8 +532,8 @@ def test_release_lock_and_purge(path: str) -> None:
     assert purge_files(DISK, path, ".wal", 2) == held[: len(held) - len(kept)]
     assert wal.segment_paths == kept
     wal.close()
-    wal, _hard_state, found = reopen(path, WalSnapshot(60, 1))
-    assert found[-1].index == 100
+    wal, _hard_state, replayed = reopen(path, WalSnapshot(60, 1))
+    assert replayed[-1].index == 100
     wal.close()
     with pytest.raises(WalNotFoundError, match="nothing reaches back to index 30"):
         Wal.open(DISK, path, WalSnapshot(30, 1), SMALL)
@@ -693,11 +693,11 @@ def test_a_truncated_tail_is_repaired(path: str, lost: int, left: int) -> None:
 
     assert os.stat(f"{file}.broken").st_size == size
     assert os.stat(file).st_size < size
-    wal, _hard_state, found = reopen(path)
-    assert len(found) == left
-    wal.save(None, entries(len(found) + 1, len(found) + 1))
+    wal, _hard_state, replayed = reopen(path)
+    assert len(replayed) == left
+    wal.save(None, entries(len(replayed) + 1, len(replayed) + 1))
     wal.close()
-    assert len(read_log(DISK, path, WalSnapshot()).entries) == len(found) + 1
+    assert len(read_log(DISK, path, WalSnapshot()).entries) == len(replayed) + 1
     assert repair(DISK, path) is None
 
 
@@ -712,9 +712,9 @@ def test_a_sector_that_was_never_written_is_repaired(path: str) -> None:
         file.write(bytes(512))
     before = Path(wal.segment_paths[0]).read_bytes()
 
-    wal, _hard_state, found = reopen(path)
+    wal, _hard_state, replayed = reopen(path)
 
-    assert found == entries(1, 3)
+    assert replayed == entries(1, 3)
     kept = Path(f"{wal.segment_paths[0]}.broken")
     assert kept.read_bytes() == before
     assert kept.stat().st_blocks * 512 < 3_000_000  # the disk may be nearly full

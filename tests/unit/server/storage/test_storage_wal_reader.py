@@ -31,19 +31,19 @@ class Log:
         self.memory.append(batch)
 
     def read(self, first: int, last: int) -> list[bytes]:
-        found: list[Entry] = []
+        entries: list[Entry] = []
         for _ in range(100):
-            if first + len(found) <= last:
-                found += self.memory.entries(first + len(found), last + 1, 500)
-        return [entry.data for entry in found]
+            if first + len(entries) <= last:
+                entries += self.memory.entries(first + len(entries), last + 1, 500)
+        return [entry.data for entry in entries]
 
 
 @pytest.fixture
 def log(tmp_path: Path) -> Iterator[Log]:
-    made = Log(tmp_path / "wal")
-    yield made
-    made.reader.close()
-    made.wal.close()
+    new_log = Log(tmp_path / "wal")
+    yield new_log
+    new_log.reader.close()
+    new_log.wal.close()
 
 
 @pytest.mark.parametrize("first", [1, 10, 11, 25, 36])

@@ -56,31 +56,31 @@ ETCD_LOG = bytes.fromhex(
 
 
 def records(data: bytes) -> list[tuple[int, int, bytes]]:
-    found: list[tuple[int, int, bytes]] = []
+    decoded: list[tuple[int, int, bytes]] = []
     pos = 0
     while pos < len(data):
         size, padding = decode_frame_head(data, pos)
-        found.append(decode_record(data, pos + 8, pos + 8 + size))
+        decoded.append(decode_record(data, pos + 8, pos + 8 + size))
         pos += 8 + size + padding
-    return found
+    return decoded
 
 
 def test_etcds_own_log_reads() -> None:
-    found = records(ETCD_LOG)
+    decoded = records(ETCD_LOG)
 
-    assert [kind for kind, _crc, _data in found[:5]] == [CRC, METADATA, SNAPSHOT, ENTRY, STATE]
-    assert found[0][1] == 0
-    assert decode_metadata(found[1][2]) == (11183222167744846068, 620291244680834570)
-    assert decode_wal_snapshot(found[2][2]) == WalSnapshot()
-    assert decode_entry(found[3][2]).type == 1
-    assert decode_hard_state(found[4][2]) == HardState(1, 0, 1)
+    assert [kind for kind, _crc, _data in decoded[:5]] == [CRC, METADATA, SNAPSHOT, ENTRY, STATE]
+    assert decoded[0][1] == 0
+    assert decode_metadata(decoded[1][2]) == (11183222167744846068, 620291244680834570)
+    assert decode_wal_snapshot(decoded[2][2]) == WalSnapshot()
+    assert decode_entry(decoded[3][2]).type == 1
+    assert decode_hard_state(decoded[4][2]) == HardState(1, 0, 1)
 
 
 def test_etcds_own_log_is_written_again_byte_for_byte() -> None:
-    found = records(ETCD_LOG)
+    decoded = records(ETCD_LOG)
     written = frame_record(CRC, 0, b"")
     running = 0
-    for kind, _crc, data in found[1:]:
+    for kind, _crc, data in decoded[1:]:
         if kind == ENTRY:
             frame, running = encode_batch([decode_entry(data)], None, running)
         elif kind == STATE:
@@ -92,7 +92,7 @@ def test_etcds_own_log_is_written_again_byte_for_byte() -> None:
         written += frame
 
     assert written == ETCD_LOG
-    assert running == found[-1][1]
+    assert running == decoded[-1][1]
 
 
 def test_a_new_log_begins_like_etcds(tmp_path: Path) -> None:

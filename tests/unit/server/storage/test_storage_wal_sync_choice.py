@@ -205,21 +205,21 @@ def create(
 
 def test_the_helper_is_started_on_demand_and_used_once_it_runs(tmp_path: Path, disk: SlowDisk, clock: Clock) -> None:
     wal, loop = create(tmp_path, disk, clock)
-    told: list[int] = []
+    completed: list[int] = []
     disk.seconds = SLOW_S
 
-    wal.save(None, [Entry(0, 1, 1, b"a")], True, lambda: told.append(1))
-    assert told == [1]
+    wal.save(None, [Entry(0, 1, 1, b"a")], True, lambda: completed.append(1))
+    assert completed == [1]
     disk.inline = 0
-    wal.save(None, [Entry(0, 1, 2, b"b")], True, lambda: told.append(2))
-    assert (told, disk.inline) == ([1, 2], 1)  # it is only starting
+    wal.save(None, [Entry(0, 1, 2, b"b")], True, lambda: completed.append(2))
+    assert (completed, disk.inline) == ([1, 2], 1)  # it is only starting
     loop.turn()
-    wal.save(None, [Entry(0, 1, 3, b"c")], True, lambda: told.append(3))
-    assert (told, disk.inline) == ([1, 2], 1)
+    wal.save(None, [Entry(0, 1, 3, b"c")], True, lambda: completed.append(3))
+    assert (completed, disk.inline) == ([1, 2], 1)
     assert not wal.is_inline
     loop.turn()
 
-    assert told == [1, 2, 3]
+    assert completed == [1, 2, 3]
     wal.close()
     assert [entry.index for entry in read_log(DISK, str(tmp_path / "wal"), WalSnapshot()).entries] == [1, 2, 3]
 
@@ -259,16 +259,16 @@ def test_the_wal_switches_between_inline_and_helper_across_segment_cuts(
 ) -> None:
     """The helper syncs the segment that is the last one then, also when others were cut while it had nothing to do."""
     wal, loop = create(tmp_path, disk, clock)
-    told: list[int] = []
+    completed: list[int] = []
     wal.expect_rush(1.0)
     loop.turn()
-    ways: list[bool] = []
+    inline_flags: list[bool] = []
     for index in range(1, 241):
         if index == 160:
             wal.expect_rush(1.0)
-        wal.save(None, [Entry(0, 1, index, bytes(300))], True, lambda at=index: told.append(at))  # type: ignore[misc]
-        ways.append(wal.is_inline)
-        if told[-1:] != [index]:
+        wal.save(None, [Entry(0, 1, index, bytes(300))], True, lambda at=index: completed.append(at))  # type: ignore[misc]
+        inline_flags.append(wal.is_inline)
+        if completed[-1:] != [index]:
             loop.turn()
         clock.now += 1.0 if index == 80 else 0.0
         if index == 80:
@@ -276,10 +276,10 @@ def test_the_wal_switches_between_inline_and_helper_across_segment_cuts(
             assert wal._syncer.choice is not None
             wal._syncer.choice.by_helper = False
 
-    assert told == list(range(1, 241))
-    assert ways[:80] == [False] * 80
-    assert ways[80:159] == [True] * 79
-    assert ways[159] is False
+    assert completed == list(range(1, 241))
+    assert inline_flags[:80] == [False] * 80
+    assert inline_flags[80:159] == [True] * 79
+    assert inline_flags[159] is False
     assert wal._segments[-1].sequence > 10
     wal.close()
     assert len(read_log(DISK, str(tmp_path / "wal"), WalSnapshot()).entries) == 240
@@ -295,15 +295,15 @@ def test_a_helper_that_ends_at_once_leaves_the_log_inline(tmp_path: Path, disk: 
         return helper
 
     wal, loop = create(tmp_path, disk, clock, broken)
-    told: list[int] = []
+    completed: list[int] = []
 
     wal.expect_rush(10.0)
     loop.turn()
     assert loop.watched == []
-    wal.save(None, [Entry(0, 1, 1, b"a")], True, lambda: told.append(1))
+    wal.save(None, [Entry(0, 1, 1, b"a")], True, lambda: completed.append(1))
     wal.expect_rush(10.0)
 
-    assert told == [1]
+    assert completed == [1]
     assert wal.is_inline
     assert wal.fileno() == -1
     wal.close()
@@ -333,22 +333,22 @@ def test_a_snapshots_record_waits_for_no_sync_of_its_own_while_the_helper_is_at_
 ) -> None:
     """The sync under way may have begun before the record was written: the next one is what brings it to the disk."""
     wal, loop = create(tmp_path, disk, clock)
-    told: list[str] = []
+    completed: list[str] = []
     wal.expect_rush(10.0)
     loop.turn()
     disk.inline = 0
 
     def first_saved() -> None:
-        told.append("first")
-        wal.save(None, [Entry(0, 1, 2, b"b")], True, lambda: told.append("second"))
+        completed.append("first")
+        wal.save(None, [Entry(0, 1, 2, b"b")], True, lambda: completed.append("second"))
 
     wal.save(HardState(1, 1, 1), [Entry(0, 1, 1, b"a")], True, first_saved)
-    wal.save_snapshot(WalSnapshot(1, 1, ConfState(voters=(1,))), lambda: told.append("record"))
+    wal.save_snapshot(WalSnapshot(1, 1, ConfState(voters=(1,))), lambda: completed.append("record"))
     loop.turn()
-    assert told == ["first"]
+    assert completed == ["first"]
     loop.turn()
 
-    assert told == ["first", "second", "record"]
+    assert completed == ["first", "second", "record"]
     assert disk.inline == 0
     wal.close()
     assert valid_snapshot_entries(DISK, str(tmp_path / "wal"))[-1].index == 1
@@ -358,16 +358,16 @@ def test_a_snapshots_record_that_no_save_follows_gets_a_sync_of_its_own(
     tmp_path: Path, disk: SlowDisk, clock: Clock
 ) -> None:
     wal, loop = create(tmp_path, disk, clock)
-    told: list[str] = []
+    completed: list[str] = []
     wal.expect_rush(10.0)
     loop.turn()
     disk.inline = 0
 
-    wal.save(HardState(1, 1, 1), [Entry(0, 1, 1, b"a")], True, lambda: told.append("save"))
-    wal.save_snapshot(WalSnapshot(1, 1, ConfState(voters=(1,))), lambda: told.append("record"))
+    wal.save(HardState(1, 1, 1), [Entry(0, 1, 1, b"a")], True, lambda: completed.append("save"))
+    wal.save_snapshot(WalSnapshot(1, 1, ConfState(voters=(1,))), lambda: completed.append("record"))
     loop.turn()
-    assert (told, disk.inline) == (["save", "record"], 1)
-    wal.save_snapshot(WalSnapshot(1, 1, ConfState(voters=(1,))), lambda: told.append("at once"))
+    assert (completed, disk.inline) == (["save", "record"], 1)
+    wal.save_snapshot(WalSnapshot(1, 1, ConfState(voters=(1,))), lambda: completed.append("at once"))
 
-    assert (told, disk.inline) == (["save", "record", "at once"], 2)
+    assert (completed, disk.inline) == (["save", "record", "at once"], 2)
     wal.close()

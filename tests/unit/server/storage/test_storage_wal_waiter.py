@@ -66,18 +66,18 @@ def helper_of(wal: Wal) -> HelperProcess:
 def test_done_comes_from_the_event_loop(path: str) -> None:
     seconds: list[float] = []
     wal = Wal.create(DISK, path, WHOSE, WalOptions(sync=HELPER, segment_bytes=4096, on_sync=seconds.append))
-    told: list[int] = []
+    completed: list[int] = []
     seconds.clear()
 
-    wal.save(HardState(1, 1, 0), [Entry(0, 1, 1, b"a")], True, lambda: told.append(1))
-    assert told == []
+    wal.save(HardState(1, 1, 0), [Entry(0, 1, 1, b"a")], True, lambda: completed.append(1))
+    assert completed == []
     turn_of_the_loop(wal)
 
-    assert told == [1]
+    assert completed == [1]
     assert len(seconds) == 1
     assert seconds[0] > 0
-    wal.save(HardState(1, 1, 1), [], False, lambda: told.append(2))
-    assert told == [1, 2]  # needs no sync, so it is through at once
+    wal.save(HardState(1, 1, 1), [], False, lambda: completed.append(2))
+    assert completed == [1, 2]  # needs no sync, so it is through at once
     wal.close()
 
 
@@ -101,35 +101,35 @@ def test_one_save_at_a_time(path: str) -> None:
 
 def test_segments_change_behind_the_event_loop(path: str) -> None:
     wal = Wal.create(DISK, path, WHOSE, SMALL)
-    told: list[int] = []
+    completed: list[int] = []
     for index in range(1, 61):
-        wal.save(HardState(1, 1, index), [Entry(0, 1, index, bytes(300))], True, lambda at=index: told.append(at))  # type: ignore[misc]
+        wal.save(HardState(1, 1, index), [Entry(0, 1, index, bytes(300))], True, lambda at=index: completed.append(at))  # type: ignore[misc]
         turn_of_the_loop(wal)
     names = [os.path.basename(each) for each in wal.segment_paths]
     assert len(names) > 4
     assert set(names) <= set(os.listdir(path))
     wal.close()
 
-    assert told == list(range(1, 61))
+    assert completed == list(range(1, 61))
     replay = read_log(DISK, path, WalSnapshot())
-    assert [entry.index for entry in replay.entries] == told
+    assert [entry.index for entry in replay.entries] == completed
     assert replay.hard_state == HardState(1, 1, 60)
 
 
 def test_a_snapshot_record_may_come_while_a_segment_changes(path: str) -> None:
     """It waits for the change here, and `done` still comes from the loop."""
     wal = Wal.create(DISK, path, WHOSE, SMALL)
-    told: list[int] = []
-    wal.save(HardState(1, 1, 1), [Entry(0, 1, 1, bytes(5000))], True, lambda: told.append(1))
+    completed: list[int] = []
+    wal.save(HardState(1, 1, 1), [Entry(0, 1, 1, bytes(5000))], True, lambda: completed.append(1))
 
     wal.save_snapshot(WalSnapshot(1, 1, ConfState((1,))))
-    assert told == []
+    assert completed == []
     turn_of_the_loop(wal)
-    assert told == [1]
-    wal.save(None, [Entry(0, 1, 2, b"b")], True, lambda: told.append(2))
+    assert completed == [1]
+    wal.save(None, [Entry(0, 1, 2, b"b")], True, lambda: completed.append(2))
     wal.save_snapshot(WalSnapshot(1, 1, ConfState((1,))))  # beside a plain sync
     turn_of_the_loop(wal)
-    assert told == [1, 2]
+    assert completed == [1, 2]
     wal.close()
 
     assert len(read_log(DISK, path, WalSnapshot()).entries) == 2
@@ -174,20 +174,20 @@ def test_a_helper_that_dies_between_two_syncs_is_replaced(
     wal = Wal.create(DISK, path, WHOSE, SMALL)
     failures: list[StorageError] = []
     wal.failed = failures.append
-    told: list[int] = []
+    completed: list[int] = []
     gone = helper_of(wal).pid
     os.kill(gone, signal.SIGKILL)
     wait_until(lambda: not alive(gone))
 
     if is_noticed_first:
         turn_of_the_loop(wal)
-    wal.save(None, [Entry(0, 1, 1, b"a")], True, lambda: told.append(1))  # inline, as the new one only starts
+    wal.save(None, [Entry(0, 1, 1, b"a")], True, lambda: completed.append(1))  # inline, as the new one only starts
     turn_of_the_loop(wal)
-    wal.save(None, [Entry(0, 1, 2, b"b")], True, lambda: told.append(2))
-    assert told == [1]
+    wal.save(None, [Entry(0, 1, 2, b"b")], True, lambda: completed.append(2))
+    assert completed == [1]
     turn_of_the_loop(wal)
 
-    assert (told, failures) == ([1, 2], [])
+    assert (completed, failures) == ([1, 2], [])
     assert helper_of(wal).pid != gone
     assert [record.levelname for record in caplog.records] == ["WARNING"]
     wal.close()
@@ -268,12 +268,12 @@ def test_a_terminal_interrupt_does_not_end_the_helper(path: str) -> None:
     wal = Wal.create(DISK, path, WHOSE, SMALL)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         os.kill(helper_of(wal).pid, number)
-    told: list[int] = []
+    completed: list[int] = []
 
-    wal.save(None, [Entry(0, 1, 1, b"a")], True, lambda: told.append(1))
+    wal.save(None, [Entry(0, 1, 1, b"a")], True, lambda: completed.append(1))
     turn_of_the_loop(wal)
 
-    assert told == [1]
+    assert completed == [1]
     wal.close()
 
 

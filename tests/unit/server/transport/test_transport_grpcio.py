@@ -187,8 +187,8 @@ def test_a_message_over_the_limit_is_refused(channel: grpc.Channel) -> None:
 
 def test_metadata_arrives(channel: grpc.Channel) -> None:
     call = unary(channel, "Metadata")
-    answer = call(b"token,trace-bin,absent", metadata=(("token", "s3cret"), ("trace-bin", b"\x00\xff\x01")))
-    assert answer == b"s3cret|\x00\xff\x01|<none>"
+    response = call(b"token,trace-bin,absent", metadata=(("token", "s3cret"), ("trace-bin", b"\x00\xff\x01")))
+    assert response == b"s3cret|\x00\xff\x01|<none>"
     assert call(b"token", metadata=(("token", "other"),)) == b"other"
 
 
@@ -265,10 +265,10 @@ def test_server_stream(channel: grpc.Channel) -> None:
 
 
 def test_a_stream_that_fails_midway(channel: grpc.Channel) -> None:
-    answers = channel.stream_stream("/toy.Toy/Chat")(iter([b"a", b"fail"]))
-    assert next(answers) == b"a"
+    responses = channel.stream_stream("/toy.Toy/Chat")(iter([b"a", b"fail"]))
+    assert next(responses) == b"a"
     with pytest.raises(grpc.RpcError) as caught:
-        next(answers)
+        next(responses)
     assert (caught.value.code(), caught.value.details()) == (grpc.StatusCode.UNKNOWN, "no more")
 
 
@@ -283,8 +283,8 @@ def test_a_stream_past_its_deadline(channel: grpc.Channel) -> None:
     for timeout in LONGER_AND_LONGER:
         received: list[bytes] = []
         with pytest.raises(grpc.RpcError) as caught:
-            for answer in channel.stream_stream("/toy.Toy/Chat")(messages(), timeout=timeout):
-                received.append(answer)
+            for response in channel.stream_stream("/toy.Toy/Chat")(messages(), timeout=timeout):
+                received.append(response)
         assert caught.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
         if received:
             break

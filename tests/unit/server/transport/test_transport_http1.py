@@ -131,8 +131,8 @@ def test_expect_continue() -> None:
 
 def test_a_head_request_has_no_body() -> None:
     client = RawHttp1()
-    answer = client.send(b"HEAD /a HTTP/1.1\r\nHost: x\r\n\r\n")
-    assert answer.endswith(b"Content-Length: 7\r\n\r\n")
+    response = client.send(b"HEAD /a HTTP/1.1\r\nHost: x\r\n\r\n")
+    assert response.endswith(b"Content-Length: 7\r\n\r\n")
     assert client.send(GET).startswith(b"HTTP/1.1 200 OK")
 
 
@@ -236,8 +236,8 @@ def test_limits_of_a_request() -> None:
     assert client.send(b"GET / HTTP/1.1\r\nHost: a\r\nfoo: " + b"x" * 10_000) == head_too_large
     for framing in (b"Content-Length: 1001\r\n\r\n", b"Transfer-Encoding: chunked\r\n\r\n3e9\r\n"):
         client = RawHttp1(Toy(limits))
-        answer = client.send(b"POST / HTTP/1.1\r\nHost: a\r\n" + framing)
-        assert answer == too_large("413 Request Entity Too Large", "a body may have 1000")
+        response = client.send(b"POST / HTTP/1.1\r\nHost: a\r\n" + framing)
+        assert response == too_large("413 Request Entity Too Large", "a body may have 1000")
     client = RawHttp1(Toy(limits))
     whole = b"GET / HTTP/1.1\r\nHost: a\r\nfoo: " + b"x" * 10_000 + b"\r\n\r\n"
     assert client.send(whole) == head_too_large
@@ -248,8 +248,8 @@ def test_limits_of_a_request() -> None:
 
 def test_an_overlong_path_gets_an_error() -> None:
     client = RawHttp1()
-    answer = client.send(b"GET /" + b"a" * 5000)
-    assert answer == too_large("414 Request URI Too Long", "a request line may have 4096")
+    response = client.send(b"GET /" + b"a" * 5000)
+    assert response == too_large("414 Request URI Too Long", "a request line may have 4096")
 
 
 def test_over_tls_a_path_may_be_as_long_as_a_head() -> None:
@@ -419,8 +419,8 @@ def test_a_reader_that_is_slow_is_not_read_from_and_bounded() -> None:
     responder = client.toy.responders[0]
     responder.start(200, {})
     client.toy.loop.turn()
-    told: list[int] = []
-    responder.on_writable = lambda: told.append(responder.pending_bytes)
+    pending_sizes: list[int] = []
+    responder.on_writable = lambda: pending_sizes.append(responder.pending_bytes)
     for _ in range(10):
         responder.write(b"x" * 50)
     assert responder.pending_bytes > 500

@@ -45,10 +45,10 @@ def test_a_fast_answer_is_three_frames_in_one_write() -> None:
         (DATA, 0),
         (HEADERS, END_HEADERS | END_STREAM),
     ]
-    answer = client.answers[stream_id]
-    assert answer.headers[0] == [(":status", "200"), ("content-type", "application/grpc")]
-    assert answer.headers[1] == [("grpc-status", "0"), ("grpc-message", "")]
-    assert answer.messages == [b"abc"]
+    response = client.answers[stream_id]
+    assert response.headers[0] == [(":status", "200"), ("content-type", "application/grpc")]
+    assert response.headers[1] == [("grpc-status", "0"), ("grpc-message", "")]
+    assert response.messages == [b"abc"]
 
 
 def test_many_requests_of_one_read_are_answered_in_one_write() -> None:
@@ -62,8 +62,8 @@ def test_many_requests_of_one_read_are_answered_in_one_write() -> None:
 
     # One for the fast ones when the read ends, one for the others when the loop turns.
     assert client.sink.writes == writes + 2
-    answers = client.answers
-    assert [answers[5 + 2 * index].messages for index in range(100)] == [[b"%d" % index] for index in range(100)]
+    responses = client.answers
+    assert [responses[5 + 2 * index].messages for index in range(100)] == [[b"%d" % index] for index in range(100)]
 
 
 @pytest.mark.parametrize("path", PATHS)
@@ -79,8 +79,8 @@ def test_all_headers_first_then_all_messages(path: str, known: bool) -> None:
     client.send(b"".join(heads))
     client.send(b"".join([part[len(head) :] for head, part in zip(heads, parts, strict=True)]))
 
-    answers = client.answers
-    assert [answers[first + 2 * index].messages for index in range(50)] == [[b"%d" % index] for index in range(50)]
+    responses = client.answers
+    assert [responses[first + 2 * index].messages for index in range(50)] == [[b"%d" % index] for index in range(50)]
     assert not client.connection.streams
 
 
@@ -103,8 +103,8 @@ def test_errors_are_trailers_only(path: str) -> None:
     client = RawClient().open()
     for _ in range(2):
         stream_id = client.call(path, b"missing")
-        answer = client.answers[stream_id]
-        assert answer.headers == [
+        response = client.answers[stream_id]
+        assert response.headers == [
             [
                 (":status", "200"),
                 ("content-type", "application/grpc"),
@@ -112,7 +112,7 @@ def test_errors_are_trailers_only(path: str) -> None:
                 ("grpc-message", "etcdserver: key not found"),
             ]
         ]
-        assert answer.ended
+        assert response.ended
     assert not client.connection.streams
 
 
@@ -134,10 +134,10 @@ def test_a_message_in_many_small_frames() -> None:
     out = frame(HEADERS, END_HEADERS, 1, client.block(request_fields("/toy.Toy/Echo")))
     out += b"".join([frame(DATA, 0, 1, data[pos : pos + 1]) for pos in range(len(data))])
     client.send(out + frame(DATA, END_STREAM, 1))
-    answer = client.answers[1]
-    assert answer.messages == [b"hello world"]
+    response = client.answers[1]
+    assert response.messages == [b"hello world"]
     # The answer did not wait for END_STREAM, as in grpc-go, so the client is told to stop.
-    assert answer.reset == 0
+    assert response.reset == 0
 
 
 def test_the_content_subtype_comes_back() -> None:
@@ -154,9 +154,9 @@ def test_the_content_subtype_comes_back() -> None:
             block = client.block(request_fields(path, content_type=asked))
             client.send(frame(HEADERS, END_HEADERS, stream_id, block))
             client.send(frame(DATA, END_STREAM, stream_id, message(b"a")))
-            answer = client.answers[stream_id]
-            assert dict(answer.headers[0])["content-type"] == got
-            assert answer.messages == [b"a"]
+            response = client.answers[stream_id]
+            assert dict(response.headers[0])["content-type"] == got
+            assert response.messages == [b"a"]
 
 
 @pytest.mark.parametrize(
@@ -173,8 +173,8 @@ def test_the_content_subtype_comes_back() -> None:
 def test_unknown_paths(path: str, code: Code, text: str) -> None:
     """The words of etcd 3.5.1, asked with raw calls."""
     client = RawClient().open()
-    answer = client.ask(path, b"x")
-    assert (answer.status, answer.text) == (code, text)
+    response = client.ask(path, b"x")
+    assert (response.status, response.text) == (code, text)
 
 
 def test_a_path_may_lack_its_first_slash() -> None:
@@ -235,8 +235,8 @@ def test_a_non_grpc_request_gets_an_error(fields: list[tuple[str, str]], status:
     """etcd without TLS. Source: grpc-go operateHeaders."""
     client = RawClient().open()
     client.send(frame(HEADERS, END_HEADERS, 1, stateless_block(fields)) + frame(DATA, END_STREAM, 1, message(b"x")))
-    answer = client.answers[1]
-    assert (dict(answer.headers[0])[":status"], answer.status, answer.text) == (status, code, text)
+    response = client.answers[1]
+    assert (dict(response.headers[0])[":status"], response.status, response.text) == (status, code, text)
     client.next_id = 3
     assert client.ask("/toy.Toy/Echo", b"still").messages == [b"still"]
 
@@ -274,9 +274,9 @@ def test_malformed_message_bodies(body: bytes, end: bool, code: Code, text: str,
         frame(HEADERS, END_HEADERS, stream_id, client.block(request_fields("/toy.Toy/Soon")))
         + frame(DATA, END_STREAM if end else 0, stream_id, body)
     )
-    answer = client.answers[stream_id]
-    assert (answer.status, answer.text) == (code, text)
-    assert answer.reset == (None if end else 0)
+    response = client.answers[stream_id]
+    assert (response.status, response.text) == (code, text)
+    assert response.reset == (None if end else 0)
     assert not client.connection.streams
     assert client.connection.partial_bytes == 0
 
@@ -299,9 +299,9 @@ def test_gzip_messages_are_read_and_answered_in_kind() -> None:
             block = client.block(request_fields(path, ("grpc-encoding", "gzip")))
             client.send(frame(HEADERS, END_HEADERS, stream_id, block))
             client.send(frame(DATA, END_STREAM, stream_id, message(body, flag)))
-            answer = client.answers[stream_id]
-            assert dict(answer.headers[0])["grpc-encoding"] == "gzip"
-            assert answer.data == message(gzip(b"squeezed"), 1)
+            response = client.answers[stream_id]
+            assert dict(response.headers[0])["grpc-encoding"] == "gzip"
+            assert response.data == message(gzip(b"squeezed"), 1)
 
 
 @pytest.mark.parametrize(
@@ -316,16 +316,16 @@ def test_broken_gzip(body: bytes, words: str) -> None:
     client = RawClient().open()
     block = client.block(request_fields("/toy.Toy/Echo", ("grpc-encoding", "gzip")))
     client.send(frame(HEADERS, END_HEADERS, 1, block) + frame(DATA, END_STREAM, 1, message(body, 1)))
-    answer = client.answers[1]
-    assert answer.status == Code.INTERNAL
-    assert answer.text == f"grpc: failed to decompress the message: {words}"
+    response = client.answers[1]
+    assert response.status == Code.INTERNAL
+    assert response.text == f"grpc: failed to decompress the message: {words}"
 
 
 def test_another_encoding_is_not_installed() -> None:
     client = RawClient().open()
-    answer = client.ask("/toy.Toy/Echo", b"x", extra=(("grpc-encoding", 'snap"py'),))
-    assert answer.status == Code.UNIMPLEMENTED
-    assert answer.text == 'grpc: Decompressor is not installed for grpc-encoding "snap\\"py"'
+    response = client.ask("/toy.Toy/Echo", b"x", extra=(("grpc-encoding", 'snap"py'),))
+    assert response.status == Code.UNIMPLEMENTED
+    assert response.text == 'grpc: Decompressor is not installed for grpc-encoding "snap\\"py"'
     assert client.ask("/toy.Toy/Echo", b"x", extra=(("grpc-encoding", "identity"),)).messages == [b"x"]
 
 
@@ -336,8 +336,8 @@ def test_a_deadline_that_passes_while_the_message_is_awaited() -> None:
     client.toy.loop.advance(0.19)
     assert not client.answers
     client.toy.loop.advance(0.03)
-    answer = client.answers[1]
-    assert (answer.status, answer.text) == (Code.DEADLINE_EXCEEDED, "context deadline exceeded")
+    response = client.answers[1]
+    assert (response.status, response.text) == (Code.DEADLINE_EXCEEDED, "context deadline exceeded")
     assert client.connection.partial_bytes == 0
 
 
@@ -350,8 +350,8 @@ def test_a_deadline_that_passes_while_the_answer_is_awaited(known: bool) -> None
     stream_id = client.call("/toy.Toy/Hold", b"x", extra=(("grpc-timeout", "250m"),))
     assert client.toy.held[0].deadline == 0.25
     client.toy.loop.advance(0.3)
-    answer = client.answers[stream_id]
-    assert (answer.status, answer.text) == (Code.DEADLINE_EXCEEDED, "context deadline exceeded")
+    response = client.answers[stream_id]
+    assert (response.status, response.text) == (Code.DEADLINE_EXCEEDED, "context deadline exceeded")
     assert client.toy.cancelled == [stream_id]
     client.toy.held[0].respond(b"too late")
     client.toy.loop.advance(10)
@@ -367,8 +367,8 @@ def test_a_call_whose_deadline_has_already_passed_is_not_executed(known: bool) -
         client.call("/toy.Toy/Hold", b"x", extra=(("grpc-timeout", "7S"),))
         client.toy.held.pop().respond(b"in time")
     for timeout in ("0n", "0S"):
-        answer = client.ask("/toy.Toy/Hold", b"x", extra=(("grpc-timeout", timeout),))
-        assert (answer.status, answer.text) == (Code.DEADLINE_EXCEEDED, "context deadline exceeded")
+        response = client.ask("/toy.Toy/Hold", b"x", extra=(("grpc-timeout", timeout),))
+        assert (response.status, response.text) == (Code.DEADLINE_EXCEEDED, "context deadline exceeded")
     assert client.toy.held == []
     assert client.ask("/toy.Toy/Echo", b"x").messages == [b"x"]
 
@@ -379,8 +379,8 @@ def test_the_application_can_override_the_deadline_error() -> None:
     call = client.toy.held[0]
     call.on_deadline = lambda: call.fail(Code.UNAVAILABLE, "etcdserver: request timed out")
     client.toy.loop.advance(1)
-    answer = client.answers[stream_id]
-    assert (answer.status, answer.text) == (Code.UNAVAILABLE, "etcdserver: request timed out")
+    response = client.answers[stream_id]
+    assert (response.status, response.text) == (Code.UNAVAILABLE, "etcdserver: request timed out")
     assert client.toy.cancelled == []
 
 
@@ -444,16 +444,16 @@ def test_streams_speak_both_ways_at_any_time() -> None:
     client.toy.loop.turn()
     client.send(frame(DATA, 0, stream_id, message(b"three")[:4]))
     client.send(frame(DATA, END_STREAM, stream_id, message(b"three")[4:]))
-    answer = client.answers[stream_id]
-    assert answer.messages == [b"one", b"two", b"unasked", b"three"]
-    assert (answer.status, answer.reset) == (0, None)
+    response = client.answers[stream_id]
+    assert response.messages == [b"one", b"two", b"unasked", b"three"]
+    assert (response.status, response.reset) == (0, None)
 
 
 def test_a_stream_that_the_server_ends_first_resets_the_client_side() -> None:
     client = RawClient().open()
     stream_id = client.call("/toy.Toy/Talk", b"bye", end=False)
-    answer = client.answers[stream_id]
-    assert (answer.status, answer.reset) == (0, 0)
+    response = client.answers[stream_id]
+    assert (response.status, response.reset) == (0, 0)
     # What the client had sent by then is let pass.
     client.send(frame(DATA, 0, stream_id, message(b"more")) + frame(DATA, END_STREAM, stream_id))
     assert client.goaway is None
@@ -476,8 +476,8 @@ def test_streams_that_go_wrong(path: str, body: bytes, code: Code, text: str) ->
     client = RawClient().open()
     client.send(frame(HEADERS, END_HEADERS, 1, client.block(request_fields(path))))
     client.send(frame(DATA, END_STREAM, 1, body))
-    answer = client.answers[1]
-    assert (answer.status, answer.text) == (code, text)
+    response = client.answers[1]
+    assert (response.status, response.text) == (code, text)
     assert client.toy.cancelled == [1]
 
 
@@ -590,15 +590,15 @@ def test_counters_record_every_outcome() -> None:
 
 
 def test_long_error_messages_are_sent_whole_unless_the_client_limits_them() -> None:
-    words = "é" * 20_000
+    text = "é" * 20_000
     client = RawClient().open()
     stream_id = client.call("/toy.Toy/Hold", b"")
-    client.toy.held[0].fail(Code.UNKNOWN, words)
+    client.toy.held[0].fail(Code.UNKNOWN, text)
     client.toy.loop.turn()
     assert client.answers[stream_id].text == "%C3%A9" * 20_000
     modest = RawClient().open((6, 8192))
     stream_id = modest.call("/toy.Toy/Hold", b"")
-    modest.toy.held[0].fail(Code.UNKNOWN, words)
+    modest.toy.held[0].fail(Code.UNKNOWN, text)
     modest.toy.loop.turn()
     assert modest.answers[stream_id].reset == 2
 

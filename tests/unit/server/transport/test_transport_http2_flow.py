@@ -39,9 +39,9 @@ def test_an_answer_waits_for_the_stream_window(path: str) -> None:
     client.send(window_update(0, 1000))
     assert data_sent(client, stream_id) == 11
     client.send(window_update(stream_id, 1000))
-    answer = client.answers[stream_id]
-    assert answer.messages == [b"m" * 100]
-    assert answer.ended
+    response = client.answers[stream_id]
+    assert response.messages == [b"m" * 100]
+    assert response.ended
     assert client.connection.queued_bytes == 0
 
 
@@ -129,7 +129,7 @@ def test_a_reset_frees_what_waited() -> None:
     client.send(frame(RST, 0, ids[1], pack(">I", 8)))
     assert client.connection.queued_bytes == 2 * 1005
     client.send(settings((4, 65535)))
-    assert sorted(stream_id for stream_id, answer in client.answers.items() if answer.ended) == [ids[0], ids[2]]
+    assert sorted(stream_id for stream_id, response in client.answers.items() if response.ended) == [ids[0], ids[2]]
 
 
 def test_received_bytes_are_returned_to_the_window() -> None:
@@ -187,18 +187,18 @@ def test_on_writable_is_called_when_the_queue_falls_below_the_mark() -> None:
     client.send(window_update(0, 1 << 20))
     client.call("/toy.Toy/Talk", b"hi", end=False)
     call = client.toy.talks[0].call
-    told: list[int] = []
-    call.on_writable = lambda: told.append(call.pending_bytes)
+    pending_sizes: list[int] = []
+    call.on_writable = lambda: pending_sizes.append(call.pending_bytes)
     client.connection.pause_writing()
     call.send(b"x" * 100_000)
     call.send(b"y" * 100)
     assert call.pending_bytes == 100_110
     client.connection.resume_writing()
     assert call.pending_bytes == 0
-    assert told and told[-1] <= 65536
-    told.clear()
+    assert pending_sizes and pending_sizes[-1] <= 65536
+    pending_sizes.clear()
     call.send(b"small")
-    assert told == []
+    assert pending_sizes == []
 
 
 def test_on_writable_may_send_more() -> None:
@@ -220,9 +220,9 @@ def test_on_writable_may_send_more() -> None:
     call.send(b"r" * 70_000)
     client.connection.resume_writing()
     client.toy.loop.turn()
-    answer = client.answers[stream_id]
-    assert len(answer.messages) == 32
-    assert answer.status == 0
+    response = client.answers[stream_id]
+    assert len(response.messages) == 32
+    assert response.status == 0
 
 
 def test_a_full_socket_stops_reading_and_nothing_is_lost() -> None:
@@ -239,9 +239,9 @@ def test_a_full_socket_stops_reading_and_nothing_is_lost() -> None:
         client.sink.client_reads()
         client.toy.loop.turn()  # who took long has to wait for one
     assert client.sink.reading
-    answers = client.answers
-    assert len(answers) == 1001
-    assert all(answers[3 + 2 * index].messages == [b"m" * 16000] for index in range(1000))
+    responses = client.answers
+    assert len(responses) == 1001
+    assert all(responses[3 + 2 * index].messages == [b"m" * 16000] for index in range(1000))
 
 
 def test_a_large_answer_leaves_in_portions_as_the_client_reads() -> None:
@@ -316,6 +316,6 @@ def test_end_of_stream_does_not_overtake_waiting_bytes() -> None:
     assert not client.answers[stream_id].ended
     client.send(frame(DATA, END_STREAM, stream_id))
     client.send(window_update(stream_id, 1000))
-    answer = client.answers[stream_id]
-    assert answer.messages == [b"m" * 50]
-    assert (answer.status, answer.reset) == (0, None)
+    response = client.answers[stream_id]
+    assert response.messages == [b"m" * 50]
+    assert (response.status, response.reset) == (0, None)

@@ -232,8 +232,8 @@ def test_http_over_http2_where_tls_allows_it() -> None:
     client = RawClient(secure=True).open()
     fields = [(":method", "GET"), (":scheme", "https"), (":path", "/health?x=1"), (":authority", "a"), ("accept", "*")]
     client.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, client.block(fields)))
-    answer = client.answers[1]
-    assert answer.headers == [
+    response = client.answers[1]
+    assert response.headers == [
         [
             (":status", "200"),
             ("content-type", "text/plain"),
@@ -241,7 +241,7 @@ def test_http_over_http2_where_tls_allows_it() -> None:
             ("date", "Tue, 14 Nov 2023 22:13:20 GMT"),
         ]
     ]
-    assert (bytes(answer.data), answer.ended) == (b"GET /health?x=1", True)
+    assert (bytes(response.data), response.ended) == (b"GET /health?x=1", True)
     request = client.toy.requests[0]
     assert (request.path, request.query, request.version) == ("/health", "x=1", "HTTP/2.0")
     assert request.headers == {"accept": "*", "host": "a"}
@@ -279,9 +279,9 @@ def test_a_head_request_over_http2_has_no_body() -> None:
     client = RawClient(secure=True).open()
     fields = [(":method", "HEAD"), (":scheme", "https"), (":path", "/version")]
     client.send(frame(HEADERS, END_HEADERS | END_STREAM, 1, client.block(fields)))
-    answer = client.answers[1]
-    assert dict(answer.headers[0])["content-length"] == "13"
-    assert (bytes(answer.data), answer.ended) == (b"", True)
+    response = client.answers[1]
+    assert dict(response.headers[0])["content-length"] == "13"
+    assert (bytes(response.data), response.ended) == (b"", True)
 
 
 def test_a_streamed_http_response_over_http2() -> None:
@@ -297,8 +297,8 @@ def test_a_streamed_http_response_over_http2() -> None:
     responder.write(b"two")
     responder.end()
     client.toy.loop.turn()
-    answer = client.answers[1]
-    assert (bytes(answer.data), answer.ended, responder.closed) == (b"onetwo", True, True)
+    response = client.answers[1]
+    assert (bytes(response.data), response.ended, responder.closed) == (b"onetwo", True, True)
 
 
 def test_an_http_client_that_goes_away_over_http2() -> None:
@@ -317,7 +317,7 @@ def test_an_http_client_that_goes_away_over_http2() -> None:
 def test_bad_grpc_requests_over_tls_get_http_errors() -> None:
     """There Go's net/http speaks HTTP/2 for etcd. Source: grpc-go NewServerHandlerTransport."""
     client = RawClient(secure=True).open()
-    for number, (fields, status, words) in enumerate(
+    for number, (fields, status, body) in enumerate(
         [
             (
                 request_fields("/a/b", content_type="application/grpc-web"),
@@ -330,9 +330,9 @@ def test_bad_grpc_requests_over_tls_get_http_errors() -> None:
         stream_id = 2 * number + 1
         client.send(frame(HEADERS, END_HEADERS, stream_id, client.block(fields)))
         client.send(frame(DATA, END_STREAM, stream_id, message(b"")))
-        answer = client.answers[stream_id]
-        assert dict(answer.headers[0])[":status"] == status
-        assert bytes(answer.data) == words
+        response = client.answers[stream_id]
+        assert dict(response.headers[0])[":status"] == status
+        assert bytes(response.data) == body
 
 
 def test_draining_an_http1_connection() -> None:

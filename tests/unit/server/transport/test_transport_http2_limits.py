@@ -311,9 +311,9 @@ def test_a_message_that_says_it_is_huge_is_refused_at_once(method: str) -> None:
         block = attacker.block(request_fields(f"/toy.Toy/{method}"))
         attacker.send(frame(HEADERS, END_HEADERS, stream_id, block))
         attacker.send(frame(DATA, 0, stream_id, pack(">BI", 0, length)))
-        answer = attacker.answers[stream_id]
-        assert answer.status == 8
-        assert answer.text == f"grpc: received message larger than max ({length} vs. {limit})"
+        response = attacker.answers[stream_id]
+        assert response.status == 8
+        assert response.text == f"grpc: received message larger than max ({length} vs. {limit})"
         assert stream_id not in attacker.connection.streams
     assert attacker.connection.partial_bytes == 0
     assert not pair.toy.held
@@ -354,9 +354,9 @@ def test_a_gzip_bomb() -> None:
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    answer = attacker.answers[stream_id]
-    assert answer.status == 8
-    assert answer.text.startswith("grpc: received message larger than max (")
+    response = attacker.answers[stream_id]
+    assert response.status == 8
+    assert response.text.startswith("grpc: received message larger than max (")
     assert peak < 20 << 20
     assert pair.bystander.ask("/toy.Toy/Echo", b"x").messages == [b"x"]
 
@@ -435,7 +435,7 @@ def test_expensive_requests_are_interleaved_with_those_of_other_clients() -> Non
     assert turns[-1] == 101
     assert client.sink.reading
     assert max([after - before for before, after in itertools.pairwise([1, *turns])]) <= 8
-    assert [answer.ended for answer in client.answers.values()] == [True] * 101
+    assert [response.ended for response in client.answers.values()] == [True] * 101
 
 
 def _costly(toy: Toy, took: list[float], seconds: float) -> None:
@@ -461,7 +461,7 @@ def test_expensive_reads_are_interleaved_too() -> None:
         assert not client.sink.reading
         toy.loop.turn()
         assert client.sink.reading
-    assert [answer.ended for answer in client.answers.values()] == [True] * 6
+    assert [response.ended for response in client.answers.values()] == [True] * 6
     assert toy.server.taking_turns == 0
 
 
@@ -474,8 +474,8 @@ def test_time_slices_shrink_when_many_clients_are_expensive() -> None:
     for client in clients:
         client.connection.data_received(b"".join([client.call_bytes("/toy.Toy/Costly", b"x") for _ in range(100)]))
     before = took[0]
-    for go_on in [toy.loop.soon.pop(0) for _ in clients]:
-        go_on()
+    for resume in [toy.loop.soon.pop(0) for _ in clients]:
+        resume()
     assert took[0] - before < 50 * 0.004
     toy.loop.turn()
     assert took[0] == pytest.approx(50 * 100 * 0.001)
@@ -539,27 +539,27 @@ def test_send_backlogs_stay_small_with_many_clients() -> None:
     assert toy.server.is_crowded
     assert not any(call.has_room(1 << 20) for call in talks)
     assert toy.talks[0].call.has_room(1 << 20)
-    told: list[int] = []
-    talks[0].on_writable = lambda: told.append(talks[0].pending_bytes)
+    pending_sizes: list[int] = []
+    talks[0].on_writable = lambda: pending_sizes.append(talks[0].pending_bytes)
     behind[0].send(settings((4, 40_000)))
     assert talks[0].has_room(1 << 20)
-    assert told == [talks[0].pending_bytes]
+    assert pending_sizes == [talks[0].pending_bytes]
 
 
 def test_each_catch_up_batch_reduces_the_budget_for_the_next() -> None:
     """The total stays within the budget for any number of clients, and a reading client is never starved."""
     toy = Toy(Limits(crowd_bytes=3_000_000, behind_bytes=256 * 100_000))
-    rooms = []
+    allowances = []
     for _ in range(40):
         client = RawClient(toy).open((4, 0))
         client.call("/toy.Toy/Talk", b"hi", end=False)
         call = toy.talks[-1].call
-        rooms.append(call.room(1 << 20))
-        call.send(bytes(rooms[-1]))
+        allowances.append(call.room(1 << 20))
+        call.send(bytes(allowances[-1]))
         assert call.room(1 << 20) == (0 if toy.server.is_crowded else 25_600_000 - toy.server.held_bytes >> 8)
         assert call.room(1000) == 0
-    assert rooms[0] >= 99_990
-    assert rooms == sorted(rooms, reverse=True)
+    assert allowances[0] >= 99_990
+    assert allowances == sorted(allowances, reverse=True)
     assert toy.server.is_crowded
     for _ in range(260):
         client = RawClient(toy).open((4, 0))
@@ -586,8 +586,8 @@ def test_a_broadcast_is_not_copied_for_each_stalled_reader(size: int, encoding: 
             assert any(isinstance(piece, memoryview) and piece.obj is shared for piece in pending)
     for client in clients:
         client.send(window_update(0, 1 << 20) + settings((4, 1 << 20)))
-        told = b"head" + shared
-        expected = message(grpc_headers.gzip(told), 1) if encoding == "gzip" else message(told)
+        payload = b"head" + shared
+        expected = message(grpc_headers.gzip(payload), 1) if encoding == "gzip" else message(payload)
         assert client.answers[1].data.endswith(expected)
 
 

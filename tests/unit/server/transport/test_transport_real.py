@@ -45,8 +45,8 @@ KEY = b"\x0a\x01a"
 
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
-    folder: Path = tmp_path_factory.mktemp("etcd")
-    with start(newest("3.5"), folder / "data") as member:
+    directory: Path = tmp_path_factory.mktemp("etcd")
+    with start(newest("3.5"), directory / "data") as member:
         yield member
 
 
@@ -144,11 +144,11 @@ CALLS = {
 @pytest.mark.parametrize("name", CALLS)
 def test_refused_calls(etcd: Member, name: str) -> None:
     expected_codes, expected = ask_etcd(etcd, CALLS[name])
-    codes, answers = ask_us(CALLS[name])
-    for answer in (*expected.values(), *answers.values()):
+    codes, responses = ask_us(CALLS[name])
+    for response in (*expected.values(), *responses.values()):
         # Whether RST_STREAM(NO_ERROR) follows an early answer depends on what had come in by then.
-        answer.reset = answer.reset or None
-    assert answers == expected
+        response.reset = response.reset or None
+    assert responses == expected
     assert codes == expected_codes
 
 

@@ -41,9 +41,9 @@ def channel(target: str) -> grpc.Channel:
 
 
 def echo(port: int, body: bytes) -> bytes:
-    with channel(f"127.0.0.1:{port}") as one:
-        answer: bytes = one.unary_unary("/toy.Toy/Echo")(body, timeout=10)
-    return answer
+    with channel(f"127.0.0.1:{port}") as grpc_channel:
+        response: bytes = grpc_channel.unary_unary("/toy.Toy/Echo")(body, timeout=10)
+    return response
 
 
 @pytest.fixture(params=["uvloop", "asyncio"])
@@ -84,8 +84,8 @@ def test_a_unix_socket(tmp_path: Path, use_uvloop: bool) -> None:
     path = str(tmp_path / "toy.sock")
     with Running(use_uvloop=use_uvloop) as running:
         listener = running.run(running.server.listen_bound(bind(path, is_unix=True)))
-        with channel(f"unix:{path}") as one:
-            assert one.unary_unary("/toy.Toy/Echo")(b"x", timeout=10) == b"x"
+        with channel(f"unix:{path}") as grpc_channel:
+            assert grpc_channel.unary_unary("/toy.Toy/Echo")(b"x", timeout=10) == b"x"
         with socket.socket(socket.AF_UNIX) as sock:
             sock.connect(path)
             sock.sendall(b"GET /u HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -136,7 +136,7 @@ def test_a_client_that_never_reads(use_uvloop: bool) -> None:
 
         pouring = threading.Thread(target=pour, daemon=True)
         pouring.start()
-        wait_for(lambda: any(getattr(one, "paused", False) for one in list(running.server.connections)))
+        wait_for(lambda: any(getattr(connection, "paused", False) for connection in list(running.server.connections)))
         time.sleep(0.1)
         assert echo(running.port, b"other") == b"other"
         method = next(method for method in running.server.methods if method.name == "Echo")
@@ -164,16 +164,16 @@ def stateless_first() -> bytes:
 
 
 def test_a_client_that_sends_faster_than_it_reads_large_answers() -> None:
-    with Running() as running, channel(f"127.0.0.1:{running.port}") as one:
-        ask = one.unary_unary("/toy.Toy/Echo")
+    with Running() as running, channel(f"127.0.0.1:{running.port}") as grpc_channel:
+        ask = grpc_channel.unary_unary("/toy.Toy/Echo")
         futures = [ask.future(b"many1000000") for _ in range(60)]
         assert all(len(future.result(120)) == 1_000_000 for future in futures)
         assert running.crashes == []
 
 
 def test_drain_sends_goaway_waits_and_closes(use_uvloop: bool) -> None:
-    with Running(use_uvloop=use_uvloop) as running, channel(f"127.0.0.1:{running.port}") as one:
-        future = one.unary_unary("/toy.Toy/Hold").future(b"")
+    with Running(use_uvloop=use_uvloop) as running, channel(f"127.0.0.1:{running.port}") as grpc_channel:
+        future = grpc_channel.unary_unary("/toy.Toy/Hold").future(b"")
         wait_for(lambda: len(running.held) == 1)
         with running.connect() as idle, running.connect() as silent:
             idle.sendall(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n")

@@ -80,15 +80,15 @@ def ask_http(running: Running, context: ssl.SSLContext) -> bytes:
 
 def ask_until_served(running: Running, context: ssl.SSLContext) -> bytes:
     """For servers that give a handshake so little time that a busy machine may need several tries."""
-    answers: list[bytes] = []
+    responses: list[bytes] = []
 
     def is_served() -> bool:
         with contextlib.suppress(OSError):
-            answers.append(ask_http(running, context))
-        return bool(answers and answers[-1])
+            responses.append(ask_http(running, context))
+        return bool(responses and responses[-1])
 
     wait_for(is_served)
-    return answers[-1]
+    return responses[-1]
 
 
 def call(running: Running, authority: Authority, pair: tuple[str, str], name: str, body: bytes) -> bytes:
@@ -96,8 +96,8 @@ def call(running: Running, authority: Authority, pair: tuple[str, str], name: st
     credentials = grpc.ssl_channel_credentials(Path(authority.file).read_bytes(), key, cert)
     options = [("grpc.use_local_subchannel_pool", 1)]
     with grpc.secure_channel(f"localhost:{running.port}", credentials, options) as channel:
-        answer: bytes = channel.unary_unary(f"/toy.Toy/{name}")(body, timeout=10)
-    return answer
+        response: bytes = channel.unary_unary(f"/toy.Toy/{name}")(body, timeout=10)
+    return response
 
 
 def test_grpc_with_a_client_certificate(mutual: Running, authority: Authority, client_pair: tuple[str, str]) -> None:
@@ -106,9 +106,9 @@ def test_grpc_with_a_client_certificate(mutual: Running, authority: Authority, c
 
 
 def test_http_with_a_client_certificate(mutual: Running, authority: Authority, client_pair: tuple[str, str]) -> None:
-    answer = ask_http(mutual, authority.client_context(client_pair, ("http/1.1",)))
-    assert answer.startswith(b"HTTP/1.1 200 OK")
-    assert answer.endswith(b"alice/health")
+    response = ask_http(mutual, authority.client_context(client_pair, ("http/1.1",)))
+    assert response.startswith(b"HTTP/1.1 200 OK")
+    assert response.endswith(b"alice/health")
     assert mutual.requests[-1].secure
 
 
@@ -319,12 +319,14 @@ def test_a_client_that_never_reads_is_held_behind_tls_too(
     body = message(b"many16000")
     asked = 5000
     ids = range(1, 2 * asked, 2)
-    requests = b"".join([frame(HEADERS, END_HEADERS, one, block) + frame(DATA, END_STREAM, one, body) for one in ids])
+    requests = b"".join([frame(HEADERS, END_HEADERS, id_, block) + frame(DATA, END_STREAM, id_, body) for id_ in ids])
     tls = ServerTls(cert_file=server_pair[0], key_file=server_pair[1])
     with Running(tls=tls, use_uvloop=use_uvloop) as running:
         with handshake(running, authority.client_context(alpn=("h2",))) as sock:
             sock.sendall(hello + requests)
-            wait_for(lambda: any(getattr(one, "paused", False) for one in list(running.server.connections)))
+            wait_for(
+                lambda: any(getattr(connection, "paused", False) for connection in list(running.server.connections))
+            )
             method = next(method for method in running.server.methods if method.name == "Echo")
             assert ask_http(running, authority.client_context()).endswith(b"/health")
             assert method.started < 3000
@@ -355,10 +357,10 @@ def test_a_session_is_not_resumed_after_its_certificate_expires(
         assert read_all(sock).endswith(b"alice/health")
         session = sock.session
     end = x509.load_pem_x509_certificate(Path(client_pair[0]).read_bytes()).not_valid_after_utc.timestamp()
-    for now, answer in ((end - 1, b"HTTP/1.1 200 OK"), (end + 1, b"")):
+    for now, expected in ((end - 1, b"HTTP/1.1 200 OK"), (end + 1, b"")):
         monkeypatch.setattr(mutual.server, "wall_clock", lambda now=now: now)
         with context.wrap_socket(mutual.connect(), server_hostname="localhost", session=session) as sock:
             assert sock.session_reused
             with contextlib.suppress(OSError):
                 sock.sendall(GET)
-            assert read_all(sock)[:15] == answer
+            assert read_all(sock)[:15] == expected

@@ -83,8 +83,10 @@ def test_the_metric_reports_the_certificates_in_use(tls: ServerTls) -> None:
     export_expiry(metrics, tls, None)
 
     def days_by_role() -> dict[str, int]:
-        found = re.findall(r'^balsad_certificate_expiry\w+{.*role="([\w-]+)".*} (\S+)', metrics.render(), re.MULTILINE)
-        return {role: round((float(value) - time.time()) / 86400) for role, value in found}
+        samples = re.findall(
+            r'^balsad_certificate_expiry\w+{.*role="([\w-]+)".*} (\S+)', metrics.render(), re.MULTILINE
+        )
+        return {role: round((float(value) - time.time()) / 86400) for role, value in samples}
 
     assert days_by_role() == {"server": 100, "client-ca": 3000}
     write_pair(Path(tls.cert_file), OLD, days=200)

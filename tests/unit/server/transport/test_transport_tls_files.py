@@ -193,19 +193,19 @@ def test_an_own_certificate_with_a_short_key_is_presented_for_the_peer_to_valida
     files.cert.write_bytes((weak := issue("weak", key=rsa.generate_private_key(65537, 1024))).pem)
     files.key.write_bytes(weak.key_pem)
     server = files.serve()
-    anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    anybody.check_hostname, anybody.verify_mode = False, ssl.CERT_NONE
-    anybody.set_ciphers("DEFAULT@SECLEVEL=0")
+    lenient_client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    lenient_client.check_hostname, lenient_client.verify_mode = False, ssl.CERT_NONE
+    lenient_client.set_ciphers("DEFAULT@SECLEVEL=0")
 
-    (said,) = limits_of(files.tls())
-    assert said.startswith(f"clients may refuse the certificate {files.cert}: its key is too short to be safe")
+    (warning,) = limits_of(files.tls())
+    assert warning.startswith(f"clients may refuse the certificate {files.cert}: its key is too short to be safe")
     assert {suite["name"] for suite in server.get_ciphers()} == {
         suite["name"] for suite in ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).get_ciphers()
     }
-    shake_hands(make_context(ServerTls(cert_file=str(files.cert), key_file=str(files.key))), anybody)
-    anybody.load_cert_chain(files.cert, files.key)
+    shake_hands(make_context(ServerTls(cert_file=str(files.cert), key_file=str(files.key))), lenient_client)
+    lenient_client.load_cert_chain(files.cert, files.key)
     with pytest.raises(ssl.SSLError):
-        shake_hands(server, anybody)
+        shake_hands(server, lenient_client)
     with pytest.raises(ssl.SSLError):
         shake_hands(server, files.dial())
 

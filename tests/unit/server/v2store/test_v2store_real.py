@@ -158,13 +158,13 @@ def test_real_log_replayed_gives_the_real_snapshot(lived: Path) -> None:
         if entry.index <= snapshot.index:
             replica.apply(entry, now_ns=0)
 
-    found, expected = without_ttl(v2store.save(replica.tree)), without_ttl(snapshot.data)
+    actual, expected = without_ttl(v2store.save(replica.tree)), without_ttl(snapshot.data)
     # The server reads the tree, too, which is not in the log: whether v2 auth is enabled, what the version is.
     for reads in ("getsFail", "getsSuccess"):
-        assert found["Stats"].pop(reads) <= expected["Stats"].pop(reads)
-    assert found["Root"] == expected["Root"]
-    assert found["Stats"] == expected["Stats"]
-    assert found == expected
+        assert actual["Stats"].pop(reads) <= expected["Stats"].pop(reads)
+    assert actual["Root"] == expected["Root"]
+    assert actual["Stats"] == expected["Stats"]
+    assert actual == expected
 
 
 def test_ids_and_json_of_the_bootstrap_entry_are_the_real_ones(lived: Path) -> None:
@@ -190,10 +190,10 @@ def test_ids_and_json_of_the_bootstrap_entry_are_the_real_ones(lived: Path) -> N
 
 def test_responses_match_etcd(tmp_path: Path) -> None:
     """Every answer of the real server, beside our event or error for the same entry."""
-    answers: list[tuple[int, Any, dict[str, str]]] = []
+    responses: list[tuple[int, Any, dict[str, str]]] = []
     with start(real(), tmp_path / "data", "--enable-v2=true") as member:
         for method, path, form in STEPS:
-            answers.append(ask(member, method, path, **form))
+            responses.append(ask(member, method, path, **form))
 
     replica = Replica()
     outcomes: list[v2store.Event | v2store.V2Error] = []
@@ -204,7 +204,7 @@ def test_responses_match_etcd(tmp_path: Path) -> None:
 
     # Before the steps came /health, which reads through the log.
     outcomes = outcomes[-len(STEPS) :]
-    for step, outcome, (status, body, headers) in zip(STEPS, outcomes, answers, strict=True):
+    for step, outcome, (status, body, headers) in zip(STEPS, outcomes, responses, strict=True):
         if isinstance(outcome, v2store.V2Error):
             assert status == outcome.status, step
             # The edge cuts the namespace off the cause.
@@ -243,8 +243,8 @@ def test_watches_from_past_indexes_match_etcd(tmp_path: Path) -> None:
             ask(member, method, path, **form)
         # It ends at the next turn of the clock that looks for such keys, half a second apart: a change of its own.
         wait_until(lambda: ask(member, "GET", "/gone")[0] == 404)
-        _, _, told = ask(member, "GET", "/")
-        replica = replica_at(int(told["X-Etcd-Index"]), tmp_path / "data")
+        _, _, root_headers = ask(member, "GET", "/")
+        replica = replica_at(int(root_headers["X-Etcd-Index"]), tmp_path / "data")
         compared = 0
         for path in WATCHED:
             for recursive in (False, True):

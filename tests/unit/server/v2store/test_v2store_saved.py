@@ -68,9 +68,9 @@ def test_a_recovered_tree_resumes_its_state() -> None:
     other = recovered(save(store))
 
     assert save(other) == save(store)
-    for one in (store, other):
-        one.set("/1/after", value="x", now_ns=NOW)
-        one.delete_expired_keys(NOW + 7 * NS)
+    for tree in (store, other):
+        tree.set("/1/after", value="x", now_ns=NOW)
+        tree.delete_expired_keys(NOW + 7 * NS)
     assert save(other) == save(store)
     assert [event.node.key for event in other.watch("/1/gone", since_index=1).take()] == ["/1/gone"]
 
@@ -182,8 +182,8 @@ def test_a_corrupt_snapshot_gives_its_location_and_changes_nothing(broken: bytes
 
 
 def _change(store: Store, chances: random.Random) -> None:
-    folder = f"/1/d{chances.randrange(4)}"
-    path = f"{folder}/{chances.randrange(30)}" if chances.random() < 0.8 else folder
+    directory = f"/1/d{chances.randrange(4)}"
+    path = f"{directory}/{chances.randrange(30)}" if chances.random() < 0.8 else directory
     expires = NOW + chances.randrange(1, 50) * NS if chances.random() < 0.3 else 0
     what = chances.randrange(7)
     with contextlib.suppress(V2Error):
@@ -192,7 +192,7 @@ def _change(store: Store, chances: random.Random) -> None:
         elif what == 1:
             store.set(path, value=f"<{chances.random()}>", expires_ns=expires, now_ns=NOW)
         elif what == 2:
-            store.update(path, value="u" if path != folder else "", expires_ns=expires, now_ns=NOW)
+            store.update(path, value="u" if path != directory else "", expires_ns=expires, now_ns=NOW)
         elif what == 3:
             store.compare_and_swap(path, value="s", now_ns=NOW)
         elif what == 4:
@@ -200,7 +200,7 @@ def _change(store: Store, chances: random.Random) -> None:
         elif what == 5:
             store.delete_expired_keys(NOW + chances.randrange(20) * NS)
         else:
-            store.create(folder, value="unique", unique=True)
+            store.create(directory, value="unique", unique=True)
 
 
 @pytest.mark.parametrize("seed", range(30))
@@ -286,8 +286,8 @@ def test_names_of_all_kinds_are_read_as_json_is(name: str) -> None:
     if name != "\ud800x":
         assert save(other) == data or "\udcff" in name
     nodes = json.loads(data.decode("utf-8", "replace"))["Root"]["Children"]["1"]["Children"]["f"]["Children"]
-    assert {one.key: one.value for one in other.get("/1/f").node.nodes} == {
-        one["Path"]: one["Value"] for one in nodes.values()
+    assert {node.key: node.value for node in other.get("/1/f").node.nodes} == {
+        node["Path"]: node["Value"] for node in nodes.values()
     }
 
 
