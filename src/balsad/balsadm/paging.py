@@ -2,10 +2,25 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Final
+
 from balsad.client.client import Client
 from balsad.client.errors import RpcError
-from balsad.client.messages import RangeResponse
+from balsad.client.messages import KeyValue, RangeResponse
 from balsad.errors import Code
+
+FIRST_PAGE_KEYS: Final = 16
+PAGE_BYTES: Final = 8 << 20
+
+
+def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int) -> int:
+    """The number of keys for the next page, so that it has about PAGE_BYTES.
+
+    etcd reports no sizes without the values, so the largest value of the previous page is the estimate.
+    """
+    largest = max((len(kv.key) + len(kv.value) for kv in page), default=1)
+    return max(1, min(2 * page_keys, keys_max, PAGE_BYTES // largest))
 
 
 def is_too_large(error: Exception) -> bool:

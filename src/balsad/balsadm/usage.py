@@ -10,7 +10,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.paging import get_page
+from balsad.balsadm.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
 from balsad.balsadm.sizes import humanize_bytes
 from balsad.client.encoding import decode
 from balsad.client.errors import CallTimeoutError
@@ -25,9 +25,7 @@ if TYPE_CHECKING:
 DEPTH: Final = 2
 """Groups Kubernetes objects by kind, as in /registry/pods/."""
 RECENT_REVISIONS: Final = 10_000
-_PAGE_KEYS_FIRST: Final = 16
 _PAGE_KEYS_MAX: Final = 4096
-_PAGE_BYTES: Final = 8 << 20
 _REQUEST_TIMEOUT_S: Final = 30.0
 _REVISION_BYTES: Final = 17
 """The length of a key in the db's key bucket. A tombstone has one more byte."""
@@ -94,20 +92,19 @@ async def measure_cluster(
     first = await client.kv.get(root or b"\0", count_only=True, timeout=_REQUEST_TIMEOUT_S)
     usage = Usage(root, depth, first.header.revision)
     await _add_recent_writes(client, usage, started + min(budget_s / 2, _REQUEST_TIMEOUT_S))
-    start, end, limit = root or b"\0", prefix_end(root) if root else b"\0", _PAGE_KEYS_FIRST
+    start, end, limit = root or b"\0", prefix_end(root) if root else b"\0", FIRST_PAGE_KEYS
     while True:
         # No fixed revision: a compaction during a long scan would end it.
         page = await get_page(client, start, end, limit, timeout_s=_REQUEST_TIMEOUT_S)
-        sizes = [len(kv.key) + len(kv.value) for kv in page.kvs]
-        for kv, size in zip(page.kvs, sizes, strict=True):
-            usage.add_key(kv.key, size)
+        for kv in page.kvs:
+            usage.add_key(kv.key, len(kv.key) + len(kv.value))
         if not page.more:
             return usage
         if client.loop.time() >= started + budget_s:
             usage.is_complete = False
             return usage
         start = page.kvs[-1].key + b"\0"
-        limit = max(1, min(2 * limit, _PAGE_KEYS_MAX, _PAGE_BYTES // max(sizes)))
+        limit = next_page_keys(limit, page.kvs, _PAGE_KEYS_MAX)
 
 
 async def _add_recent_writes(client: Client, usage: Usage, deadline: float) -> None:

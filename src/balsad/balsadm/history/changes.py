@@ -9,9 +9,11 @@ from itertools import groupby, islice
 from typing import Final
 
 from balsad.balsadm.history.state import State
+from balsad.balsadm.paging import FIRST_PAGE_KEYS, next_page_keys
 from balsad.client.messages import KeyValue
 
 PART_KEYS: Final = 500
+"""The maximum number of keys that are compared at once; with large values there are fewer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,12 +44,15 @@ async def differences(old: State, new: State, keys: Sequence[bytes] | bytes) -> 
             both = (key for key in both if before.get(key) != after.get(key))
     else:
         both = iter(sorted(keys))
-    while part := list(islice(both, PART_KEYS)):
+    part_keys = FIRST_PAGE_KEYS
+    while part := list(islice(both, part_keys)):
         was, now = await old.load(part), await new.load(part)
         for key in part:
             found = Difference(key, was.get(key), now.get(key))
             if not _is_same(found.old, found.new):
                 yield found
+        part_keys = next_page_keys(part_keys, [*was.values(), *now.values()], PART_KEYS)
+        del was, now  # release these values before the next ones are read
 
 
 def _is_same(old: KeyValue | None, new: KeyValue | None) -> bool:

@@ -72,10 +72,12 @@ class LiveState:
         return found | {response.kvs[0].key: response.kvs[0] for response in responses if response.kvs}
 
     async def _neighbours(self, keys: Sequence[bytes]) -> tuple[dict[bytes, KeyValue], list[bytes]]:
-        """Many keys at once, as one range; returns also the keys that it did not reach, if other keys are in
-        between."""
+        """Many keys at once, as one range unless other keys are in between. Also returns the keys still to be read."""
         first, end = min(keys), max(keys) + b"\0"
         try:
+            counted = await self._client.kv.get(first, end, revision=self.revision, count_only=True, timeout=CALL_S)
+            if counted.count > len(keys):
+                return {}, list(keys)  # the values of the other keys may be of any size
             page = await get_page(self._client, first, end, len(keys), revision=self.revision, timeout_s=CALL_S)
         except PermissionDeniedError:
             return {}, list(keys)  # a user may be permitted to read only some of those between

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from balsad.balsadm.history import LiveState
+from balsad.balsadm.history import LiveState, differences
+from balsad.balsadm.paging import PAGE_BYTES
 from balsad.client import Client, put_request
 from balsad.client.errors import error_of
 from balsad.server.core.reads.long_ranges import RangeTooLargeError
@@ -55,3 +56,37 @@ def test_reads_shrink_until_the_member_accepts_their_size(monkeypatch: pytest.Mo
 
     with Member() as member:
         assert member.call(work) == keys
+
+
+@pytest.mark.parametrize("changed", ["large", "small"])
+def test_a_diff_reads_large_values_in_parts(changed: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Large and small values alternate, and only those of one kind have changed."""
+    count, response_bytes = 400, []
+    values = {"large": b"x" * (64 << 10), "small": b"x"}
+
+    def measured(method: Any) -> Any:
+        async def call(*args: Any, **options: Any) -> Any:
+            response = await method(*args, **options)
+            ranges = [item.response_range for item in response.responses] if "success" in options else [response]
+            response_bytes.append(sum(len(kv.value) for found in ranges for kv in found.kvs))
+            return response
+
+        return call
+
+    async def write(client: Client, kind: str, value: bytes) -> LiveState:
+        for start in range(0, count, 10):
+            await client.kv.txn(success=[put_request(f"k/{at:03}/{kind}", value) for at in range(start, start + 10)])
+        return await LiveState.at(client, b"k/")
+
+    async def work(client: Client) -> list[str]:
+        await write(client, "small", values["small"])
+        old = await write(client, "large", values["large"])
+        new = await write(client, changed, b"y")
+        for name in ("get", "txn"):
+            monkeypatch.setattr(type(client.kv), name, measured(getattr(type(client.kv), name)))
+        return [found.key.decode() async for found in differences(old, new, b"k/")]
+
+    with Member() as member:
+        assert member.call(work) == [f"k/{at:03}/{changed}" for at in range(count)]
+
+    assert max(response_bytes) <= (PAGE_BYTES if changed == "large" else count)
