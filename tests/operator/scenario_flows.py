@@ -9,12 +9,12 @@ from __future__ import annotations
 import re
 import shutil
 import sys
-import time
 import traceback
 from pathlib import Path
 
+from balsad.server.offline.wal_scan import scan_log
 from tests.kit.hosts.operator_guide import Host, Hosts
-from tests.kit.waiting import wait_for_success
+from tests.kit.waiting import wait_for_success, wait_until
 
 MEMBERS = "etcd01=https://10.0.0.31:2380,etcd02=https://10.0.0.32:2380,etcd03=https://10.0.0.33:2380"
 
@@ -36,6 +36,13 @@ def names_of(text: str) -> set[str]:
     return {row[2] for row in member_lines(text) if row[1] == "started"}
 
 
+def _is_committed_in_wal(host: Host, value: bytes) -> bool:
+    """A backup has only the entries up to the WAL's commit index, which is written later than the entries."""
+    with scan_log(f"{host.data_dir}/member/wal") as log:
+        committed = [index for index in log.positions if index <= log.commit]
+        return any(value in entry.data for entry in log.entries(committed))
+
+
 def found_with_one_member(m1: Host) -> None:
     """S5 to S15: a backup of what v2 has, and a new cluster around it."""
     m1.edit_unit("etcd-old", "etcd-old=https://10.0.0.31:2380", "new")
@@ -46,7 +53,7 @@ def found_with_one_member(m1: Host) -> None:
     assert m1.etcdctl("TLS3", "EP1", "get", "/test").out == ""
     assert m1.etcdctl("TLS3", "EP1", "put", "/test", "of v3").out == "OK\n"
     note("S7 to S9: backup of v2 beside the running member; stop, rm -rf, mv")
-    time.sleep(1)  # a person is slower than that, and the log a moment late with what is committed
+    wait_until(lambda: _is_committed_in_wal(m1, b"wzxmt"), "the WAL records that the v2 value is committed")
     m1.backup("etcd_backup")
     m1.systemctl_stop()
     m1.rm_data()
