@@ -66,6 +66,17 @@ class Connection:
         """The user without the password that may stand behind it; empty for none."""
         return self.user.partition(":")[0]
 
+    @property
+    def etcdctl_credentials(self) -> dict[str, str]:
+        """The variables with which etcdctl authenticates in the same way. It prompts for the password."""
+        files = {"ETCDCTL_CACERT": self.cacert, "ETCDCTL_CERT": self.cert, "ETCDCTL_KEY": self.key}
+        variables = {name: os.path.abspath(path) for name, path in files.items() if path}
+        if self.insecure_skip_tls_verify:
+            variables["ETCDCTL_INSECURE_SKIP_TLS_VERIFY"] = "true"
+        if self.user_name:
+            variables["ETCDCTL_USER"] = self.user_name
+        return variables
+
     def host_settings(self, member: str) -> dict[str, str]:
         """The cluster file's settings for a member's host, and the cluster's `endpoints`, separated by commas."""
         hosts = {} if self.cluster is None else self.cluster.settings.get("hosts", {})

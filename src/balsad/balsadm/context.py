@@ -24,12 +24,13 @@ class Context:
 
     def __init__(self, command: Command, console: Console, texts: Texts, name: str) -> None:
         self.command = command
-        self.text = texts
         self.name = name
         self.flags = command.merged_flags
         self.args = self.flags.args
         self.session = ClusterSession(self.flags, console, name)
-        self.output = Output(console, texts, format=self.flags.text("write-out"), command=name, session=self.session)
+        self.text = Texts(texts.language, self.session.etcdctl)
+        output_format = self.flags.text("write-out")
+        self.output = Output(console, self.text, format=output_format, command=name, session=self.session)
 
     def check_arguments(self) -> None:
         """As many arguments as the command's use line names. Raises Problem."""
@@ -87,7 +88,7 @@ class SilentContext(Context):
         console = parent.output.console
         super().__init__(command or parent.command, console, parent.text, parent.name)
         self.session.connection = parent.session.connection
-        self.output = RecordingOutput(console, parent.text, command=parent.name, session=self.session)
+        self.output = RecordingOutput(console, self.text, command=parent.name, session=self.session)
 
     def close(self) -> None:
         self.session.close()

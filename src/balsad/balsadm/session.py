@@ -9,6 +9,7 @@ from shlex import join, quote
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from balsad.balsadm.problem import REFUSED, USAGE, Problem, reason
+from balsad.balsadm.shell import etcdctl_command
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.flags import FlagSet
 from balsad.errors import RequestError, UserEmptyError
@@ -166,6 +167,14 @@ class ClusterSession:
             return Problem("tool", text=error.text)
         assert isinstance(error, Problem), error
         return error
+
+    def etcdctl(self, *arguments: str, user: str = "") -> str:
+        """An etcdctl command that acts on this cluster in any shell. `user` replaces the session's user."""
+        connection = self.connection.of_user(user, "") if user else self.connection
+        # Only the client knows the endpoints that were discovered.
+        is_discovered = connection.discovery_srv and "client" in vars(self)
+        endpoints = self.client.endpoints if is_discovered else connection.endpoints
+        return etcdctl_command(endpoints, connection.etcdctl_credentials, *arguments)
 
     def for_this_cluster(self, command: str) -> str:
         """A command of ours that is copied must not act on the default cluster where another one was named."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections.abc import Mapping, Sequence
 
 
 def command_line(*words: str | bytes) -> str:
@@ -12,6 +13,16 @@ def command_line(*words: str | bytes) -> str:
     if any("\0" in text for text in texts):
         return ""
     return " ".join(quote(text) for text in texts)
+
+
+def etcdctl_command(endpoints: Sequence[str], credentials: Mapping[str, str], *arguments: str) -> str:
+    """An etcdctl command that acts on these endpoints in any shell.
+
+    It sets variables instead of flags, because etcdctl rejects a flag whose variable is set too.
+    """
+    variables = {"ETCDCTL_ENDPOINTS": ",".join(endpoints), **credentials}
+    assignments = (f"{name}={quote(value)}" for name, value in variables.items())
+    return " ".join([*assignments, command_line("etcdctl", *arguments)])
 
 
 def quote(word: str | bytes) -> str:

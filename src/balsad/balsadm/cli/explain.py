@@ -42,6 +42,10 @@ def run(context: Context) -> None:
         context.output.line(message["message"])
         context.output.say("explain.means", text=message["means"])
         context.output.say("explain.do", text=message["do"])
+    # The messages may come from any cluster, so the commands cannot name its endpoints.
+    if any("`etcdctl " in message["do"] for message in explained):
+        context.output.line()
+        context.output.say("explain.etcdctl")
 
 
 def _file(path: str) -> str:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 
 from balsad.balsadm.doctor.metrics import Metrics
 from balsad.balsadm.finding import Finding
-from balsad.balsadm.shell import command_line, quote
+from balsad.balsadm.shell import etcdctl_command
 from balsad.balsadm.verdict import ClusterState, Health
 
 __all__ = ["Finding"]
@@ -200,14 +200,9 @@ class Facts:
         return self.leader.name if self.leader is not None and member.health.is_running else ""
 
     def etcdctl(self, *arguments: str, endpoints: Sequence[str] = ()) -> str:
-        """An etcdctl command that acts on this cluster in any shell; by default through its healthy voters.
-
-        It sets variables instead of flags, because etcdctl rejects a flag whose variable is set too.
-        """
+        """An etcdctl command that acts on this cluster; by default through its healthy voters."""
         healthy = [member.endpoint for member in self.voters if member.health is Health.HEALTHY]
-        variables = {"ETCDCTL_ENDPOINTS": ",".join(endpoints or healthy or self.endpoints), **self.credentials}
-        assignments = (f"{name}={quote(value)}" for name, value in variables.items())
-        return " ".join([*assignments, command_line("etcdctl", *arguments)])
+        return etcdctl_command(endpoints or healthy or self.endpoints, self.credentials, *arguments)
 
     @property
     def flags(self) -> Mapping[str, str]:

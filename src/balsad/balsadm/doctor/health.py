@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.connection import Connection, page_tls
+from balsad.balsadm.connection import page_tls
 from balsad.balsadm.context import Context
 from balsad.balsadm.doctor.checks import (
     BACKUPS,
@@ -142,19 +142,9 @@ def initial_facts(context: Context) -> Facts:
         recorded_id=context.session.noted_id,
         host_names=() if cluster is None else tuple(cluster.settings.get("hosts", {})),
         endpoints=connection.endpoints,
-        credentials=_etcdctl_credentials(connection),
+        credentials=connection.etcdctl_credentials,
         repair=_open_repair(context),
     )
-
-
-def _etcdctl_credentials(connection: Connection) -> dict[str, str]:
-    files = {"ETCDCTL_CACERT": connection.cacert, "ETCDCTL_CERT": connection.cert, "ETCDCTL_KEY": connection.key}
-    variables = {name: os.path.abspath(path) for name, path in files.items() if path}
-    if connection.insecure_skip_tls_verify:
-        variables["ETCDCTL_INSECURE_SKIP_TLS_VERIFY"] = "true"
-    if connection.user_name:
-        variables["ETCDCTL_USER"] = connection.user_name  # etcdctl prompts for the password
-    return variables
 
 
 def _open_repair(context: Context) -> OpenRepair | None:

@@ -2,6 +2,9 @@
 
 `en` and `zh` have dicts by id, with named places as `str.format` has them. A test compares ids and places of both.
 JSON output, ids and log lines are never translated.
+
+A message that suggests an etcdctl command writes `{etcdctl}` or `{etcdctl_as_root}` for the program. `Texts` fills in
+the endpoints and credentials of the cluster, so that the command does not go to 127.0.0.1:2379.
 """
 
 from __future__ import annotations
@@ -9,16 +12,29 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, Protocol
+
+from balsad.balsadm.shell import etcdctl_command
 
 LANGUAGES: Final = ("en", "zh")
+
+
+class Etcdctl(Protocol):
+    """Returns the beginning of an etcdctl command; `user` replaces the current user."""
+
+    def __call__(self, *, user: str = "") -> str: ...
+
+
+def _etcdctl_for_any_cluster(*, user: str = "") -> str:
+    return etcdctl_command(["URL"], {"ETCDCTL_USER": user} if user else {})
 
 
 class Texts:
     """One language."""
 
-    def __init__(self, language: str) -> None:
+    def __init__(self, language: str, etcdctl: Etcdctl = _etcdctl_for_any_cluster) -> None:
         self.language = language
+        self._etcdctl = etcdctl
         if language == "zh":
             from balsad.balsadm.texts.zh import TEXTS
         else:
@@ -26,7 +42,10 @@ class Texts:
         self._texts = TEXTS
 
     def __call__(self, text_id: str, /, **places: object) -> str:
-        return self._texts[text_id].format(**places)
+        text = self._texts[text_id]
+        if "{etcdctl" in text:
+            places |= {"etcdctl": self._etcdctl(), "etcdctl_as_root": self._etcdctl(user="root")}
+        return text.format(**places)
 
     def __contains__(self, text_id: str) -> bool:
         return text_id in self._texts

@@ -57,7 +57,8 @@ class UpgradeCheck:
         zombies = find_zombies(statuses, self.context.session.noted)
         for zombie in zombies:
             member_id = f"{zombie.member.ID:x}"
-            yield _error("member-zombie", member_id, f"etcdctl member remove {member_id}", name=zombie.name)
+            remedy = self.context.session.etcdctl("member", "remove", member_id)
+            yield _error("member-zombie", member_id, remedy, name=zombie.name)
         try:
             check_ready(self.cluster)
         except Problem as problem:
@@ -81,7 +82,8 @@ class UpgradeCheck:
                     yield _error("upgrade-patch-first", member.name, remedy, found=member.version, minimum=minimum)
         pending = downgrade_target([member.status for member in self.members if member.status is not None])
         if pending and wanted != pending:
-            yield _error("upgrade-downgrading", "", "etcdctl downgrade cancel", version=series_name(pending))
+            remedy = self.context.session.etcdctl("downgrade", "cancel")
+            yield _error("upgrade-downgrading", "", remedy, version=series_name(pending))
 
     def _installation(self, member: SurveyedMember) -> Iterator[Finding]:
         installer, installed = member.inspected.installer, member.installed
@@ -145,7 +147,7 @@ class UpgradeCheck:
             return
         if self.target.series == (3, 5):  # 3.5 does not use the db's member list
             if stored.has_auth:
-                yield _error("upgrade-auth", "", "etcdctl auth disable")
+                yield _error("upgrade-auth", "", self.context.session.etcdctl("auth", "disable"))
             return
         live = membership_of(self.cluster.look(), "upgrade").members
         replace_data = f"balsadm recover member {quote(member.name)}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import json
 import pkgutil
+import re
 import string
 from collections.abc import Iterator
 from pathlib import Path
@@ -45,6 +46,14 @@ def places(text: str) -> set[str]:
 def test_both_languages_have_the_same_messages_and_placeholders() -> None:
     assert ENGLISH.keys() == CHINESE.keys()
     assert [name for name in ENGLISH if places(ENGLISH[name]) != places(CHINESE[name])] == []
+
+
+def test_no_message_suggests_an_etcdctl_command_without_endpoints() -> None:
+    """`explain` has no cluster; it follows its `do.` messages with a note on the endpoints."""
+    bare = re.compile(r"(?<!=URL )etcdctl (alarm|auth|defrag|del|downgrade|endpoint|get|member|put|role|snapshot|user)")
+    names = {name for texts in (ENGLISH, CHINESE) for name, text in texts.items() if bare.search(text)}
+
+    assert {name for name in names if not name.startswith("do.")} == set()
 
 
 def test_no_message_is_defined_twice() -> None:

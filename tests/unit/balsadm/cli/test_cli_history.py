@@ -284,7 +284,7 @@ def test_a_stopped_data_dir_is_read_and_one_in_use_is_refused(tmp_path: Path) ->
     assert (used.code, used.error) == (
         3,
         f"A running etcd is using {tmp_path / 'data'}. Stop it first, or use a snapshot of it: "
-        "etcdctl snapshot save FILE\n",
+        "ETCDCTL_ENDPOINTS=URL etcdctl snapshot save FILE\n",
     )
     assert (stopped.out, stopped.error) == ("49\n", "")
     assert killed.out == "49\n"

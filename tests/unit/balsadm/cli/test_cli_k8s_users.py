@@ -104,7 +104,8 @@ def test_a_permission_error_names_the_prefix(endpoint: str, user: str, command: 
 
     assert (answer.code, answer.error.count("\n")) == (2, 1), answer.out + answer.error
     assert answer.error.startswith(f"User {user} needs ")
-    assert f" permission for the prefix {prefix}: etcdctl role grant-permission ROLE read" in answer.error
+    etcdctl = f"ETCDCTL_ENDPOINTS={endpoint} ETCDCTL_USER=root etcdctl"
+    assert f" permission for the prefix {prefix}: {etcdctl} role grant-permission ROLE read" in answer.error
 
 
 @pytest.mark.parametrize("command", ["get widget w1", "ls widget", "delete widget w1 --yes"])

@@ -171,7 +171,7 @@ TEXTS: Final[dict[str, str]] = {
     "ui.edit.next": "Preview changes",
     "ui.edit.how": "Nothing is written yet. The next page shows the difference and asks you to confirm with the cluster's name.",
     "ui.edit.done": "{prefix} was updated.",
-    "problem.ui-not-editable": "The value of {key} is binary or too long to edit here. Use `etcdctl put`, or kubectl for a Kubernetes object.",
+    "problem.ui-not-editable": "The value of {key} is binary or too long to edit here. Use `{etcdctl} put KEY`, or kubectl for a Kubernetes object.",
     "ui.rollback.to": "Roll back to revision {revision}",
     "ui.rollback.before-deletion": "At revision {revision}, this object was already being deleted. Revision {before}, the last one before that, is used instead.",
     "ui.rollback.parts": "This takes {count} transactions, so other clients may briefly see a partial result.",

@@ -171,7 +171,7 @@ TEXTS: Final[dict[str, str]] = {
     "ui.edit.next": "查看差异",
     "ui.edit.how": "此时不会写入：下一页显示差异，并要求输入集群名称。",
     "ui.edit.done": "{prefix} 已更新。",
-    "problem.ui-not-editable": "无法在此编辑 {key} 的值：它不是文本，或过长。请使用 etcdctl put；Kubernetes 对象请使用 kubectl。",
+    "problem.ui-not-editable": "无法在此编辑 {key} 的值：它不是文本，或过长。请使用 `{etcdctl} put KEY`；Kubernetes 对象请使用 kubectl。",
     "ui.rollback.to": "回滚到修订版本 {revision}",
     "ui.rollback.before-deletion": "在修订版本 {revision}，该对象已处于删除中。因此恢复此前的最后一个版本：{before}。",
     "ui.rollback.parts": "分 {count} 个事务写入，其间可能读到部分结果。",
