@@ -77,6 +77,7 @@ MODULES: dict[str, str] = {
     **_moved_into("balsad.server.offline", "balsad.balsadm", "problem finding members call_problem plain"),
     **_moved_into("balsad.server.offline", "balsad.balsadm", "state_dir times sizes"),
     "balsad.ctl.balsadm": "balsad.balsadm.cli",
+    "balsad.balsadm.cli.texts": "balsad.balsadm.texts",
     "balsad.balsadm.cli.cluster_file": "balsad.balsadm.config",
     "balsad.balsadm.cli.columns": "balsad.balsadm.columns",
     "balsad.balsadm.cli.connection": "balsad.balsadm.connection",
@@ -126,6 +127,7 @@ NAMES: dict[str, str] = {
     "balsad.base.tls.faults:load_mended_pair": "load_repaired_pair",
     # client
     # server
+    "balsad.server.peer.metrics:copy_peer_counts": "balsad.server.peer.transport:copy_peer_counts",
     "balsad.server.transport.task_set:Errands": "TaskSet",
     "balsad.server.transport.tls.peer:NAME_REFUSED": "balsad.base.tls.names:NAME_REFUSED",
     "balsad.server.transport.tls.peer:alternative_names": "balsad.base.tls.names:alternative_names",
@@ -185,6 +187,7 @@ NAMES: dict[str, str] = {
     # balsadm: schedule
     # balsadm: ui
     "balsad.balsadm.ui.data_source:VerbDesk": "ClusterDataSource",
+    "balsad.balsadm.ui.listing:Pace": "ReadRate",
     "balsad.balsadm.ui.visit:Desk": "DataSource",
 }
 """`module:old_name` -> the new name in that module, or `other_module:name`. Set when an old path is imported."""
@@ -235,6 +238,11 @@ class _AliasImporter:
 
         real = find_spec(current_path(name))
         return real.loader.get_code(real.name)  # type: ignore[union-attr,no-any-return]
+
+    def get_data(self, path: str) -> bytes:
+        """For `pkgutil.get_data` with an old path."""
+        with open(path, "rb") as file:
+            return file.read()
 
 
 def _set_old_names(path: str) -> None:

@@ -1,7 +1,6 @@
-"""The public names of balsad's packages with their arguments, a line each: `balsad.server.embed Member data_dir?
-flags...`.
+"""Lists the public names of balsad's packages with their arguments, one per line.
 
-    python -m tests.promises.names > tests/promises/names.txt        at a release
+    python -m tests.promises.names >> tests/promises/names.txt        at a release
 
 A `?` marks an argument that may be left out. The client's methods are listed, too: most programs use those.
 """
@@ -18,14 +17,10 @@ from typing import Any
 import balsad
 
 CLIENTS = ("balsad.client.client", "balsad.client.sync")
-OWN_PAGES = "balsad.balsadm.ui"
-"""Its classes pass values between balsadm and its own pages; the pages' addresses are what others use."""
 
 
 def lines() -> Iterator[str]:
-    packages = [
-        one.name for one in pkgutil.walk_packages(balsad.__path__, "balsad.") if one.ispkg and one.name != OWN_PAGES
-    ]
+    packages = [module.name for module in pkgutil.walk_packages(balsad.__path__, "balsad.") if module.ispkg]
     for name in packages:
         module = importlib.import_module(name)
         for public in sorted(getattr(module, "__all__", ())):
@@ -47,7 +42,7 @@ def line(module: str, name: str, value: Any) -> str:
 
 
 def arguments(value: Any) -> list[str]:
-    """Those of a function, or of a class; none where they cannot be told."""
+    """The arguments of a function or class; empty if it has no signature."""
     if not (inspect.isclass(value) or inspect.isfunction(value)):
         return []
     try:

@@ -52,6 +52,10 @@ def test_an_unknown_module_below_an_old_path_is_not_found():
         "import balsad.peer.self_signed, balsad.peer as peer; assert callable(peer.self_signed)",
         "from balsad.config import form; assert form.commit",
         "from balsad.peer.errands import Errands",
+        "from balsad.ui import *; Desk",
+        "from balsad.peer.counts import copy_peer_counts",
+        "from balsad.transport import RpcServer; RpcServer.make_room",
+        "import pkgutil; assert pkgutil.get_data('balsad.proto', 'rpc.proto')",
     ],
 )
 def test_old_imports_work_in_a_new_process(program):

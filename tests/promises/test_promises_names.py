@@ -1,8 +1,9 @@
-"""What programs import and call goes on working: names, and arguments by name."""
+"""Released names keep working, with their arguments by name and by position."""
 
 from __future__ import annotations
 
 import importlib
+import inspect
 import pkgutil
 from pathlib import Path
 
@@ -36,6 +37,21 @@ def test_released_names_import_from_their_old_paths() -> None:
         ]
 
     assert not lost, "\n".join(lost)
+
+
+def test_released_positional_arguments_keep_their_positions() -> None:
+    # Of several lines for one name, the last one is from the newest release.
+    released = dict(map(parsed, RELEASED.read_text().splitlines()))
+    shifted = []
+    for name, arguments in released.items():
+        if arguments:
+            parameters = inspect.signature(pkgutil.resolve_name(":".join(name))).parameters.values()
+            positional = [parameter.name for parameter in parameters if parameter.kind < parameter.VAR_POSITIONAL]
+            old = [argument for argument in arguments if argument in positional]
+            if positional[: len(old)] != old:
+                shifted.append(" ".join(name))
+
+    assert shifted == []
 
 
 @pytest.mark.parametrize(

@@ -17,4 +17,6 @@ from balsad.balsadm.ui.site import Site
 from balsad.balsadm.ui.visit import Checked, DataSource, Finding, Kept, Opened
 from balsad.balsadm.ui.visitor import Visitor
 
-__all__ = ["Checked", "DataSource", "Finding", "Kept", "Opened", "Site", "Visitor"]
+Desk = DataSource  # Its name in earlier releases.
+
+__all__ = ["Checked", "DataSource", "Desk", "Finding", "Kept", "Opened", "Site", "Visitor"]

@@ -84,12 +84,12 @@ class LogIn:
                 raise Problem("ui-no-certificate", code=REFUSED)
             if any(not is_loopback(url.host) for url in urls):
                 raise Problem("ui-no-users", code=REFUSED, address=urls[0].address)
-            return Visitor(self._client("", ""), rate=INSIDE)
+            return Visitor(self._client("", ""), pace=INSIDE)
         if not user or not password:
             return None
         client, password_hash = self._client(user, password), self._password_hash(user)
         try:
-            visitor = Visitor(await client.connect(), user, rate=INSIDE)
+            visitor = Visitor(await client.connect(), user, pace=INSIDE)
         except AuthFailedError:
             await client.close()
             return None

@@ -75,10 +75,13 @@ class Site:
         samples: Mapping[str, Sequence[Sample]] | None = None,
         audit: AuditLog | None = None,
         has_valid_login: Callable[[Visitor], Awaitable[bool]] = Visitor.has_valid_login,
+        desk: DataSource | None = None,
+        is_welcome: Callable[[Visitor], bool] = lambda _: True,
     ) -> None:
-        """`has_valid_login` is called before every page; the session ends if it returns False.
+        """`has_valid_login` and `is_welcome` are called before every page; the session ends if either returns False.
 
         Without `language`, each visitor gets the browser's language, or `other_language` if that is not supported.
+        `desk` is the name of `source` in earlier releases.
         """
         self.title = title
         self.may_change = may_change
@@ -92,8 +95,9 @@ class Site:
         self._log_in = log_in
         self._audit = audit
         there = {} if samples is None else samples
-        self._visit = partial(Visit, title=title, source=source, tabs=tabs, samples=there, audit=audit)
+        self._visit = partial(Visit, title=title, source=source or desk, tabs=tabs, samples=there, audit=audit)
         self._has_valid_login = has_valid_login
+        self._is_welcome = is_welcome
         self._tasks: set[asyncio.Task[None]] = set()
 
     def handle(self, request: HttpRequest, responder: HttpResponder) -> None:
@@ -124,7 +128,7 @@ class Site:
         visitor: Visitor | None = None
         try:
             visitor = self._sessions.find(request)
-            if visitor is not None and not await self._has_valid_login(visitor):
+            if visitor is not None and not (self._is_welcome(visitor) and await self._has_valid_login(visitor)):
                 self._sessions.close(request)
                 visitor.leave()
                 await visitor.client.close()

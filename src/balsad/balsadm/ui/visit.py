@@ -88,6 +88,7 @@ class DataSource(Protocol):
 
     async def stored_changes(self, prefix: bytes) -> Sequence[KeyChange]:
         """The latest changes in the continuous backup, newest first; none while they are still being read."""
+        return ()
 
     async def stored_versions(
         self, key: bytes, found: Sequence[Version], revision: int, limit: int

@@ -68,12 +68,12 @@ class Plans:
 class Visitor:
     """`user` is a user of etcd who has logged in; empty for the operator who runs `balsadm ui`."""
 
-    def __init__(self, client: Client, user: str = "", *, rate: ReadRate = OUTSIDE, asks_as: str = "") -> None:
-        """`asks_as` is the client's user of etcd if there was no login."""
+    def __init__(self, client: Client, user: str = "", *, pace: ReadRate = OUTSIDE, asks_as: str = "") -> None:
+        """`pace` limits how fast keys are listed. `asks_as` is the client's user of etcd if there was no login."""
         self.client = client
         self.user = user
         self.asks_as = user or asks_as
-        self.listings = Listings(client, rate)
+        self.listings = Listings(client, pace)
         self.feeds = Feeds(client)
         self.plans = Plans()
         self.seen: tuple[MemberStatus, ...] = ()

@@ -190,10 +190,6 @@ class ServerConfig:
     bootstrap_defrag_threshold_megabytes: int = 0  # 0: never
     memory_mlock: bool = False
     value_cache_bytes: int = 256 << 20  # of values of current revisions in memory; 0: none
-    memory_limit_bytes: int = 0  # 0: that of the cgroup, if any
-    raft_log_budget_bytes: int = 0  # this and the next two: 0 for a default, see budgets.py
-    backend_budget_bytes: int = 0
-    client_budget_bytes: int = 0
     txn_mode_write_with_shared_buffer: bool = True
     stop_grpc_service_on_defrag: bool = False
     fast_lease_keep_alive: bool = True
@@ -209,6 +205,13 @@ class ServerConfig:
     proxy_dial_timeout_ms: int = 1_000
     proxy_write_timeout_ms: int = 5_000
     proxy_read_timeout_ms: int = 0
+
+    # memory budgets
+    memory_limit_bytes: int = 0  # 0: that of the cgroup, if any
+    raft_log_budget_bytes: int = 0  # this and the next two: 0 for a default, see budgets.py
+    backend_budget_bytes: int = 0
+    client_budget_bytes: int = 0
+    # Add new fields here, at the end: the positions of the others are part of the released interface.
 
     @property
     def level(self) -> Level:

@@ -241,6 +241,10 @@ class RpcServer:
         if self.held_bytes > self.limits.held_bytes_max >> 3:
             self.budget.enforce()
 
+    def make_room(self) -> None:
+        """The name of `check_budget` in earlier releases."""
+        self.check_budget()
+
     @property
     def is_crowded(self) -> bool:
         """Whether clients have so much unread data that each gets a lower limit."""
