@@ -13,11 +13,13 @@ from typing import Final
 
 import pytest
 
+from balsad._moved import current_path
+
 ROOT: Final = Path(__file__).resolve().parents[2]
 SOURCE: Final = ROOT / "src" / "balsad"
 LINES_MAX: Final = 600
 
-# Packages whose answers depend on nothing but what they were handed.
+# Packages whose results depend only on their arguments.
 STATE_MACHINES: Final = (
     "server/raft",
     "server/mvcc",
@@ -44,12 +46,12 @@ MODULE_OF: Final = {
     "opentelemetry-exporter-otlp-proto-grpc": "opentelemetry",
 }
 
-# Comes with mypy, and is imported where types are checked, never by what runs.
+# Installed with mypy, and imported only during type checking.
 TYPES_ALONE: Final = {"mypy_extensions"}
 
 
 def _tool(*command: str) -> None:
-    """Run a checker from the environment the tests run in; its own words when it finds something."""
+    """Run a checker from the tests' environment, and fail with its output if it reports anything."""
     program = Path(sys.executable).with_name(command[0])
     done = subprocess.run(
         [program, *command[1:]], cwd=ROOT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
@@ -82,7 +84,7 @@ def _statements(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def _imports(path: Path) -> Iterator[tuple[int, str]]:
-    """Line and full module name of each import of a file, wherever it stands."""
+    """Line and full module name of each import of a file, including those inside functions."""
     package = ("balsad", *path.relative_to(SOURCE).parts[:-1])
     for node in _statements(ast.parse(path.read_bytes())):
         if isinstance(node, ast.Import):
@@ -124,6 +126,17 @@ def test_layout_raft_imports_nothing_but_wire() -> None:
         for line, module in _imports(path)
         if module.split(".")[0] not in sys.stdlib_module_names
         and not (module + ".").startswith(("balsad.server.raft.", "balsad.base.wire."))
+    ]
+    assert not violations, _names(violations)
+
+
+def test_layout_source_imports_no_old_path() -> None:
+    """import-linter does not know the old paths, so such an import would bypass the layers."""
+    violations = [
+        f"{path.relative_to(ROOT)}:{line}: {module}"
+        for path in _written_files()
+        for line, module in _imports(path)
+        if current_path(module) != module
     ]
     assert not violations, _names(violations)
 
@@ -201,6 +214,21 @@ def test_layout_architecture_names_every_package() -> None:
     patterns = ("*/__init__.py", "server/*/__init__.py", "balsadm/*/__init__.py")
     packages = {path.parent.name for pattern in patterns for path in SOURCE.glob(pattern)}
     assert sorted(package for package in packages if f"`{package}`" not in text) == []
+
+
+@pytest.mark.parametrize(("heading", "container"), [("The server", "balsad.server"), ("balsadm", "balsad.balsadm")])
+def test_layout_architecture_lists_the_layers_in_the_enforced_order(heading: str, container: str) -> None:
+    contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
+    (layers,) = (contract["layers"] for contract in contracts if contract.get("containers") == [container])
+    depths = {package: depth for depth, layer in enumerate(layers) for package in re.findall(r"\w+", layer)}
+    section = (ROOT / "docs" / "ARCHITECTURE.md").read_text().partition(f"\n## {heading}\n")[2]
+    table = section.partition("|---|---|\n")[2].partition("\n\n")[0]
+    cells = [row.split("|")[1] for row in table.splitlines()]
+
+    documented = [depths[package] for cell in cells for package in sorted(re.findall(r"\w+", cell), key=depths.get)]
+
+    assert len(documented) > 10
+    assert documented == sorted(documented)
 
 
 def test_layout_paths_in_the_architecture_exist() -> None:
