@@ -177,8 +177,9 @@ def test_every_gap_is_reported(release: str, followers: Followers) -> None:
     for first, until in lost:
         assert any(int(begin) <= first and until <= int(end) for begin, end in reported), followers.log()
     for backup in archive.backups():
-        verified = balsadm("backup", "verify", "--changes", "--target", followers.target, backup.name)
-        assert "does not give" not in verified.out, verified.out
+        verified = balsadm("-w", "json", "backup", "verify", "--changes", "--target", followers.target, backup.name)
+        assert {finding["id"] for finding in verified.json["findings"]} <= ({"changes-gap"} if lost else set())
+        assert verified.code == 0 or lost, verified.out
     check_moments(followers, writes, lost, rng)
 
 

@@ -106,5 +106,4 @@ def test_only_allowed_peers_can_participate(tmp_path: Path, kinds: str, rule: st
 
 
 def is_refused(members: Cluster) -> bool:
-    said = members.members["m1"].logs(200) + members.members["m2"].logs(200)
-    return "rejected connection" in said or "certificate" in said
+    return any("rejected connection" in members.members[name].logs(200) for name in ("m1", "m2"))
