@@ -51,7 +51,7 @@ class Row:
     """If set, the row only reports that this many entries are missing."""
 
 
-def row_of(entry: Entry, words: Callable[[str], str]) -> Row:
+def row_of(entry: Entry, texts: Callable[[str], str]) -> Row:
     time = _local(str(entry["time"]))
     if "lost" in entry:
         return Row(time, lost=int(entry["lost"]))
@@ -59,7 +59,7 @@ def row_of(entry: Entry, words: Callable[[str], str]) -> Row:
     after = entry.get("after")
     return Row(
         time,
-        who=words("audit.expired") if entry.get("reason") == "expired" else _who(entry),
+        who=texts("audit.expired") if entry.get("reason") == "expired" else _who(entry),
         call=str(entry.get("call", "")),
         what=tuple(things[:SHOWN_MAX]),
         more=max(0, len(things) - SHOWN_MAX),

@@ -16,34 +16,34 @@ SHOWN_MAX: Final = 200
 
 async def page(visit: Visit) -> Page:
     assert visit.audit is not None
-    words, query = visit.words, visit.query
+    texts, query = visit.texts, visit.query
     if not visit.audit.may_read(visit.visitor.user):
         raise Problem("ui-audit-root", code=REFUSED, user=visit.visitor.user)
-    texts = {name: query.text(name) for name in ("user", "call", "since", "until")}
-    wanted = AuditFilter.asked(query.data("key"), **texts, refused=bool(query.text("refused")))
+    filters = {name: query.text(name) for name in ("user", "call", "since", "until")}
+    wanted = AuditFilter.asked(query.data("key"), **filters, refused=bool(query.text("refused")))
     entries = await visit.audit.search(wanted, SHOWN_MAX + 1)
-    rows = [_cells(visit, row_of(entry, words)) for entry in entries[:SHOWN_MAX]]
+    rows = [_cells(visit, row_of(entry, texts)) for entry in entries[:SHOWN_MAX]]
     columns = ("time", "who", "call", "what", "revision", "result")
-    title = words("ui.tab.audit")
+    title = texts("ui.tab.audit")
     return titled(
         title,
-        sub(words("ui.audit.how")),
-        _form(visit, texts),
-        table(words, columns, rows, title) if rows else notice(words("ui.audit.none")),
-        sub(words("ui.audit.more", limit=SHOWN_MAX)) if len(entries) > SHOWN_MAX else None,
+        sub(texts("ui.audit.how")),
+        _form(visit, filters),
+        table(texts, columns, rows, title) if rows else notice(texts("ui.audit.none")),
+        sub(texts("ui.audit.more", limit=SHOWN_MAX)) if len(entries) > SHOWN_MAX else None,
     )
 
 
-def _form(visit: Visit, texts: dict[str, str]) -> Markup:
-    words = visit.words
+def _form(visit: Visit, filters: dict[str, str]) -> Markup:
+    texts = visit.texts
     hints = {"call": "put, delete, auth", "since": "2h, 15:00"}
     refused = tag("input", type="checkbox", name="refused", value="1", checked=bool(visit.query.text("refused")))
     return tag(
         "form",
-        field(heading(words, "key"), "key", visit.query.text("key"), hint=words("ui.audit.key-hint"), class_="grow"),
-        [field(words(f"ui.audit.{name}"), name, text, hint=hints.get(name, "")) for name, text in texts.items()],
-        tag("label", refused, tag("span", words("ui.audit.refused")), class_="tick"),
-        tag("button", words("ui.show")),
+        field(heading(texts, "key"), "key", visit.query.text("key"), hint=texts("ui.audit.key-hint"), class_="grow"),
+        [field(texts(f"ui.audit.{name}"), name, text, hint=hints.get(name, "")) for name, text in filters.items()],
+        tag("label", refused, tag("span", texts("ui.audit.refused")), class_="tick"),
+        tag("button", texts("ui.show")),
         class_="tools",
         action="/audit",
     )
@@ -51,10 +51,10 @@ def _form(visit: Visit, texts: dict[str, str]) -> Markup:
 
 def _cells(visit: Visit, row: Row) -> list[Child]:
     if row.lost:
-        return [row.time, None, None, tag("strong", visit.words("audit.lost", count=row.lost)), None, None]
+        return [row.time, None, None, tag("strong", visit.texts("audit.lost", count=row.lost)), None, None]
     what: list[Child] = [tag("div", _target(target)) for target in row.what]
     if row.more:
-        what.append(tag("div", visit.words("audit.others", count=row.more)))
+        what.append(tag("div", visit.texts("audit.others", count=row.more)))
     result = row.result if row.result == "OK" else tag("span", _text(row.result), class_="badge bad")
     return [_text(row.time), _text(row.who), _text(row.call), what, row.revision, result]
 

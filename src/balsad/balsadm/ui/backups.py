@@ -26,29 +26,29 @@ AXIS_MIN_S: Final = 60.0
 
 
 async def page(visit: Visit) -> Page:
-    words = visit.words
+    texts = visit.texts
     assert visit.source is not None, "without one there is no such page"
     kept = await visit.source.backups()
     if kept is None:
-        return titled(words("ui.tab.backups"), notice(words("ui.backups.looking")), renew_s=SOON_S)
+        return titled(texts("ui.tab.backups"), notice(texts("ui.backups.looking")), renew_s=SOON_S)
     now = datetime.now(UTC)
     columns = ("backup", "age", "state", "revision", "keys", "size", "")
-    rows = [_row(words, backup, now, leaves=backup.name in kept.leaving) for backup in kept.backups[:LISTED]]
-    leaving = sub(words("ui.backups.leaving", count=len(kept.leaving))) if kept.leaving else None
+    rows = [_row(texts, backup, now, leaves=backup.name in kept.leaving) for backup in kept.backups[:LISTED]]
+    leaving = sub(texts("ui.backups.leaving", count=len(kept.leaving))) if kept.leaving else None
     return titled(
-        words("ui.tab.backups"),
-        tag("p", kept.reach.written(words)) if kept.reach else None,
-        _ranges(words, kept.timelines, kept.listed_at or now),
-        tag("h2", words("ui.backups.full")),
-        sub(words("ui.backups.where", count=len(kept.backups), target=kept.target)),
-        join(_calendar(words, kept.backups, now), leaving, table(words, columns, rows, words("ui.tab.backups")))
+        texts("ui.tab.backups"),
+        tag("p", kept.reach.written(texts)) if kept.reach else None,
+        _ranges(texts, kept.timelines, kept.listed_at or now),
+        tag("h2", texts("ui.backups.full")),
+        sub(texts("ui.backups.where", count=len(kept.backups), target=kept.target)),
+        join(_calendar(texts, kept.backups, now), leaving, table(texts, columns, rows, texts("ui.tab.backups")))
         if rows
-        else notice(join(words("ui.backups.none"), " ", tag("code", "balsadm backup run")), "warn"),
+        else notice(join(texts("ui.backups.none"), " ", tag("code", "balsadm backup run")), "warn"),
         renew_s=60,
     )
 
 
-def _ranges(words: Texts, timelines: Sequence[TimelineSummary], now: datetime) -> Child:
+def _ranges(texts: Texts, timelines: Sequence[TimelineSummary], now: datetime) -> Child:
     """One bar per timeline, newest first, from the oldest restorable time until now."""
     times = [
         time_ms / 1000
@@ -62,21 +62,21 @@ def _ranges(words: Texts, timelines: Sequence[TimelineSummary], now: datetime) -
     axis = TimeAxis(min(end - AXIS_MIN_S, *times), end)
     bars = []
     for timeline in reversed(timelines):
-        label = words("timeline.current", timeline=timeline.label) if timeline.is_current else timeline.label
-        name = words("ui.backups.timeline", timeline=label, reason=words(f"timeline.reason-{timeline.reason}"))
+        label = texts("timeline.current", timeline=timeline.label) if timeline.is_current else timeline.label
+        name = texts("ui.backups.timeline", timeline=label, reason=texts(f"timeline.reason-{timeline.reason}"))
         track = tag("rect", width="100%", height="100%", class_="track")
-        spans = [_range(words, span, axis) for span in timeline.ranges]
+        spans = [_range(texts, span, axis) for span in timeline.ranges]
         kind = "good" if timeline.is_current else "sub"
         bars.append(join(tag("h3", name), tag("svg", track, spans, class_=kind, role="group", aria_label=name)))
     return join(
-        tag("h2", words("ui.backups.ranges")),
-        tag("div", bars, axis.labels(), tag("p", words("ui.backups.ranges-legend")), class_="card ranges"),
+        tag("h2", texts("ui.backups.ranges")),
+        tag("div", bars, axis.labels(), tag("p", texts("ui.backups.ranges-legend")), class_="card ranges"),
     )
 
 
-def _range(words: Texts, span: Span, axis: TimeAxis) -> Markup:
+def _range(texts: Texts, span: Span, axis: TimeAxis) -> Markup:
     first, last = (datetime.fromtimestamp(time_ms / 1000, UTC) for time_ms in (span.first_ms, span.last_ms))
-    title = words(
+    title = texts(
         "ui.backups.range",
         start=day_and_time(first),
         end=day_and_time(last),
@@ -88,21 +88,21 @@ def _range(words: Texts, span: Span, axis: TimeAxis) -> Markup:
     return tag("rect", tag("title", title), x=f"{left:.2f}%", width=f"{width:.2f}%", height="100%", class_="range")
 
 
-def _row(words: Texts, backup: Backup, now: datetime, *, leaves: bool) -> list[Child]:
+def _row(texts: Texts, backup: Backup, now: datetime, *, leaves: bool) -> list[Child]:
     manifest = backup.manifest
-    state = tag("span", words(f"ui.backups.is-{backup.state}"), class_=f"badge {KINDS[backup.state]}")
+    state = tag("span", texts(f"ui.backups.is-{backup.state}"), class_=f"badge {KINDS[backup.state]}")
     return [
         tag("a", day_and_time(manifest.taken), href=link("/keys", at=f"backup:{backup.name}"), title=backup.name),
-        words.ago(now - manifest.taken),
-        join(state, tag("span", words("ui.backups.leaves"), class_="badge") if leaves else None),
+        texts.ago(now - manifest.taken),
+        join(state, tag("span", texts("ui.backups.leaves"), class_="badge") if leaves else None),
         grouped(manifest.revision),
         "" if manifest.keys is None else grouped(manifest.keys),
         humanize_bytes(manifest.stored_bytes),
-        tag("a", words("ui.backups.changed"), href=link("/changes", from_=f"backup:{backup.name}")),
+        tag("a", texts("ui.backups.changed"), href=link("/changes", from_=f"backup:{backup.name}")),
     ]
 
 
-def _calendar(words: Texts, backups: Sequence[Backup], now: datetime) -> Markup:
+def _calendar(texts: Texts, backups: Sequence[Backup], now: datetime) -> Markup:
     days: defaultdict[date, list[Backup]] = defaultdict(list)
     for backup in backups:
         days[backup.manifest.taken.astimezone().date()].append(backup)
@@ -110,14 +110,14 @@ def _calendar(words: Texts, backups: Sequence[Backup], now: datetime) -> Markup:
     rows = []
     for back in range(DAYS):
         day = today - timedelta(days=back)
-        squares = [_square(words, backup) for backup in reversed(days.get(day, ()))]
+        squares = [_square(texts, backup) for backup in reversed(days.get(day, ()))]
         rows.append(tag("li", tag("time", f"{day:%m-%d}", datetime=f"{day}"), tag("span", squares, class_="squares")))
         if not any(then < day for then in days):
             break
-    return tag("ol", rows, class_="calendar", aria_label=words("ui.backups.calendar"))
+    return tag("ol", rows, class_="calendar", aria_label=texts("ui.backups.calendar"))
 
 
-def _square(words: Texts, backup: Backup) -> Markup:
-    label = f"{backup.manifest.taken.astimezone():%H:%M} {words(f'ui.backups.is-{backup.state}')}"
+def _square(texts: Texts, backup: Backup) -> Markup:
+    label = f"{backup.manifest.taken.astimezone():%H:%M} {texts(f'ui.backups.is-{backup.state}')}"
     href = link("/keys", at=f"backup:{backup.name}")
     return tag("a", tag("span", label, class_="hidden"), href=href, title=label, class_=f"square {KINDS[backup.state]}")

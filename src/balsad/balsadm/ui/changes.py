@@ -21,7 +21,7 @@ RENEW_S: Final = 2
 
 
 async def page(visit: Visit) -> Page:
-    words = visit.words
+    texts = visit.texts
     prefix, start, end = visit.query.data("prefix"), visit.query.text("from"), visit.query.text("to")
     refused = {"from": "", "to": ""}
     is_live = not start and not end
@@ -36,19 +36,19 @@ async def page(visit: Visit) -> Page:
         body, is_live = await permitted(visit, error, "/changes"), False
     form = tag(
         "form",
-        prefix_field(words, prefix),
-        await time_field(visit, "ui.changes.from", "from", start, refused["from"], words("ui.changes.from-hint")),
+        prefix_field(texts, prefix),
+        await time_field(visit, "ui.changes.from", "from", start, refused["from"], texts("ui.changes.from-hint")),
         await time_field(visit, "ui.changes.to", "to", end, refused["to"]),
-        tag("button", words("ui.show")),
+        tag("button", texts("ui.show")),
         class_="tools",
         action="/changes",
     )
-    return titled(words("ui.tab.changes"), form, body, renew_s=RENEW_S if is_live else 0)
+    return titled(texts("ui.tab.changes"), form, body, renew_s=RENEW_S if is_live else 0)
 
 
 async def _recent(visit: Visit, prefix: bytes) -> Markup:
     """The latest changes from the cluster's history and from the continuous backup, which knows their times."""
-    words = visit.words
+    texts = visit.texts
     # Read first: a watch that is waiting for a connection would look like one without events.
     state = await present(visit.client, prefix)
     feed = visit.visitor.feeds.get(prefix, state.revision)
@@ -59,7 +59,7 @@ async def _recent(visit: Visit, prefix: bytes) -> Markup:
         if visit.source is not None:
             stored = await visit.source.stored_changes(prefix)
     except Problem as problem:
-        warning = notice(words("ui.changes.no-stored", reason=words(f"problem.{problem.id}", **problem.facts)), "warn")
+        warning = notice(texts("ui.changes.no-stored", reason=texts(f"problem.{problem.id}", **problem.facts)), "warn")
     merged = {(change.revision, change.key): change for change in (*feed.events, *stored)}
     rows: list[list[Child]] = [
         [_time(change.at), _kind(visit, change.kind), _key(change.key), grouped(change.revision)]
@@ -67,9 +67,9 @@ async def _recent(visit: Visit, prefix: bytes) -> Markup:
     ]
     columns = ("time", "change", "key", "revision")
     return join(
-        sub(words("ui.changes.since", time=clock(feed.since), count=grouped(feed.count))),
+        sub(texts("ui.changes.since", time=clock(feed.since), count=grouped(feed.count))),
         warning,
-        table(words, columns, rows, words("ui.tab.changes")) if rows else notice(words("ui.changes.quiet")),
+        table(texts, columns, rows, texts("ui.tab.changes")) if rows else notice(texts("ui.changes.quiet")),
     )
 
 
@@ -81,7 +81,7 @@ def _time(at: datetime | None) -> str:
 
 
 async def _between(visit: Visit, prefix: bytes, old: Opened, new: Opened) -> Markup:
-    words = visit.words
+    texts = visit.texts
     counts = {"added": 0, "changed": 0, "deleted": 0}
     rows: list[list[Child]] = []
     async for change in differences(old.state, new.state, prefix):
@@ -90,18 +90,18 @@ async def _between(visit: Visit, prefix: bytes, old: Opened, new: Opened) -> Mar
             at = new.when if change.new is not None else old.when
             rows.append([_kind(visit, change.kind), _key(change.key, at)])
     facts = {"from": grouped(old.state.revision), "to": grouped(new.state.revision)}
-    notes = [notice(note.written(words)) for opened in (old, new) for note in opened.notes]
+    notes = [notice(note.written(texts)) for opened in (old, new) for note in opened.notes]
     more = sum(counts.values()) - len(rows)
     return join(
-        sub(words("ui.changes.between", **facts), " ", words("past.differences", **counts)),
+        sub(texts("ui.changes.between", **facts), " ", texts("past.differences", **counts)),
         notes,
-        table(words, ("change", "key"), rows, words("ui.tab.changes")) if rows else notice(words("ui.changes.none")),
-        sub(words("ui.changes.more", count=grouped(more))) if more else None,
+        table(texts, ("change", "key"), rows, texts("ui.tab.changes")) if rows else notice(texts("ui.changes.none")),
+        sub(texts("ui.changes.more", count=grouped(more))) if more else None,
     )
 
 
 def _kind(visit: Visit, kind: str) -> Markup:
-    return tag("span", visit.words(f"past.is-{kind}"), class_=f"badge {kind}")
+    return tag("span", visit.texts(f"past.is-{kind}"), class_=f"badge {kind}")
 
 
 def _key(key: bytes, at: str = "") -> Markup:

@@ -52,52 +52,52 @@ CHARTS: Final = (
 
 
 async def page(visit: Visit) -> Page:
-    words, now = visit.words, time.time()
-    title = words("ui.tab.charts")
+    texts, now = visit.texts, time.time()
+    title = texts("ui.tab.charts")
     samples = {name: list(ring) for name, ring in visit.samples.items() if ring}
     if not samples:
-        soon = notice(words("ui.charts.soon", seconds=int(INTERVAL_S)))
+        soon = notice(texts("ui.charts.soon", seconds=int(INTERVAL_S)))
         return titled(title, soon, renew_s=int(INTERVAL_S))
     oldest = min(ring[0].taken for ring in samples.values())
     axis = TimeAxis(max(now - PERIOD_MAX_S, min(oldest, now - PERIOD_MIN_S)), now)
     return titled(
         title,
-        sub(words("ui.charts.span", count=round((axis.end - axis.start) / 60))),
-        _legend(words, samples, now),
-        tag("div", [_chart(words, samples, axis, chart) for chart in CHARTS], class_="charts"),
+        sub(texts("ui.charts.span", count=round((axis.end - axis.start) / 60))),
+        _legend(texts, samples, now),
+        tag("div", [_chart(texts, samples, axis, chart) for chart in CHARTS], class_="charts"),
         renew_s=int(INTERVAL_S),
     )
 
 
-def _legend(words: Texts, samples: Mapping[str, Sequence[Sample]], now: float) -> Markup:
+def _legend(texts: Texts, samples: Mapping[str, Sequence[Sample]], now: float) -> Markup:
     entries = []
     for number, (name, ring) in enumerate(samples.items()):
         label = name
         if now - ring[-1].taken > GAP_S:
-            label = words("ui.charts.stale", member=name, time=clock(datetime.fromtimestamp(ring[-1].taken, UTC)))
+            label = texts("ui.charts.stale", member=name, time=clock(datetime.fromtimestamp(ring[-1].taken, UTC)))
         entries.append(tag("li", label, class_=f"line{number % COLORS}"))
     return tag("ul", entries, class_="legend")
 
 
-def _chart(words: Texts, samples: Mapping[str, Sequence[Sample]], axis: TimeAxis, chart: Chart) -> Markup:
+def _chart(texts: Texts, samples: Mapping[str, Sequence[Sample]], axis: TimeAxis, chart: Chart) -> Markup:
     runs = [_runs(ring, chart, axis) for ring in samples.values()]
     points = [[point for run in member for point in run] for member in runs]
     peak = max((value for member in points for _, value in member), default=0.0)
-    title = words(f"ui.charts.{chart.name}")
+    title = texts(f"ui.charts.{chart.name}")
     if chart.unit == "count":
         # Every member counts the same leader changes, so the total is the largest count and not the sum.
         current = written(max(sum(value for _, value in member) for member in points), chart.unit)
-        caption, top = words("ui.charts.in-all"), round_up(max(2.0, peak))
+        caption, top = texts("ui.charts.in-all"), round_up(max(2.0, peak))
     else:
         newest = [member[-1][1] for member in points if member and axis.end - member[-1][0] <= GAP_S]
         current = written(max(newest, default=None), chart.unit)
-        caption, top = words("ui.charts.peak", most=written(peak, chart.unit)), round_up(peak)
+        caption, top = texts("ui.charts.peak", most=written(peak, chart.unit)), round_up(peak)
     value_labels = [tag("span", written(top * share, chart.unit)) for share in (1, 0.5, 0)]
     return tag(
         "section",
         tag("h2", title),
         tag("strong", current),
-        tag("p", caption if any(points) else words("ui.charts.nothing")),
+        tag("p", caption if any(points) else texts("ui.charts.nothing")),
         tag(
             "div",
             tag("div", value_labels if any(points) else None, class_="value-axis"),

@@ -55,7 +55,7 @@ async def page(visit: Visit) -> Page:
 
 
 def _form(visit: Visit, key: bytes, text: str, revision: int) -> Page:
-    words = visit.words
+    texts = visit.texts
     # A browser drops the first newline after <textarea>.
     area = tag("textarea", Markup("\n"), text, name="value", rows="20", spellcheck="false", dir="auto")
     body = join(
@@ -63,12 +63,12 @@ def _form(visit: Visit, key: bytes, text: str, revision: int) -> Page:
         tag(
             "form",
             *(hidden("key", key), hidden("revision", revision)),
-            tag("label", tag("span", words("ui.edit.value")), area, class_="grow"),
-            tag("button", words("ui.edit.next"), class_="strong"),
+            tag("label", tag("span", texts("ui.edit.value")), area, class_="grow"),
+            tag("button", texts("ui.edit.next"), class_="strong"),
             method="post",
             action="/edit",
             class_="edit",
         ),
-        notice(words("ui.edit.how")),
+        notice(texts("ui.edit.how")),
     )
-    return Page(words("ui.edit"), body)
+    return Page(texts("ui.edit"), body)

@@ -38,7 +38,7 @@ VERSIONS_MAX: Final = 100
 async def page(visit: Visit) -> Page:
     key, when = visit.query.data("key"), visit.query.text("at")
     if not key:
-        return titled(visit.words("ui.no-page"), status=404)
+        return titled(visit.texts("ui.no-page"), status=404)
     try:
         return await _read(visit, key, when)
     except PermissionDeniedError as error:
@@ -47,11 +47,11 @@ async def page(visit: Visit) -> Page:
 
 async def _read(visit: Visit, key: bytes, when: str) -> Page:
     opened, refused = await visit.open(when, key)
-    words = visit.words
+    texts = visit.texts
     form = tag(
         "form",
         *(hidden("key", key), await time_field(visit, "ui.at", "at", opened.when if opened else when, refused)),
-        tag("button", words("ui.show")),
+        tag("button", texts("ui.show")),
         class_="tools",
         action="/key",
     )
@@ -78,7 +78,7 @@ async def _stored_link(visit: Visit, key: bytes, opened: Opened) -> Child:
         return None
     if kept is None or kept.reach is None:
         return None
-    return tag("p", tag("a", visit.words("ui.key.stored"), href=link("/key", key=key, at=opened.when, stored=1)))
+    return tag("p", tag("a", visit.texts("ui.key.stored"), href=link("/key", key=key, at=opened.when, stored=1)))
 
 
 async def _history(visit: Visit, key: bytes, state: State, kv: KeyValue | None, limit: int) -> Sequence[Version]:
@@ -102,14 +102,14 @@ def _page(
     limit: int,
     form: Markup,
 ) -> Page:
-    words = visit.words
+    texts = visit.texts
     revision = grouped(opened.state.revision)
     body = join(
         key_head(visit, key, opened.when),
         past(visit, opened, "/key", key=key),
         _facts(visit, kv),
-        _value(visit, key, kv, opened.when) if kv else notice(words("ui.key.none", revision=revision), "warn"),
-        tag("h2", words("ui.key.versions")),
+        _value(visit, key, kv, opened.when) if kv else notice(texts("ui.key.none", revision=revision), "warn"),
+        tag("h2", texts("ui.key.versions")),
         _who(visit, key),
         form,
         _versions(visit, key, versions, limit, opened, kv.mod_revision if kv else 0),
@@ -120,7 +120,7 @@ def _page(
 def _who(visit: Visit, key: bytes) -> Child:
     if visit.audit is None or not visit.audit.may_read(visit.visitor.user):
         return None
-    return tag("p", tag("a", visit.words("ui.key.who"), href=link("/audit", key=key)))
+    return tag("p", tag("a", visit.texts("ui.key.who"), href=link("/audit", key=key)))
 
 
 def _facts(visit: Visit, kv: KeyValue | None) -> Child:
@@ -134,17 +134,17 @@ def _facts(visit: Visit, kv: KeyValue | None) -> Child:
     ]
     if kv.lease:
         facts.append(("lease", f"{kv.lease:x}"))
-    named = [(heading(visit.words, name), text) for name, text in facts]
+    named = [(heading(visit.texts, name), text) for name, text in facts]
     return tag("dl", [tag("div", tag("dt", name), tag("dd", text)) for name, text in named], class_="facts")
 
 
 def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
-    words = visit.words
+    texts = visit.texts
     possible = forms_of(kv.value)
     asked = visit.query.text("as")
     form = asked if asked in possible else possible[0]
     options = [
-        (words(f"ui.form.{name}"), link("/key", key=key, at=when, as_=name), name == form)
+        (texts(f"ui.form.{name}"), link("/key", key=key, at=when, as_=name), name == form)
         for name in FORMS
         if name in possible
     ]
@@ -155,18 +155,18 @@ def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
     may_edit = visit.may_change and not when and is_editable(kv.value)
     tools = tag(
         "div",
-        tag("button", words("ui.copy"), type="button", data_copy="pre.value", data_done=words("ui.copied"))
+        tag("button", texts("ui.copy"), type="button", data_copy="pre.value", data_done=texts("ui.copied"))
         if may_copy
         else None,
-        tag("a", words("ui.download"), href=link("/value", key=key, at=when), class_="button", download=True),
-        tag("a", words("ui.edit"), href=link("/edit", key=key), class_="button") if may_edit else None,
+        tag("a", texts("ui.download"), href=link("/value", key=key, at=when), class_="button", download=True),
+        tag("a", texts("ui.edit"), href=link("/edit", key=key), class_="button") if may_edit else None,
         class_="does",
     )
     return join(
-        tag("div", choice(options, words("ui.key.form")), tools, class_="over"),
+        tag("div", choice(options, texts("ui.key.form")), tools, class_="over"),
         text,
-        sub(words(f"ui.key.{change}")) if change else None,
-        None if is_whole else notice(words("ui.key.cut", size=humanize_bytes(len(kv.value)))),
+        sub(texts(f"ui.key.{change}")) if change else None,
+        None if is_whole else notice(texts("ui.key.cut", size=humanize_bytes(len(kv.value)))),
     )
 
 
@@ -174,9 +174,9 @@ def _value(visit: Visit, key: bytes, kv: KeyValue, when: str) -> Markup:
 
 
 def _versions(visit: Visit, key: bytes, versions: Sequence[Version], limit: int, opened: Opened, here: int) -> Markup:
-    words = visit.words
+    texts = visit.texts
     if not versions:
-        return notice(words("ui.key.no-versions"))
+        return notice(texts("ui.key.no-versions"))
     olders = [*versions[1:], None]
     # The current version needs no restore link.
     newest = None if ":" in opened.when else versions[0]
@@ -195,39 +195,39 @@ def _versions(visit: Visit, key: bytes, versions: Sequence[Version], limit: int,
     more = link("/key", key=key, at=opened.when, versions=limit * 5)
     return join(
         tag("ol", rows, class_="versions"),
-        tag("p", tag("a", words("ui.key.more-versions"), href=more)) if len(versions) > limit < VERSIONS_MAX else None,
+        tag("p", tag("a", texts("ui.key.more-versions"), href=more)) if len(versions) > limit < VERSIONS_MAX else None,
     )
 
 
 def _version(
     visit: Visit, key: bytes, version: Version, older: Version | None, *, at: str, is_here: bool, may_go_back: bool
 ) -> Markup:
-    words = visit.words
-    name = tag("span", words("ui.revision", revision=grouped(version.revision)))
+    texts = visit.texts
+    name = tag("span", texts("ui.revision", revision=grouped(version.revision)))
     when = day_and_time(datetime.fromtimestamp(version.time_ms / 1000, UTC)) if version.time_ms else None
     if version.kv is None:
-        return tag("li", name, when, tag("span", words("past.is-deleted"), class_="badge bad"))
+        return tag("li", name, when, tag("span", texts("past.is-deleted"), class_="badge bad"))
     return tag(
         "li",
         tag("a", name, href=link("/key", key=key, at=at), aria_current="true" if is_here else None),
         when,
         tag("span", humanize_bytes(len(version.kv.value)), class_="sub"),
         _changed(visit, version.kv, older),
-        tag("a", words("ui.put-back"), href=link("/rollback", key=key, to=at), class_="button")
+        tag("a", texts("ui.put-back"), href=link("/rollback", key=key, to=at), class_="button")
         if may_go_back
         else None,
     )
 
 
 def _changed(visit: Visit, kv: KeyValue, older: Version | None) -> Child:
-    words = visit.words
+    texts = visit.texts
     if older is None or older.kv is None:
-        return tag("span", words("past.is-added"), class_="sub") if kv.version == 1 else None
+        return tag("span", texts("past.is-added"), class_="sub") if kv.version == 1 else None
     if older.kv.value == kv.value:
-        return tag("span", words("ui.key.same"), class_="sub")
+        return tag("span", texts("ui.key.same"), class_="sub")
     diff = difference(older.kv.value, kv.value)
-    text = tag("p", words("ui.key.long-difference")) if diff is None else diff
-    return tag("details", tag("summary", words("ui.key.changed")), text)
+    text = tag("p", texts("ui.key.long-difference")) if diff is None else diff
+    return tag("details", tag("summary", texts("ui.key.changed")), text)
 
 
 # ---- download

@@ -61,29 +61,29 @@ async def _framed(
     refused: str = "",
     renew_s: int = 0,
 ) -> Page:
-    words = visit.words
+    texts = visit.texts
     form = tag(
         "form",
-        prefix_field(words, prefix, words("ui.keys.prefix-hint")),
+        prefix_field(texts, prefix, texts("ui.keys.prefix-hint")),
         await time_field(visit, "ui.at", "at", when, refused),
-        tag("button", words("ui.show")),
+        tag("button", texts("ui.show")),
         action="/keys",
         role="search",
     )
     whole = join(
-        tag("h1", words("ui.tab.keys")),
+        tag("h1", texts("ui.tab.keys")),
         tag("div", form, class_="tools"),
         past(visit, opened, "/keys", prefix=visit.query.data("prefix")),
         body,
     )
-    return Page(plain(prefix) or words("ui.tab.keys"), whole, renew_s=renew_s)
+    return Page(plain(prefix) or texts("ui.tab.keys"), whole, renew_s=renew_s)
 
 
 # ---- a level of the tree
 
 
 async def _level(visit: Visit, listing: Listing, prefix: bytes, opened: Opened | None) -> Markup:
-    words, when = visit.words, opened.when if opened else ""
+    texts, when = visit.texts, opened.when if opened else ""
     level = listing.level(prefix, visit.query.data("from"))
     if not prefix and len(level.entries) == 1 and level.entries[0].count and listing.covers(prefix):
         # If all keys begin with a slash, as they usually do, skip that level.
@@ -93,12 +93,12 @@ async def _level(visit: Visit, listing: Listing, prefix: bytes, opened: Opened |
     rows = [_row(prefix, entry, when, sizes) for entry in level.entries]
     is_whole = listing.covers(prefix)
     facts = {"count": grouped(listing.count(prefix)), "revision": grouped(listing.state.revision)}
-    summary = words(f"ui.keys.{'count' if is_whole else 'so-far'}", **facts)
+    summary = texts(f"ui.keys.{'count' if is_whole else 'so-far'}", **facts)
     return join(
         crumbs(visit, prefix, when),
         sub(summary, " ", _again(visit, listing), " ", _search_link(visit, prefix, when)),
         _progress(visit, listing, prefix),
-        _table(visit, rows) if rows else notice(words("ui.keys.none")) if is_whole else None,
+        _table(visit, rows) if rows else notice(texts("ui.keys.none")) if is_whole else None,
         _pages(visit, prefix, when, level.before, level.after),
         _put_back(visit, prefix, when) if when else None,
     )
@@ -108,7 +108,7 @@ def _table(visit: Visit, rows: Sequence[Sequence[Child]]) -> Markup:
     names = ("key", "below", "size", "revision")
     used = [at for at in range(len(names)) if any(row[at] for row in rows)]
     columns = [names[at] for at in used]
-    return table(visit.words, columns, [[row[at] for at in used] for row in rows], visit.words("ui.tab.keys"))
+    return table(visit.texts, columns, [[row[at] for at in used] for row in rows], visit.texts("ui.tab.keys"))
 
 
 async def _sizes(listing: Listing, names: Sequence[bytes]) -> dict[bytes, int]:
@@ -142,19 +142,19 @@ def _again(visit: Visit, listing: Listing) -> Child:
     if not listing.is_present or not listing.is_whole or now - listing.begun < OLD_S:
         return None
     there = link("/keys", prefix=visit.query.data("prefix"), since=now)
-    return tag("a", visit.words("ui.keys.again"), href=there)
+    return tag("a", visit.texts("ui.keys.again"), href=there)
 
 
 def _progress(visit: Visit, listing: Listing, prefix: bytes) -> Child:
     """The progress of a long listing; with many keys, also a link to the latest backup."""
-    words = visit.words
+    texts = visit.texts
     if listing.covers(prefix):
         return None
     facts = {"read": grouped(len(listing.keys)), "total": grouped(listing.total)}
-    parts: list[Child] = [notice(words("ui.keys.reading", **facts))]
+    parts: list[Child] = [notice(texts("ui.keys.reading", **facts))]
     if listing.total > MANY_KEYS and visit.source is not None and isinstance(listing.state, LiveState):
         href = link("/keys", prefix=prefix, at="backup:latest")
-        parts.append(sub(words("ui.keys.many"), " ", tag("a", words("ui.keys.in-backup"), href=href)))
+        parts.append(sub(texts("ui.keys.many"), " ", tag("a", texts("ui.keys.in-backup"), href=href)))
     return parts
 
 
@@ -163,18 +163,18 @@ def _pages(visit: Visit, prefix: bytes, when: str, before: bytes | None, after: 
         return None
     steps = [("ui.before", before, "prev"), ("ui.after", after, "next")]
     links = [
-        tag("a", visit.words(text), href=link("/keys", prefix=prefix, at=when, from_=start), rel=rel)
+        tag("a", visit.texts(text), href=link("/keys", prefix=prefix, at=when, from_=start), rel=rel)
         for text, start, rel in steps
         if start is not None
     ]
-    return tag("nav", links, class_="steps", aria_label=visit.words("ui.more-keys"))
+    return tag("nav", links, class_="steps", aria_label=visit.texts("ui.more-keys"))
 
 
 def _put_back(visit: Visit, prefix: bytes, when: str) -> Child:
     if not visit.may_change:
         return None
     to = link("/rollback", prefix=prefix, to=when)
-    text = visit.words("ui.put-all-back", prefix=plain(prefix) or "-")
+    text = visit.texts("ui.put-all-back", prefix=plain(prefix) or "-")
     return tag("p", tag("a", text, href=to, class_="button"))
 
 
@@ -185,18 +185,18 @@ def _search_link(visit: Visit, prefix: bytes, when: str) -> Child:
     """A link to search for the typed prefix anywhere in the names."""
     if not prefix or prefix.endswith(b"/"):
         return None
-    return tag("a", visit.words("ui.keys.search", text=plain(prefix)), href=link("/keys", find=prefix, at=when))
+    return tag("a", visit.texts("ui.keys.search", text=plain(prefix)), href=link("/keys", find=prefix, at=when))
 
 
 async def _search(visit: Visit, listing: Listing, wanted: bytes, opened: Opened | None) -> Markup:
-    words, when = visit.words, opened.when if opened else ""
+    texts, when = visit.texts, opened.when if opened else ""
     matches = await asyncio.to_thread(listing.search, wanted, FOUND_MAX)
     sizes = await _sizes(listing, [entry.name for entry in matches.entries])
     rows = [_row(b"", entry, when, sizes) for entry in matches.entries]
     more = matches.count - len(rows)
     return join(
-        sub(words("ui.keys.found", text=plain(wanted), count=grouped(matches.count))),
+        sub(texts("ui.keys.found", text=plain(wanted), count=grouped(matches.count))),
         _progress(visit, listing, b""),
         _table(visit, rows) if rows else None,
-        sub(words("ui.changes.more", count=grouped(more))) if more > 0 else None,
+        sub(texts("ui.changes.more", count=grouped(more))) if more > 0 else None,
     )

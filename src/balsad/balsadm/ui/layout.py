@@ -28,13 +28,13 @@ HEADERS: Final = {
 }
 
 
-def whole(page: Page, words: Texts, title: str, path: str, tabs: Sequence[str], user: str = "") -> bytes:
+def whole(page: Page, texts: Texts, title: str, path: str, tabs: Sequence[str], user: str = "") -> bytes:
     time = clock(datetime.now(UTC))
-    named = [("/" if tab == "overview" else f"/{tab}", words(f"ui.tab.{tab}")) for tab in tabs]
+    named = [("/" if tab == "overview" else f"/{tab}", texts(f"ui.tab.{tab}")) for tab in tabs]
     here = "/keys" if path in ("/key", "/rollback", "/edit") else path
     links = [tag("a", text, href=to, aria_current="page" if to == here else None) for to, text in named]
     leave = tag(
-        "form", tag("span", user), tag("button", words("ui.leave")), method="post", action="/leave", class_="who"
+        "form", tag("span", user), tag("button", texts("ui.leave")), method="post", action="/leave", class_="who"
     )
     head = tag(
         "head",
@@ -49,23 +49,23 @@ def whole(page: Page, words: Texts, title: str, path: str, tabs: Sequence[str], 
     )
     body = tag(
         "body",
-        tag("a", words("ui.skip"), href="#main", class_="skip"),
+        tag("a", texts("ui.skip"), href="#main", class_="skip"),
         tag(
             "header",
             tag("strong", title),
-            tag("nav", links, aria_label=words("ui.pages")) if links else None,
+            tag("nav", links, aria_label=texts("ui.pages")) if links else None,
             leave if user else None,
         ),
         tag(
-            *("main", page.body, tag("footer", words("ui.as-of", time=time, zone=zone()))),
+            *("main", page.body, tag("footer", texts("ui.as-of", time=time, zone=zone()))),
             id="main",
             tabindex="-1",
             data_renew=page.renew_s or None,
             data_status=page.status,
-            data_lost=words("ui.lost", time=time),
+            data_lost=texts("ui.lost", time=time),
         ),
     )
-    return b"<!doctype html>" + tag("html", head, body, lang=words.language).encode()
+    return b"<!doctype html>" + tag("html", head, body, lang=texts.language).encode()
 
 
 def titled(title: str, *body: Child, renew_s: int = 0, status: int = 200) -> Page:
@@ -89,16 +89,16 @@ _COLUMNS: Final = {
 """CSS classes of columns: numbers, short text, keys."""
 
 
-def heading(words: Texts, column: str) -> str:
+def heading(texts: Texts, column: str) -> str:
     """The name of a column, as in tables of the terminal; empty for an empty one."""
-    text = words(f"column.{column}") if column else ""
+    text = texts(f"column.{column}") if column else ""
     return text[:1].upper() + text[1:]
 
 
-def table(words: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]], label: str) -> Markup:
+def table(texts: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]], label: str) -> Markup:
     """A table with a header row; `columns` are the text IDs of the headings."""
     kinds = [_COLUMNS.get(column) for column in columns]
-    names = [heading(words, column) for column in columns]
+    names = [heading(texts, column) for column in columns]
     # On a phone, a row with a key is stacked: the key on a line of its own, and labeled cells below it.
     is_stacked = "key" in columns
     labels = [name if is_stacked and kind == "n" else None for name, kind in zip(names, kinds, strict=True)]
@@ -118,20 +118,20 @@ def table(words: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]],
     return tag("div", whole_table, class_="wide", role="region", aria_label=label, tabindex="0")
 
 
-def finding(words: Texts, one: Finding, symptoms: Sequence[Finding] = ()) -> Markup:
+def finding(texts: Texts, one: Finding, symptoms: Sequence[Finding] = ()) -> Markup:
     severity = one["severity"] if one["severity"] in ("error", "warning", "info") else "warning"
     return tag(
         "li",
-        tag("span", words(f"ui.severity.{severity}"), class_="severity"),
-        tag("p", sentence(words.finding(one["id"], one["about"], one["facts"]))),
+        tag("span", texts(f"ui.severity.{severity}"), class_="severity"),
+        tag("p", sentence(texts.finding(one["id"], one["about"], one["facts"]))),
         tag("code", one["remedy"]) if one["remedy"] else None,
-        tag("p", sentence(words("finding.otherwise", command=f"`{one['otherwise']}`")), class_="otherwise")
+        tag("p", sentence(texts("finding.otherwise", command=f"`{one['otherwise']}`")), class_="otherwise")
         if one.get("otherwise")
         else None,
         [
             tag(
                 "p",
-                sentence(without_advice(words.finding(symptom["id"], symptom["about"], symptom["facts"]))),
+                sentence(without_advice(texts.finding(symptom["id"], symptom["about"], symptom["facts"]))),
                 class_="otherwise",
             )
             for symptom in symptoms
@@ -176,42 +176,42 @@ async def time_field(visit: Visit, label: str, name: str, value: str, refused: s
         if kept is not None and kept.backups:
             examples = ["2h", "48211907", "backup:latest"]
     hint = ", ".join([none or "now", *examples])
-    return field(visit.words(label), name, value, hint=hint, refused=refused, class_="time")
+    return field(visit.texts(label), name, value, hint=hint, refused=refused, class_="time")
 
 
 def past(visit: Visit, opened: Opened | None, path: str, **places: bytes) -> Child:
     """A banner above an earlier state, with a link to the present."""
     if opened is None or not opened.when:
         return None
-    words, revision = visit.words, grouped(opened.state.revision)
+    texts, revision = visit.texts, grouped(opened.state.revision)
     source, _, name = opened.when.partition("@")[0].partition(":")
     if source == "backup":
-        summary = words("ui.past.backup", time=backup_time(name), revision=revision)
+        summary = texts("ui.past.backup", time=backup_time(name), revision=revision)
     elif source == "file" and name:
-        summary = words("ui.past.file", path=name, revision=revision)
+        summary = texts("ui.past.file", path=name, revision=revision)
     else:
-        summary = words("ui.past.revision", revision=revision)
+        summary = texts("ui.past.revision", revision=revision)
     return tag(
         "p",
         tag("strong", summary),
-        [f" {note.written(words)}" for note in opened.notes],
+        [f" {note.written(texts)}" for note in opened.notes],
         " ",
-        tag("a", words("ui.past.back"), href=link(path, **places)),
+        tag("a", texts("ui.past.back"), href=link(path, **places)),
         class_="notice past",
         role="status",
     )
 
 
-def findings(words: Texts, checked: Checked, shown: int | None = None) -> Child:
+def findings(texts: Texts, checked: Checked, shown: int | None = None) -> Child:
     """The findings, worst first, and the sources that could not be read."""
     order = {"error": 0, "warning": 1}
     listed = sorted(checked.findings, key=lambda fields: order.get(str(fields["severity"]), 2))[:shown]
     return join(
-        tag("ul", [finding(words, fields, checked.symptoms) for fields in listed], class_="findings")
+        tag("ul", [finding(texts, fields, checked.symptoms) for fields in listed], class_="findings")
         if listed
         else None,
         [
-            sub(words("doctor.unread", source=words(f"source.{source}"), about=about, reason=why))
+            sub(texts("doctor.unread", source=texts(f"source.{source}"), about=about, reason=why))
             for source, about, why in checked.unread
         ]
         if shown is None
@@ -250,11 +250,11 @@ def backup_time(name: str) -> str:
         return name
 
 
-def prefix_field(words: Texts, prefix: bytes, hint: str = "") -> Markup:
+def prefix_field(texts: Texts, prefix: bytes, hint: str = "") -> Markup:
     """A field for a prefix; one that a text field would change is left out."""
     text = plain(prefix)
     value = text if text.encode() == prefix else ""
-    return field(words("ui.tab.keys"), "prefix", value, hint=hint, class_="grow")
+    return field(texts("ui.tab.keys"), "prefix", value, hint=hint, class_="grow")
 
 
 def choice(options: Iterable[tuple[str, str, bool]], label: str) -> Markup:
@@ -264,7 +264,7 @@ def choice(options: Iterable[tuple[str, str, bool]], label: str) -> Markup:
 
 
 def crumbs(visit: Visit, prefix: bytes, at: str) -> Markup:
-    parts: list[Child] = [tag("a", visit.words("ui.keys.all"), href=link("/keys", at=at))]
+    parts: list[Child] = [tag("a", visit.texts("ui.keys.all"), href=link("/keys", at=at))]
     start = 0
     while (end := prefix.find(b"/", start)) >= 0:
         name = prefix[start : end + 1]
@@ -272,7 +272,7 @@ def crumbs(visit: Visit, prefix: bytes, at: str) -> Markup:
         start = end + 1
     if start < len(prefix):
         parts += [tag("span", key_text(prefix[start:]))]
-    return tag("nav", parts, class_="crumbs", aria_label=visit.words("ui.keys.where"))
+    return tag("nav", parts, class_="crumbs", aria_label=visit.texts("ui.keys.where"))
 
 
 def notice(text: Child, kind: str = "") -> Markup:

@@ -25,7 +25,7 @@ KINDS: Final = {"well": "good", "degraded": "warn", "edge": "warn", "alone": "go
 
 
 async def page(visit: Visit) -> Page:
-    words = visit.words
+    texts = visit.texts
     try:
         seen = sorted(await probe_cluster(visit.client, CALL_S), key=lambda member: member.name)
     except RequestError as error:
@@ -37,47 +37,47 @@ async def page(visit: Visit) -> Page:
     checked = None if visit.source is None else await visit.source.findings(f"{status.state} {status.alive}")
     facts = {"alive": status.alive, "count": status.count, "may_fail": status.may_fail, "leader": status.leader}
     body = join(
-        _title(KINDS.get(status.state, "bad"), words(f"ui.state.{status.state}", **facts)),
-        sub(words(f"ui.state-more.{status.state}", **facts)),
+        _title(KINDS.get(status.state, "bad"), texts(f"ui.state.{status.state}", **facts)),
+        sub(texts(f"ui.state-more.{status.state}", **facts)),
         _findings(visit, checked),
         tag("div", await _cards(visit, seen, checked, has_leader=bool(status.leader)), class_="cards"),
         _members(visit, seen),
     )
     is_whole = visit.source is None or checked is not None
-    return Page(words("ui.tab.overview"), body, renew_s=RENEW_S if is_whole else SOON_S)
+    return Page(texts("ui.tab.overview"), body, renew_s=RENEW_S if is_whole else SOON_S)
 
 
 async def _silent(visit: Visit, error: RequestError) -> Page:
     """The page when no member responds: the last known members, the backups, and the next steps."""
-    words, visitor = visit.words, visit.visitor
+    texts, visitor = visit.texts, visit.visitor
     problem = problem_of_call(error, visitor.client.endpoints, visitor.asks_as)
     if problem.id not in ("unreachable", "no-answer"):
         raise error
     checked = None if visit.source is None else await visit.source.findings("silent")
-    since = words("ui.silent.since", time=visitor.seen_at) if visitor.seen_at else words("ui.silent.never")
-    why = None if checked is not None and checked.findings else words(f"problem.{problem.id}", **problem.facts)
+    since = texts("ui.silent.since", time=visitor.seen_at) if visitor.seen_at else texts("ui.silent.never")
+    why = None if checked is not None and checked.findings else texts(f"problem.{problem.id}", **problem.facts)
     body = join(
-        _title("bad", words("ui.silent")),
+        _title("bad", texts("ui.silent")),
         sub(sentence(since)),
         notice(why, "bad") if why else None,
         _findings(visit, checked),
         tag("div", await _backup_card(visit, checked), class_="cards") if visit.source is not None else None,
         _silent_members(visit),
     )
-    return Page(words("ui.tab.overview"), body, renew_s=RENEW_S if checked is not None else SOON_S)
+    return Page(texts("ui.tab.overview"), body, renew_s=RENEW_S if checked is not None else SOON_S)
 
 
 def _silent_members(visit: Visit) -> Markup:
-    words = visit.words
+    texts = visit.texts
     rows: list[Sequence[Child]] = [
-        [tag("strong", member.name), tag("span", words("role.no-answer"), class_="bad"), member.endpoint]
+        [tag("strong", member.name), tag("span", texts("role.no-answer"), class_="bad"), member.endpoint]
         for member in visit.visitor.seen
-    ] or [["", tag("span", words("role.no-answer"), class_="bad"), endpoint] for endpoint in visit.client.endpoints]
-    return _titled(words, ("member", "role", "endpoint"), rows)
+    ] or [["", tag("span", texts("role.no-answer"), class_="bad"), endpoint] for endpoint in visit.client.endpoints]
+    return _titled(texts, ("member", "role", "endpoint"), rows)
 
 
-def _titled(words: Texts, columns: Sequence[str], rows: Sequence[Sequence[Child]]) -> Markup:
-    return join(tag("h2", words("ui.members")), table(words, columns, rows, words("ui.members")))
+def _titled(texts: Texts, columns: Sequence[str], rows: Sequence[Sequence[Child]]) -> Markup:
+    return join(tag("h2", texts("ui.members")), table(texts, columns, rows, texts("ui.members")))
 
 
 def _title(kind: str, text: str) -> Markup:
@@ -85,17 +85,17 @@ def _title(kind: str, text: str) -> Markup:
 
 
 def _findings(visit: Visit, checked: Checked | None) -> Child:
-    words = visit.words
+    texts = visit.texts
     if visit.source is None:
         return None
     if checked is None:
-        return sub(words("ui.findings.looking"))
+        return sub(texts("ui.findings.looking"))
     more = len(checked.findings) - FINDINGS_SHOWN
-    unread = ", ".join(dict.fromkeys(words(f"source.{source}") for source, _, _ in checked.unread))
+    unread = ", ".join(dict.fromkeys(texts(f"source.{source}") for source, _, _ in checked.unread))
     return join(
-        findings(words, checked, FINDINGS_SHOWN),
-        tag("p", tag("a", words("ui.more-findings", count=more), href="/findings")) if more > 0 else None,
-        sub(tag("a", words("ui.unread", sources=unread), href="/findings")) if unread else None,
+        findings(texts, checked, FINDINGS_SHOWN),
+        tag("p", tag("a", texts("ui.more-findings", count=more), href="/findings")) if more > 0 else None,
+        sub(tag("a", texts("ui.unread", sources=unread), href="/findings")) if unread else None,
     )
 
 
@@ -103,17 +103,17 @@ def _findings(visit: Visit, checked: Checked | None) -> Child:
 
 
 async def _cards(visit: Visit, seen: list[MemberStatus], checked: Checked | None, *, has_leader: bool) -> list[Markup]:
-    words = visit.words
+    texts = visit.texts
     cards = [] if visit.source is None else [await _backup_card(visit, checked)]
     responding = [member for member in seen if member.status is not None and member.is_alive]
     if responding:
         cards.append(_space_card(visit, responding))
         # Only a leader knows of alarms.
         raised = sorted(set((await alarms(visit.client)).values())) if has_leader else []
-        note = words("ui.alarms", alarms=", ".join(raised)) if raised else words("ui.no-alarm")
+        note = texts("ui.alarms", alarms=", ".join(raised)) if raised else texts("ui.no-alarm")
         cards.append(
             card(
-                words("ui.card.revision"),
+                texts("ui.card.revision"),
                 grouped(max(member.revision for member in responding)),
                 (tag("span", note, class_="bad") if raised else note) if has_leader else None,
             )
@@ -126,7 +126,7 @@ def _space_card(visit: Visit, responding: Sequence[MemberStatus]) -> Markup:
 
     Members report their quota since etcd 3.6; before that, it is read from their metrics.
     """
-    words = visit.words
+    texts = visit.texts
 
     def space(member: MemberStatus) -> tuple[int, int]:
         assert member.status is not None
@@ -137,12 +137,12 @@ def _space_card(visit: Visit, responding: Sequence[MemberStatus]) -> Markup:
         (space(member) for member in responding), key=lambda usage: (usage[0] / (usage[1] or 1 << 62), usage[0])
     )
     if not quota:
-        return card(words("ui.card.file"), humanize_bytes(size))
+        return card(texts("ui.card.file"), humanize_bytes(size))
     share = 100 * size / quota
     level = "bad" if share > 90 else "warn" if share > 75 else "good"
     percent = f"{share:.0f}" if share >= 1 else "< 1"
-    note = words("ui.space-of", quota=humanize_bytes(quota), share=percent)
-    return card(words("ui.card.space"), humanize_bytes(size), note, _bar(share, level))
+    note = texts("ui.space-of", quota=humanize_bytes(quota), share=percent)
+    return card(texts("ui.card.space"), humanize_bytes(size), note, _bar(share, level))
 
 
 def _bar(share: float, kind: str) -> Markup:
@@ -152,21 +152,21 @@ def _bar(share: float, kind: str) -> Markup:
 
 
 async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
-    words = visit.words
-    title = words("ui.card.backup")
+    texts = visit.texts
+    title = texts("ui.card.backup")
     assert visit.source is not None
     try:
         kept = await visit.source.backups()
     except Problem as problem:
-        return card(title, "?", words(f"problem.{problem.id}", **problem.facts))
+        return card(title, "?", texts(f"problem.{problem.id}", **problem.facts))
     if kept is None:
         return card(title, "…")
     verified = next((backup for backup in kept.backups if backup.state == "proven"), None)
     if verified is None and (checked is None or any(source == "backups" for source, _, _ in checked.unread)):
         return card(title, "?" if checked else "…", tag("code", "balsadm cluster add NAME") if checked else None)
     if verified is None:
-        return card(title, tag("span", words("ui.none"), class_="warn"), tag("code", "balsadm backup run"))
-    since = words.ago(datetime.now(UTC) - verified.manifest.taken)
+        return card(title, tag("span", texts("ui.none"), class_="warn"), tag("code", "balsadm backup run"))
+    since = texts.ago(datetime.now(UTC) - verified.manifest.taken)
     return card(title, since, tag("a", day_and_time(verified.manifest.taken), href="/backups"))
 
 
@@ -175,7 +175,7 @@ async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
 
 def _members(visit: Visit, seen: Sequence[MemberStatus]) -> Markup:
     columns = ("member", "health", "role", "version", "db-size", "in-use", "endpoint")
-    return _titled(visit.words, columns, [_row(visit, member) for member in seen])
+    return _titled(visit.texts, columns, [_row(visit, member) for member in seen])
 
 
 def _health_kind(member: MemberStatus) -> str:
@@ -185,16 +185,16 @@ def _health_kind(member: MemberStatus) -> str:
 
 
 def _row(visit: Visit, member: MemberStatus) -> list[Child]:
-    words, status = visit.words, member.status
+    texts, status = visit.texts, member.status
     health = tag(
         "span",
-        words(f"health.{member.health.value}"),
+        texts(f"health.{member.health.value}"),
         class_=f"badge {_health_kind(member)}",
         title=member.error or None,
     )
     if status is None:
         return [tag("strong", member.name), health, "", "", "", "", member.endpoint]
-    role = words(f"role.{member.role}")
+    role = texts(f"role.{member.role}")
     return [
         tag("strong", member.name),
         health,

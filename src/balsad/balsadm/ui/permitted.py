@@ -14,15 +14,15 @@ CALL_S = 5.0
 
 async def permitted(visit: Visit, error: PermissionDeniedError, path: str) -> Markup:
     """The refusal, with links to the keys that the user may read."""
-    words, user = visit.words, visit.visitor.asks_as
+    texts, user = visit.texts, visit.visitor.asks_as
     try:
         ranges = await _ranges(visit, user) if user else []
     except RequestError:
         ranges = []
     links = [tag("li", _link(key, end, path)) for key, end in sorted(set(ranges))]
     return join(
-        notice(words("ui.not-permitted", user=user or "-", reason=error.text), "warn"),
-        join(tag("h2", words("ui.permitted")), tag("ul", links, class_="plain")) if links else None,
+        notice(texts("ui.not-permitted", user=user or "-", reason=error.text), "warn"),
+        join(tag("h2", texts("ui.permitted")), tag("ul", links, class_="plain")) if links else None,
     )
 
 

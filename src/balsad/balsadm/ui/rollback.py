@@ -98,8 +98,8 @@ async def _recording_values(
 
 
 def show(visit: Visit, shown: Shown, refused: str = "") -> Page:
-    words, plan = visit.words, shown.plan
-    title = words("ui.rollback.to", revision=grouped(shown.to)) if shown.to else words("ui.edit")
+    texts, plan = visit.texts, shown.plan
+    title = texts("ui.rollback.to", revision=grouped(shown.to)) if shown.to else texts("ui.edit")
     counts = {"missing": grouped(len(plan.missing)), "changed": grouped(len(plan.changed))}
     counts["added"] = grouped(len(plan.deletes))
     steps = [(step, "missing") for step in plan.missing] + [(step, "changed") for step in plan.changed]
@@ -111,18 +111,18 @@ def show(visit: Visit, shown: Shown, refused: str = "") -> Page:
     ]
     return titled(
         title,
-        sub(words("restore.difference", prefix=plain(shown.name) or "-", **counts)) if shown.to else None,
-        [notice(note.written(words), "warn") for note in shown.notes],
-        notice(words("finding.leased-keys", count=len(plan.leased)), "warn") if plan.leased else None,
-        _confirmation_form(visit, shown, refused) if steps else notice(words("restore.nothing")),
-        table(words, ("key", "what"), rows, words("ui.plan")) if rows else None,
-        sub(words("restore.more", count=grouped(more))) if more > 0 else None,
+        sub(texts("restore.difference", prefix=plain(shown.name) or "-", **counts)) if shown.to else None,
+        [notice(note.written(texts), "warn") for note in shown.notes],
+        notice(texts("finding.leased-keys", count=len(plan.leased)), "warn") if plan.leased else None,
+        _confirmation_form(visit, shown, refused) if steps else notice(texts("restore.nothing")),
+        table(texts, ("key", "what"), rows, texts("ui.plan")) if rows else None,
+        sub(texts("restore.more", count=grouped(more))) if more > 0 else None,
     )
 
 
 def _row(visit: Visit, shown: Shown, step: Step, kind: str, *, is_compared: bool) -> list[Child]:
-    words = visit.words
-    what: Child = words(f"restore.is-{kind}" if shown.to else "ui.edit.new")
+    texts = visit.texts
+    what: Child = texts(f"restore.is-{kind}" if shown.to else "ui.edit.new")
     if kind == "changed" and is_compared and step.key in shown.present and isinstance(step.request, PutRequest):
         diff = difference(shown.present[step.key], step.request.value)
         is_open = len(shown.plan.steps) == 1
@@ -132,45 +132,45 @@ def _row(visit: Visit, shown: Shown, step: Step, kind: str, *, is_compared: bool
 
 
 def _confirmation_form(visit: Visit, shown: Shown, refused: str) -> Markup:
-    words, plan = visit.words, shown.plan
+    texts, plan = visit.texts, shown.plan
     plan_id = visit.form.text("plan") if refused else visit.visitor.plans.keep(shown)
     puts, deletes = len(plan.puts), len(plan.deletes)
     action = "both" if puts and deletes else "delete" if deletes else "write"
     if puts + deletes == 1:
         action += "-one"
     parts = sum(1 for _ in batches(plan.steps, TXN_OPS))
-    action = words(f"ui.do.{action}", puts=grouped(puts), deletes=grouped(deletes))
+    action = texts(f"ui.do.{action}", puts=grouped(puts), deletes=grouped(deletes))
     return join(
         tag(
             "form",
             hidden("plan", plan_id),
-            field(words("plan.type-name", name=visit.title), "name", "", refused=refused, class_="grow"),
+            field(texts("plan.type-name", name=visit.title), "name", "", refused=refused, class_="grow"),
             tag("button", action, class_="danger" if deletes else "strong"),
             method="post",
             action="/rollback",
             class_="tools",
         ),
-        sub(words("ui.rollback.parts", count=grouped(parts))) if parts > 1 else None,
+        sub(texts("ui.rollback.parts", count=grouped(parts))) if parts > 1 else None,
     )
 
 
 async def _write(visit: Visit) -> Page:
-    words = visit.words
+    texts = visit.texts
     plan_id = visit.form.text("plan")
     shown = visit.visitor.plans.get(plan_id)
     if shown is None:
         raise Problem("ui-no-plan", code=REFUSED)
     if visit.form.text("name") != visit.title:
-        return await asyncio.to_thread(show, visit, shown, words("problem.other-name", name=visit.title))
+        return await asyncio.to_thread(show, visit, shown, texts("problem.other-name", name=visit.title))
     visit.visitor.plans.drop(plan_id)
     conflicts = await write_steps(visit.client, shown.plan.steps)
     visit.visitor.listings.clear()
     place = link("/keys", prefix=shown.name) if shown.is_prefix else link("/key", key=shown.name)
     undo = link("/rollback", **{"prefix" if shown.is_prefix else "key": shown.name}, to=shown.revision)
-    left = [notice(words("finding.changed-meanwhile", about=plain(key)), "warn") for key in conflicts]
-    done = words("restore.done" if shown.to else "ui.edit.done", prefix=plain(shown.name) or "-")
+    left = [notice(texts("finding.changed-meanwhile", about=plain(key)), "warn") for key in conflicts]
+    done = texts("restore.done" if shown.to else "ui.edit.done", prefix=plain(shown.name) or "-")
     return titled(
-        words("ui.done-partly" if conflicts else "ui.done"),
+        texts("ui.done-partly" if conflicts else "ui.done"),
         left or notice(done, "good"),
-        tag("p", tag("a", words("ui.look"), href=place), " · ", tag("a", words("ui.undo"), href=undo)),
+        tag("p", tag("a", texts("ui.look"), href=place), " · ", tag("a", texts("ui.undo"), href=undo)),
     )

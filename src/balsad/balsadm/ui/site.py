@@ -102,17 +102,17 @@ class Site:
 
     def handle(self, request: HttpRequest, responder: HttpResponder) -> None:
         accepted = accepted_language(request.headers.get("accept-language", ""))
-        words = _texts(self._language or accepted or self._other_language)
+        texts = _texts(self._language or accepted or self._other_language)
         if not is_own_name(request):
-            responder.respond(421, TEXT, f"{words('ui.other-host')}\n".encode())
+            responder.respond(421, TEXT, f"{texts('ui.other-host')}\n".encode())
         elif not is_own_origin(request):
-            responder.respond(403, TEXT, f"{words('ui.other-origin')}\n".encode())
+            responder.respond(403, TEXT, f"{texts('ui.other-origin')}\n".encode())
         elif request.path in FILES and request.method in ("GET", "HEAD"):
             responder.respond(200, *_file(request.path))
         elif request.method not in ("GET", "HEAD", "POST"):
             responder.respond(405, {**TEXT, "Allow": "GET, HEAD, POST"}, b"Method Not Allowed\n")
         else:
-            task = asyncio.ensure_future(self._respond(request, responder, words))
+            task = asyncio.ensure_future(self._respond(request, responder, texts))
             self._tasks.add(task)
             if request.method == "GET":
                 # The browser has gone. Only reads are cancelled: a write runs to completion.
@@ -124,7 +124,7 @@ class Site:
             task.cancel()
         self._sessions.end()
 
-    async def _respond(self, request: HttpRequest, responder: HttpResponder, words: Texts) -> None:
+    async def _respond(self, request: HttpRequest, responder: HttpResponder, texts: Texts) -> None:
         visitor: Visitor | None = None
         try:
             visitor = self._sessions.find(request)
@@ -133,9 +133,9 @@ class Site:
                 visitor.leave()
                 await visitor.client.close()
                 visitor = None
-            page = await self._page(request, words, visitor)
+            page = await self._page(request, texts, visitor)
         except Exception as error:
-            page = self._failed(error, words, visitor)
+            page = self._failed(error, texts, visitor)
             # A member that does not respond now may do so soon.
             page.renew_s = RETRY_S if isinstance(error, RequestError) and request.method == "GET" else 0
         if responder.closed:
@@ -145,7 +145,7 @@ class Site:
             return
         is_in = visitor is not None
         body = whole(
-            *(page, words, self.title if is_in else "balsadm", request.path),
+            *(page, texts, self.title if is_in else "balsadm", request.path),
             () if visitor is None else self._visible_tabs(visitor),
             visitor.user if visitor is not None else "",
         )
@@ -156,29 +156,29 @@ class Site:
             return self._tabs
         return [tab for tab in self._tabs if tab != "audit"]
 
-    async def _page(self, request: HttpRequest, words: Texts, visitor: Visitor | None) -> Page:
+    async def _page(self, request: HttpRequest, texts: Texts, visitor: Visitor | None) -> Page:
         query = Query(request.query)
         if query.text("token") and self._operator is not None:
             if self.token.take(query.text("token")):
                 self.on_token_used()
-                return self._go_to_start(words, self._sessions.open(self._operator, secure=request.secure))
+                return self._go_to_start(texts, self._sessions.open(self._operator, secure=request.secure))
             if visitor is None:
-                return _refusal(words, "ui.used-token")
+                return _refusal(texts, "ui.used-token")
         if request.path == "/leave" and request.method == "POST":
             if visitor is not None:
                 visitor.leave()
-            return self._go_to_start(words, self._sessions.close(request))
+            return self._go_to_start(texts, self._sessions.close(request))
         if visitor is None:
-            return await self._authenticate(request, words)
+            return await self._authenticate(request, texts)
         module = PAGES.get(request.path)
         if module is None or (module in _ONLY_WITH_TAB and module not in self._tabs):
-            return titled(words("ui.no-page"), status=404)
+            return titled(texts("ui.no-page"), status=404)
         visit = self._visit(
             path=request.path,
             query=query,
             form=_form(request),
             is_post=request.method == "POST",
-            words=words,
+            texts=texts,
             visitor=visitor,
             may_change=self.may_change,
         )
@@ -186,38 +186,38 @@ class Site:
         page: Page = await getattr(import_module(f"balsad.balsadm.ui.{name}"), function or "page")(visit)
         return page
 
-    async def _authenticate(self, request: HttpRequest, words: Texts) -> Page:
+    async def _authenticate(self, request: HttpRequest, texts: Texts) -> Page:
         """Respond to a visitor without a session: with a login form, if there are users."""
         if self._log_in is None:
-            return _refusal(words, "ui.no-token")
+            return _refusal(texts, "ui.no-token")
         form = _form(request)
         name, password = form.text("user"), form.data("password").decode(errors="replace")
         visitor = await self._log_in(name, password)
         if visitor is not None:
-            return self._go_to_start(words, self._sessions.open(visitor, secure=request.secure))
-        return _login(words, name)
+            return self._go_to_start(texts, self._sessions.open(visitor, secure=request.secure))
+        return _login(texts, name)
 
-    def _go_to_start(self, words: Texts, cookie: str) -> Page:
+    def _go_to_start(self, texts: Texts, cookie: str) -> Page:
         """Go to the first page, not by a redirect: after a click on another site that would lack the cookie."""
         body = join(
-            tag("meta", http_equiv="refresh", content="0;url=/"), tag("p", tag("a", words("ui.go-on"), href="/"))
+            tag("meta", http_equiv="refresh", content="0;url=/"), tag("p", tag("a", texts("ui.go-on"), href="/"))
         )
         return Page("balsadm", body, headers={"Set-Cookie": cookie})
 
-    def _failed(self, error: Exception, words: Texts, visitor: Visitor | None) -> Page:
+    def _failed(self, error: Exception, texts: Texts, visitor: Visitor | None) -> Page:
         status = 400
         if isinstance(error, RequestError):
             client = None if visitor is None else visitor.client
             endpoints = [] if client is None else client.endpoints
             error, status = problem_of_call(error, endpoints, "" if visitor is None else visitor.asks_as), 502
         if isinstance(error, Problem):
-            text = words(f"problem.{error.id}", **error.facts)
+            text = texts(f"problem.{error.id}", **error.facts)
             if error.id == "not-permitted" and visitor is not None:
-                text = words("ui.not-permitted", user=visitor.asks_as, reason=error.facts["reason"])
+                text = texts("ui.not-permitted", user=visitor.asks_as, reason=error.facts["reason"])
         else:
             _log.error("a page failed", exc_info=error)
-            text, status = words("ui.broken"), 500
-        return titled(words("ui.failed"), tag("p", sentence(text), class_="notice bad", role="alert"), status=status)
+            text, status = texts("ui.broken"), 500
+        return titled(texts("ui.failed"), tag("p", sentence(text), class_="notice bad", role="alert"), status=status)
 
 
 @cache
@@ -234,23 +234,23 @@ def _cancel(task: asyncio.Task[None]) -> None:
     task.cancel()
 
 
-def _refusal(words: Texts, text_id: str) -> Page:
-    return titled(words("ui.closed"), sub(words(text_id)), status=403)
+def _refusal(texts: Texts, text_id: str) -> Page:
+    return titled(texts("ui.closed"), sub(texts(text_id)), status=403)
 
 
-def _login(words: Texts, user: str) -> Page:
+def _login(texts: Texts, user: str) -> Page:
     """The form; `user` is a name that was just refused."""
     form = tag(
         "form",
-        field(words("ui.user"), "user", user),
-        field(words("ui.password"), "password", "", type_="password"),
-        tag("button", words("ui.log-in")),
+        field(texts("ui.user"), "user", user),
+        field(texts("ui.password"), "password", "", type_="password"),
+        tag("button", texts("ui.log-in")),
         method="post",
         action="/",
         class_="login",
     )
-    refused = notice(words("ui.wrong-password"), "bad") if user else None
-    return titled(words("ui.log-in"), sub(words("ui.log-in-how")), refused, form, status=401 if user else 200)
+    refused = notice(texts("ui.wrong-password"), "bad") if user else None
+    return titled(texts("ui.log-in"), sub(texts("ui.log-in-how")), refused, form, status=401 if user else 200)
 
 
 @cache

@@ -105,11 +105,11 @@ def block(value: bytes, form: str) -> tuple[Markup, bool]:
 def difference(old: bytes, new: bytes) -> Markup | None:
     """The lines that differ, with some context; None if the values are too long to compare."""
     form = next((candidate for candidate in forms_of(new) if candidate in forms_of(old)), "hex")
-    texts = written(old, form), written(new, form)
-    if texts[0] == texts[1]:
-        texts = old, new  # The values differ only in what this format hides, such as whitespace.
-    before, after = (text.split(b"\n") for text in texts)
-    if max(len(before), len(after)) > LINES_COMPARED or max(map(len, (old, new, *texts))) > SHOWN_MAX:
+    rendered = written(old, form), written(new, form)
+    if rendered[0] == rendered[1]:
+        rendered = old, new  # The values differ only in what this format hides, such as whitespace.
+    before, after = (text.split(b"\n") for text in rendered)
+    if max(len(before), len(after)) > LINES_COMPARED or max(map(len, (old, new, *rendered))) > SHOWN_MAX:
         return None
     was, now = ([line.decode("utf-8", "surrogateescape") for line in lines] for lines in (before, after))
     rows: list[Markup] = []

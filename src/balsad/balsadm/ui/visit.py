@@ -111,7 +111,7 @@ class Visit:
     query: Query
     form: Query
     is_post: bool
-    words: Texts
+    texts: Texts
     title: str
     """The cluster's name, which is typed to confirm a change."""
     visitor: Visitor
@@ -131,7 +131,7 @@ class Visit:
         try:
             return await self.visitor.open(when, about, self.source), ""
         except Problem as problem:
-            return None, self.words(f"problem.{problem.id}", **problem.facts)
+            return None, self.texts(f"problem.{problem.id}", **problem.facts)
 
 
 SOON_S: Final = 1

@@ -16,6 +16,6 @@ class DataSource:
 
 
 def test_the_page_lists_guard_actions() -> None:
-    visit = SimpleNamespace(words=Texts("zh"), source=DataSource())
+    visit = SimpleNamespace(texts=Texts("zh"), source=DataSource())
     shown = str(asyncio.run(page(visit)).body)
     assert "<li>数据库已满。</li><li>&lt;m2&gt;</li>" in shown
