@@ -328,6 +328,14 @@ def test_no_advice_conflicts_with_an_unfinished_repair() -> None:
     assert {finding.remedy for finding in findings} == {"balsadm recover resume"}
 
 
+def test_no_advice_resumes_a_repair_that_is_running() -> None:
+    facts = with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=())
+    findings = diagnose(replace(facts, repair=OpenRepair(id="20261218-prod", is_running=True)))
+
+    assert {finding.id for finding in findings} == {"repair-runs", "member-down"}
+    assert {finding.remedy for finding in findings} == {"balsadm status --watch"}
+
+
 def test_the_recorded_cluster_is_recognized_while_one_member_belongs_to_it() -> None:
     """Two lost their data, and one of them founded a cluster of its own, as kubeadm's flags say."""
     strange = replace(member(1), cluster_id="c2", role="stranger", health=Health.FOREIGN, revision=4)

@@ -57,13 +57,14 @@ def backup_same_disk(facts: Facts) -> Iterator[Finding]:
 # ---- an unfinished repair
 
 _RESUME: Final = "balsadm recover resume"
+_WATCH: Final = "balsadm status --watch"
 _OF_MEMBERS: Final = re.compile(r"^(balsadm (recover|restore)|id =|--initial-cluster)| etcdctl member ")
 """Remedies that would interfere with an unfinished repair."""
 
 
 def repair_runs(facts: Facts) -> Iterator[Finding]:
     if facts.repair is not None and facts.repair.is_running:
-        yield Finding(id="repair-runs", about=facts.repair.id, severity="info", remedy="balsadm status --watch")
+        yield Finding(id="repair-runs", about=facts.repair.id, severity="info", remedy=_WATCH)
 
 
 def repair_unfinished(facts: Facts) -> Iterator[Finding]:
@@ -76,4 +77,4 @@ def beside_repair(facts: Facts, finding: Finding) -> Finding:
     commands = (finding.remedy, finding.otherwise)
     if facts.repair is None or not any(map(_OF_MEMBERS.search, commands)):
         return finding
-    return replace(finding, remedy=_RESUME, otherwise="")
+    return replace(finding, remedy=_WATCH if facts.repair.is_running else _RESUME, otherwise="")
