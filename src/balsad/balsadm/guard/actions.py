@@ -91,6 +91,10 @@ class Actions:
         self._stop = threading.Event()
         self._interrupted: ActionRecord | None = None
         self._last_error = ""
+        self.ended_count = 0
+        """How many results of actions have been reported."""
+        self.result_lock = threading.Lock()
+        """While it is held, no result is reported and `ended_count` does not change."""
         self.failures: Sequence[Alert] = ()
         """Entries of the action log that an operator must acknowledge."""
         self.obstacles: Sequence[Alert] = ()
@@ -236,9 +240,11 @@ class Actions:
     def _announce_result(self, action: ActionRecord, outcome: Outcome) -> None:
         """Failures are not announced here: they stay open as alerts until they are acknowledged."""
         text = result_text(self._context.text, action, outcome.result)
-        self._log.line(f"{text} {outcome.detail}".strip())
-        if outcome.result in (Result.DONE, Result.UNKNOWN):
-            self._announce(Alert(id="guard-acted", about=action.about, severity="info", text=text))
+        with self.result_lock:
+            self.ended_count += 1
+            self._log.line(f"{text} {outcome.detail}".strip())
+            if outcome.result in (Result.DONE, Result.UNKNOWN):
+                self._announce(Alert(id="guard-acted", about=action.about, severity="info", text=text))
 
     # ---- in the action's thread
 

@@ -94,8 +94,8 @@ class Guard:
                 if not self._actions.is_busy and self._upgrade.is_ready():
                     self._log.say("guard.upgraded")
                     return True
-                self._check()
-                self._wait()
+                if self._check():
+                    self._wait()
             return False
         finally:
             self._stop.set()
@@ -116,10 +116,12 @@ class Guard:
 
     # ---- checks
 
-    def _check(self) -> None:
+    def _check(self) -> bool:
+        """Returns False if the result was discarded, so that the check must be repeated."""
+        ended_count = self._actions.ended_count
         result = checks.run_check(self._context)
         if self._stop.is_set():
-            return  # the signal has also ended `doctor`
+            return False  # the signal has also ended `doctor`
         self._actions.check(checks.finding_keys(result))
         if self._actions.is_replacing:
             result = checks.without_replacement_steps(result)
@@ -128,9 +130,13 @@ class Guard:
         known = self._notifier.tracker.alerts
         result = self._with_own_alerts(checks.as_one_outage(result, known), known)
         result = with_prefixes(self._context, result, known)
-        self._notifier.process(result, may_publish=self._backups.has_verified_target)
+        with self._actions.result_lock:
+            if self._actions.ended_count != ended_count:
+                return False  # an action ended during the check, and may have fixed what the check found
+            self._notifier.process(result, may_publish=self._backups.has_verified_target)
         self._notifier.heartbeat(self._settings.heartbeat)
         self._save(result.now)
+        return True
 
     def _with_own_alerts(self, result: CheckResult, known: Sequence[Alert]) -> CheckResult:
         """Add what `doctor` cannot know."""

@@ -138,7 +138,7 @@ TEXTS: Final[dict[str, str]] = {
     "guard.unwell-after": "Unhealthy members: {members}.",
     "guard.did": "Recent actions of all guards:",
     "guard.result-begin": "The guard began to {action}. {reason}",
-    "guard.result-done": "The guard {done}. {reason}",
+    "guard.result-done": "The guard {done}. Before the action: {reason}",
     "guard.result-failed": "The guard could not {action}. {reason}",
     "guard.result-surprise": "The guard began to {action}, but the action did not finish or left the cluster unhealthy. {reason}",
     "guard.result-unknown": "The guard was killed after it began to {action}. The result is unknown, but no repair is left unfinished. {reason}",

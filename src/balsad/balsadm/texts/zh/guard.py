@@ -138,7 +138,7 @@ TEXTS: Final[dict[str, str]] = {
     "guard.unwell-after": "不健康的成员：{members}。",
     "guard.did": "所有 guard 最近的操作：",
     "guard.result-begin": "guard 开始{action}。{reason}",
-    "guard.result-done": "guard {done}。{reason}",
+    "guard.result-done": "guard {done}。操作之前：{reason}",
     "guard.result-failed": "guard 未能{action}。{reason}",
     "guard.result-surprise": "guard 开始{action}，但操作未完成或之后集群不健康。{reason}",
     "guard.result-unknown": "guard 在开始{action}后被终止。结果未知，但没有未完成的修复。{reason}",
