@@ -107,6 +107,20 @@ def test_a_backlog_is_stored_with_the_ttls_of_its_leases(
         assert [decode_lease(row)[1] for row in view.scan(schema.LEASE, b"", None, 0)[1]] == [86400] * 1200
 
 
+def test_a_restart_before_the_first_segment_keeps_the_timeline(
+    etcd: Member, target: DirectoryTarget, tmp_path: Path
+) -> None:
+    with archiving([etcd.endpoint], target, tmp_path) as running:
+        running.wait_for(events.BackupFinished)
+    assert not running.history().timelines[0].segments
+    last = put_many(etcd, "key", "value", 3)
+    with archiving([etcd.endpoint], target, tmp_path) as running:
+        running.wait_until_stored(last)
+
+    assert len(running.history().timelines) == 1
+    assert keys_of(running.restore(tmp_path, revision=last - 2)) == {b"base": b"1", b"key": b"value-0"}
+
+
 def test_no_snapshot_is_requested_without_disk_space(
     etcd: Member, target: DirectoryTarget, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
