@@ -73,8 +73,17 @@ def _cluster_file() -> Iterator[str]:
     yield "# The cluster file"
     yield (
         "This TOML file lists the clusters that balsadm operates. `balsadm cluster add` creates it, and "
-        "[Environment and files](environment.md) says where. Commands that edit it preserve comments. An unknown key "
-        "is an error."
+        "[Environment and files](environment.md) says where. An unknown key is an error."
+    )
+    yield (
+        "Commands that edit the file accept headers, dotted keys and inline tables, and verify the new text before "
+        "they write it. They preserve comments, encoding, line endings, mode and symbolic links, and on Linux the ACL "
+        "and other extended attributes. The file is replaced by an atomic rename, so other hard links to it keep the "
+        "old content, and only root can preserve another user's ownership."
+    )
+    yield (
+        "A read-only file is never edited, even by root: the command fails and prints the change to make. "
+        "`backup run` only warns that it could not save its target or retention, because the backup itself succeeded."
     )
     yield from _config_table(config_keys.FILE, "")
 

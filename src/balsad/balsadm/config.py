@@ -22,10 +22,10 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.config_keys import CLUSTER, FILE, Key, Kind, Named
-from balsad.balsadm.files import PUBLIC_FILE, replace_file
-from balsad.balsadm.problem import REFUSED, USAGE, Problem, reason, unknown
+from balsad.balsadm.files import PUBLIC_FILE, is_read_only, replace_file
+from balsad.balsadm.problem import REFUSED, USAGE, Problem, os_errors_as, reason, unknown
 from balsad.balsadm.redaction import MASK, redact_all
-from balsad.base.typed_text import NotTextError, decode_typed, lookalikes
+from balsad.base.typed_text import NotTextError, decode_typed, encode_like, lookalikes
 
 SYSTEM_FILE: Final = "/etc/balsad/clusters.toml"
 _PYTHON_TYPES: Final = {Kind.INTEGER: int, Kind.BOOLEAN: bool, Kind.STRINGS: list, Kind.TABLE: dict}
@@ -120,7 +120,11 @@ def _require_endpoints(whole: ClusterFile) -> None:
 def _read(path: str, *, required: bool) -> dict[str, Any]:
     """The file as a table; empty if it does not exist."""
     # Other users may be unable to read root's file, and can have their own.
-    text = _read_text(path, ignored=(FileNotFoundError,) if required else (FileNotFoundError, PermissionError))
+    ignored = (FileNotFoundError,) if required else (FileNotFoundError, PermissionError)
+    return _parse(_decode(_read_bytes(path, ignored), path), path)
+
+
+def _parse(text: str, path: str) -> dict[str, Any]:
     if not text:
         return {}
     import tomllib
@@ -132,14 +136,19 @@ def _read(path: str, *, required: bool) -> dict[str, Any]:
         raise Problem("cluster-file", code=USAGE, path=path, reason=causes) from error
 
 
-def _read_text(path: str, ignored: tuple[type[OSError], ...] = (FileNotFoundError,)) -> str:
+def _read_bytes(path: str, ignored: tuple[type[OSError], ...] = (FileNotFoundError,)) -> bytes:
     try:
         with open(path, "rb") as file:
-            return decode_typed(file.read())
+            return file.read()
     except ignored:
-        return ""
+        return b""
     except OSError as error:
         raise Problem("cluster-file", code=USAGE, path=path, reason=reason(error)) from error
+
+
+def _decode(content: bytes, path: str) -> str:
+    try:
+        return decode_typed(content)
     except NotTextError as error:
         raise Problem("cluster-file", code=USAGE, path=path, reason=str(error)) from error
 
@@ -207,17 +216,15 @@ def without_secrets(value: Any, expected: Any = CLUSTER) -> Any:
     return redact_all(value)
 
 
-# ---- editing: comments and layout are preserved
+# ---- editing: comments, layout, encoding and permissions are preserved
 
 
 def add(path: str, name: str, settings: Mapping[str, Any], *, make_default: bool) -> None:
     """Append a cluster. Raises Problem."""
-    import tomlkit
-
     with _edit(path) as document:
         if make_default:
             document["default"] = name
-        document.setdefault("clusters", tomlkit.table(is_super_table=True))[name] = dict(settings)
+        document.setdefault("clusters", {})[name] = dict(settings)
 
 
 def toml_of(name: str, settings: Mapping[str, Any]) -> str:
@@ -239,8 +246,10 @@ def _update(table: Any, changes: Mapping[str, Any]) -> None:
     for key, value in changes.items():
         if value is None:
             table.pop(key, None)
-        elif isinstance(value, Mapping) and key in table:
-            _update(table[key], value)
+        elif isinstance(value, Mapping):
+            _update(table.setdefault(key, {}), value)
+            if not table[key]:
+                del table[key]
         else:
             table[key] = value
 
@@ -269,31 +278,40 @@ def set_default(path: str, name: str) -> None:
 
 
 @contextmanager
-def _edit(path: str) -> Iterator[Any]:
-    """The file as a document, which is written back at the end of the block. Raises Problem."""
-    import tomllib
+def _edit(path: str) -> Iterator[dict[str, Any]]:
+    """The data of the file. Changes to it are verified and written at the end of the block. Raises Problem."""
+    from balsad.balsadm import toml_edit
 
-    import tomlkit
-    from tomlkit.exceptions import TOMLKitError
-
+    content = _read_bytes(path)
+    text = _decode(content, path)
+    old, new = _parse(text, path), _parse(text, path)
+    _validate(old, FILE, path, ())
+    yield new
+    if new == old:
+        return
+    _validate(new, FILE, path, ())
+    changes = toml_edit.describe(old, new)
+    if is_read_only(path):
+        raise Problem("cluster-file-read-only", code=REFUSED, path=path, changes=changes)
     try:
-        document = tomlkit.parse(_read_text(path))
-        yield document
-        text = tomlkit.dumps(document)
-        _validate(tomllib.loads(text), FILE, path, ())
-    except (TOMLKitError, tomllib.TOMLDecodeError) as error:
-        raise Problem("cannot-write", code=REFUSED, path=path, reason=str(error)) from error
-    write_file(path, text)
+        content = encode_like(toml_edit.rewrite(text, new), content)
+    except (toml_edit.EditError, UnicodeEncodeError) as error:
+        raise Problem("cluster-file-edit", code=REFUSED, path=path, reason=str(error), changes=changes) from error
+    _write_bytes(path, content)
 
 
 def write_file(path: str, text: str, mode: int = 0) -> None:
-    """Replace a file atomically. Without a `mode` it keeps its own, and a new file is public. Raises Problem."""
+    """Replace a file atomically. Without a `mode` it keeps its permissions, or is public if new. Raises Problem."""
+    _write_bytes(path, text.encode(), mode)
+
+
+def _write_bytes(path: str, content: bytes, mode: int = 0) -> None:
     path = os.path.realpath(path)  # A symbolic link is preserved.
     if os.path.exists(path) and not os.path.isfile(path):  # such as /dev/null
         raise Problem("cannot-write", code=REFUSED, path=path, reason="not a regular file")
-    try:
+    with os_errors_as("cannot-write", code=REFUSED, path=path):
         os.makedirs(os.path.dirname(path), exist_ok=True)
-        mode = mode or (os.stat(path).st_mode & 0o777 if os.path.exists(path) else PUBLIC_FILE)
-        replace_file(path, text.encode(), mode)
-    except OSError as error:
-        raise Problem("cannot-write", code=REFUSED, path=path, reason=reason(error)) from error
+        if mode or not os.path.exists(path):
+            replace_file(path, content, mode or PUBLIC_FILE)
+        else:
+            replace_file(path, content, mode=None)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import errno
 import os
+import stat
+import sys
 from contextlib import suppress
 from typing import BinaryIO, Final
 
@@ -12,6 +15,8 @@ PRIVATE_FILE: Final = 0o600
 PRIVATE_DIRECTORY: Final = 0o700
 PUBLIC_FILE: Final = 0o644
 """For files that hold neither keys nor secrets and that other users read, such as metrics and systemd units."""
+_CONTENT_ATTRIBUTES: Final = ("security.ima", "security.evm")
+"""Extended attributes with a checksum of the file, which the kernel maintains."""
 
 
 def private_opener(path: str, flags: int) -> int:
@@ -34,8 +39,17 @@ def make_private_directory(path: str) -> None:
     os.makedirs(path, mode=PRIVATE_DIRECTORY, exist_ok=True)
 
 
-def replace_file(path: str, data: bytes, mode: int = PRIVATE_FILE) -> None:
-    """Write a file atomically and durably: a reader finds the old content or the new. Raises OSError."""
+def is_read_only(path: str) -> bool:
+    """Whether a file exists and is write-protected. Neither root nor `replace_file` is stopped by its mode."""
+    return os.path.exists(path) and not (os.stat(path).st_mode & 0o222 and os.access(path, os.W_OK))
+
+
+def replace_file(path: str, data: bytes, mode: int | None = PRIVATE_FILE) -> None:
+    """Write a file atomically and durably: a reader finds the old content or the new. Raises OSError.
+
+    With `mode=None` an existing file keeps its mode and its extended attributes, which include the ACL. Other hard
+    links to the file keep the old content.
+    """
     temporary = f"{path}.{os.urandom(4).hex()}.new"
     try:
         with open(temporary, "xb", opener=private_opener) as file:
@@ -43,7 +57,11 @@ def replace_file(path: str, data: bytes, mode: int = PRIVATE_FILE) -> None:
             file.flush()
             with suppress(FileNotFoundError, PermissionError):  # A file that root edits keeps its owner.
                 owner = os.stat(path)
-                os.fchown(file.fileno(), owner.st_uid, owner.st_gid)
+                os.fchown(file.fileno(), -1, owner.st_gid)  # Any member of the group may do this much.
+                os.fchown(file.fileno(), owner.st_uid, -1)
+            if mode is None:
+                _copy_extended_attributes(path, file.fileno())
+                mode = stat.S_IMODE(os.stat(path).st_mode)
             os.fchmod(file.fileno(), mode)
             sync(file.fileno())
         os.rename(temporary, path)
@@ -52,6 +70,26 @@ def replace_file(path: str, data: bytes, mode: int = PRIVATE_FILE) -> None:
             os.unlink(temporary)
         raise
     sync_directory(os.path.dirname(os.path.abspath(path)))
+
+
+def _copy_extended_attributes(source: str, descriptor: int) -> None:
+    if sys.platform == "linux":
+        wanted, present = _extended_attributes(source), _extended_attributes(descriptor)
+        for name in present.keys() - wanted.keys():
+            if name.startswith("system."):  # an ACL inherited from the directory
+                os.removexattr(descriptor, name)
+        for name, value in wanted.items():
+            if present.get(name) != value:
+                os.setxattr(descriptor, name, value)
+
+
+def _extended_attributes(file: str | int) -> dict[str, bytes]:
+    try:
+        return {name: os.getxattr(file, name) for name in os.listxattr(file) if name not in _CONTENT_ATTRIBUTES}
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        return {}
 
 
 def sync_directory(path: str) -> None:

@@ -62,6 +62,13 @@ def decode_typed(data: bytes) -> str:
         ) from None
 
 
+def encode_like(text: str, original: bytes) -> bytes:
+    """The text in the encoding of `original`, with a byte order mark if that has one. Raises: UnicodeEncodeError."""
+    encoding = encoding_of(original)
+    mark = "\ufeff".encode(encoding)
+    return (mark if original.startswith(mark) else b"") + text.encode(encoding)
+
+
 def lookalikes(text: str) -> list[str]:
     """Warnings about characters that look like a space or a quotation mark: one sentence per affected line.
 

@@ -61,8 +61,11 @@ def save_settings(context: Context, archive: Archive, made: Outcome) -> None:
         return
     try:
         cluster_file.note_backup(cluster.path, cluster.name, notes)
-    except Problem:
-        return  # the file is not writable by this user
+    except Problem as problem:
+        # The backup is complete, so this is a warning.
+        cause = context.output.text(f"problem.{problem.id}", **problem.facts)
+        context.output.note("backup.settings-not-saved", keys=", ".join(notes), name=cluster.name, cause=cause)
+        return
     if "target" in notes:
         context.output.say("backup.target-noted", name=cluster.name, path=cluster.path)
     if "keep" in notes:

@@ -145,32 +145,51 @@ def _perform(context: Context, repair: Repair[Any]) -> None:
 
 def _end(context: Context, outcome: Outcome, cluster: ClusterClient) -> None:
     """Print the result, and record the current membership."""
-    config = context.session.connection.cluster
-    if config is not None and config.text("id") and outcome.cluster_id:
-        replace_values(config.path, {config.text("id"): outcome.cluster_id}, config.name)
     context.output.result.update(outcome.result)
     context.output.report(*outcome.findings)
     for sentence in outcome.sentences:
         context.output.say(sentence.text_id, **sentence.facts)
-    with suppress(RequestError):
-        _note_members(context, cluster, outcome)
+    moved: dict[str, str] = {}
+    try:
+        with suppress(RequestError):
+            moved = _note_members(context, cluster, outcome)
+    finally:
+        _update_cluster_file(context, outcome.cluster_id, moved)
 
 
-def _note_members(context: Context, cluster: ClusterClient, outcome: Outcome) -> None:
-    """Record the members, and update the cluster file's endpoints where members have moved."""
+def _note_members(context: Context, cluster: ClusterClient, outcome: Outcome) -> dict[str, str]:
+    """Record the members. Returns the new URL of each endpoint in the cluster file whose member has moved."""
     config, recorded, statuses = context.session.connection.cluster, context.session.noted[-1:], cluster.look()
     context.session.note_members(statuses, is_new=bool(outcome.cluster_id))
     if config is None:
-        return
+        return {}
     before = [*outcome.known, *(member for membership in recorded for member in membership.members)]
-    moved = {
+    return {
         url: status.member.clientURLs[0]
         for status in statuses
         for url in (url for member in before if member.name == status.member.name for url in member.client_urls)
         if url in config.endpoints and status.member.clientURLs and url not in status.member.clientURLs
     }
+
+
+def _update_cluster_file(context: Context, cluster_id: str, moved: dict[str, str]) -> None:
+    """Save a new cluster ID and the new addresses of endpoints. Raises Problem."""
+    config = context.session.connection.cluster
+    if config is None:
+        return
+    changed = dict(moved)
+    if config.text("id") and cluster_id:
+        changed[config.text("id")] = cluster_id
+    if not changed:
+        return
+    try:
+        replace_values(config.path, changed, config.name)
+    except Problem as problem:
+        # The repair must not be run again, and the exit code of `problem` would say that nothing was changed.
+        changes = ", ".join(f"{old} -> {new}" for old, new in changed.items())
+        cause = context.output.text(f"problem.{problem.id}", **problem.facts)
+        raise Problem("cluster-file-outdated", name=config.name, changes=changes, cause=cause) from problem
     if moved:
-        replace_values(config.path, moved, config.name)
         context.output.say("recover.moved", path=config.path, endpoints=", ".join(moved.values()))
 
 

@@ -42,6 +42,7 @@ TEXTS: Final[dict[str, str]] = {
     "backup.target-noted": "Saved this target for {name} in {path}; --target is no longer needed.",
     "backup.target-stays": "Scheduled backups of {name} still go to {target}. To change that, edit `target` in {path}.",
     "backup.keep-noted": "Retention: all backups of the last day, then one per day for {daily} days and one per week for {weekly} weeks (`keep` in {path}).",
+    "backup.settings-not-saved": "Warning: the backup succeeded, but these backup settings of {name} were not saved, so later backups will not use them: {keys}. {cause}",
     "backup.check-works": "{url} can store backups: a test file was written, read and listed.",
     "backup.check-all": "It also supports deletes and conditional writes.",
     "backup.next": "Next: balsadm backup schedule --every 1h",

@@ -110,6 +110,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.system": "{path}: {reason}.",
     "problem.cluster-file": "Cannot read the cluster file {path}: {reason}. Fix it, or set BALSAD_CONFIG to another file.",
     "problem.cannot-write": "Cannot write {path}: {reason}. The file is unchanged.",
+    "problem.cluster-file-read-only": "The cluster file {path} is read-only for this user and was not changed. Make it writable (for example, with chmod u+w), or make this change yourself: {changes}",
+    "problem.cluster-file-edit": "Cannot edit the cluster file {path}: {reason}. The file is unchanged. Make this change yourself: {changes}",
     "problem.unreadable": "Cannot read {path}: {reason}.",
     "problem.unknown-cluster": "Unknown cluster `{name}`. Saved clusters: {known}. To add it: balsadm cluster add {name}",
     "problem.cluster-is-known": "The cluster {name} already exists. To change its settings, edit {path}.",

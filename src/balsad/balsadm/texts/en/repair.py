@@ -55,6 +55,7 @@ TEXTS: Final[dict[str, str]] = {
     "space.then-member": "{member} was skipped because it does not respond. Next: balsadm recover member {quoted}",
     "space.left-out": "Skipping members that do not respond: {members}. While another member is defragmented, the cluster may have no quorum and requests will wait.",
     "recover.moved": "Member addresses changed. Updated the endpoints in {path}: {endpoints}",
+    "problem.cluster-file-outdated": "The operation is complete; do not run it again. The cluster file still has old values for {name}, which you must replace: {changes}. {cause}",
     "problem.member-hidden": "{name} cannot be reached from this machine at {endpoint}: {reason}. The repair must contact every member; nothing was changed. Run it on a machine that reaches all members.",
     "problem.two-places": "The former host of {member}, {place}, has newer data ({path}) than the newest current member, {other} on {other_place} ({other_path}). Nothing was changed. Choose the source: --from {other}, or --members NAME=PEER-URL,... with the former address of {member}.",
     "problem.repair-of-earlier": "Repair {repair} was started by another release, and this release cannot resume it. Finish it with that release, or move {path} elsewhere and start again. The old data is where that repair moved it.",

@@ -42,6 +42,7 @@ TEXTS: Final[dict[str, str]] = {
     "backup.target-noted": "已将此目标保存到 {path} 中的 {name}；以后无需 --target。",
     "backup.target-stays": "{name} 的定时备份仍写入 {target}。如需更改，请修改 {path} 中的 `target`。",
     "backup.keep-noted": "保留策略：最近一天的全部备份，之后 {daily} 天内每天一个、{weekly} 周内每周一个（{path} 中的 `keep`）。",
+    "backup.settings-not-saved": "警告：备份已成功，但 {name} 的以下备份设置未能保存，以后的备份不会使用它们：{keys}。{cause}",
     "backup.check-works": "{url} 可以存放备份：测试文件已成功写入、读取和列出。",
     "backup.check-all": "该目标也支持删除和条件写入。",
     "backup.next": "下一步：balsadm backup schedule --every 1h",

@@ -110,6 +110,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.system": "{path}：{reason}。",
     "problem.cluster-file": "无法读取集群配置文件 {path}：{reason}。请修正，或用 BALSAD_CONFIG 指定其他文件。",
     "problem.cannot-write": "无法写入 {path}：{reason}。该文件未做任何更改。",
+    "problem.cluster-file-read-only": "集群文件 {path} 对当前用户是只读的，未做任何更改。请将其设为可写（例如 chmod u+w），或手动做以下更改：{changes}",
+    "problem.cluster-file-edit": "无法编辑集群文件 {path}：{reason}。该文件未做任何更改。请手动做以下更改：{changes}",
     "problem.unreadable": "无法读取 {path}：{reason}。",
     "problem.unknown-cluster": "没有集群 `{name}`；已添加的有：{known}。添加：balsadm cluster add {name}",
     "problem.cluster-is-known": "{name} 已存在。要修改，请编辑 {path}。",

@@ -55,6 +55,7 @@ TEXTS: Final[dict[str, str]] = {
     "space.then-member": "{member} 无响应，已跳过。下一步：balsadm recover member {quoted}",
     "space.left-out": "跳过无响应的成员：{members}。对其他成员做碎片整理时，集群可能没有多数派，请求会等待。",
     "recover.moved": "成员地址已变化。已更新 {path} 中的 endpoints：{endpoints}",
+    "problem.cluster-file-outdated": "操作已完成，请勿再次运行。集群文件中 {name} 仍是旧值，需要手动替换：{changes}。{cause}",
     "problem.member-hidden": "本机无法通过 {endpoint} 访问 {name}：{reason}。修复需要连接每个成员，未做任何更改。请在能访问所有成员的机器上运行。",
     "problem.two-places": "{member} 的原主机 {place} 上的数据（{path}）比现有成员中最新的 {other}（{other_place}，{other_path}）还新。未做任何更改。请选择数据源：--from {other}，或用 --members NAME=PEER-URL,... 指定 {member} 的原地址。",
     "problem.repair-of-earlier": "修复 {repair} 由其他版本发起，当前版本无法继续。请用那个版本完成，或把 {path} 移走后重新开始。旧数据仍在该修复移到的位置。",
