@@ -192,3 +192,20 @@ def test_the_operator_must_choose_among_members_with_different_keys(
         assert "the alarm is cleared" in done.out
         assert balsadm("get", "load/key").out.strip() == "honest"
         assert len(cluster.hashes()) == 1
+
+
+def test_a_read_only_cluster_file_does_not_hide_a_completed_restore(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The new cluster ID cannot be saved. Exit code 3 would say that nothing was changed."""
+    with operated(tmp_path, "balsad", monkeypatch, size=1) as cluster:
+        cluster.note_id()
+        assert balsadm("backup", "run", "--no-proof").code == 0
+        before = cluster.config.read_text()
+        cluster.config.chmod(0o444)
+
+        done = balsadm("restore", "latest", "--yes", "-w", "json")
+
+        assert (done.code, cluster.config.read_text()) == (1, before), done.out + done.error
+        assert "cluster-file-outdated" in done.out
+        assert f"-> {done.json['result']['cluster_id']}" in done.out

@@ -100,3 +100,12 @@ def test_check_reports_missing_store_capabilities(config: Path) -> None:
         assert result.code == 0
         assert result.json["result"] == {"target": url, "removes": removes, "exclusive": exclusive}
         assert len(result.json["findings"]) == (not removes) + (not exclusive)
+
+
+def test_settings_that_cannot_be_saved_are_reported(config: Path, tmp_path: Path) -> None:
+    before = config.read_text()
+    config.chmod(0o444)
+    result = balsadm("-w", "json", "backup", "run", "--no-proof", "--target", tmp_path / "one")
+
+    assert (result.code, config.read_text()) == (0, before)
+    assert f'clusters.prod.backup = {{ target = "{tmp_path}/one", keep = ' in result.error
