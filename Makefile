@@ -65,7 +65,7 @@ judges: $(VENV)/.ready
 	$(BIN)/python -m tests.judges $(ARGS)
 
 lint: $(VENV)/.ready
-	$(BIN)/ruff check src tests bench tools setup.py
+	$(BIN)/ruff check
 	$(BIN)/mypy
 	$(BIN)/lint-imports
 

@@ -13,7 +13,12 @@ from hypothesis.internal.conjecture import providers
 from tests.kit.examples import examples
 from tests.kit.processes import started
 
-pytest_plugins = ["tests.kit.plugins.leaks", "tests.kit.plugins.retry", "tests.kit.plugins.skips"]
+pytest_plugins = [
+    "tests.kit.plugins.retry",  # first: pytest must load it before the plugins that import it
+    "tests.kit.plugins.event_loops",
+    "tests.kit.plugins.leaks",
+    "tests.kit.plugins.skips",
+]
 started.record_every_popen()
 
 # Property tests try the same examples in each run; `make soak` draws new ones and prints the seed.

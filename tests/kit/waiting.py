@@ -5,6 +5,7 @@ A wait that runs out raises WaitTimeout, the only failure that is ever retried (
 
 import asyncio
 import inspect
+import sys
 import time
 
 TIMEOUT_S = 120.0
@@ -12,7 +13,14 @@ TIMEOUT_S = 120.0
 
 
 class WaitTimeout(Exception):
-    """A condition did not become true in time."""
+    """A condition did not become true in time.
+
+    `masked` is the exception that was being handled when the wait began, as in a `finally` block, or None.
+    """
+
+    def __init__(self, message, masked=None):
+        super().__init__(message)
+        self.masked = masked
 
 
 def wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_s=0.05, ignoring=(), process=None):
@@ -23,14 +31,15 @@ def wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_s=0.05, igno
     Raises WaitTimeout.
     """
     deadline = time.monotonic() + timeout_s
+    masked = sys.exception()
     while True:
         try:
             if value := condition():
                 return value
         except ignoring:
-            _check_can_wait(condition, what, process, deadline, timeout_s)
+            _check_can_wait(condition, what, process, deadline, timeout_s, masked)
         else:
-            _check_can_wait(condition, what, process, deadline, timeout_s)
+            _check_can_wait(condition, what, process, deadline, timeout_s, masked)
         time.sleep(interval_s)
 
 
@@ -38,6 +47,7 @@ async def async_wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_
     """`wait_until` for asyncio. `condition` may return an awaitable. The timeout follows the event loop's clock."""
     clock = asyncio.get_running_loop().time
     deadline = clock() + timeout_s
+    masked = sys.exception()
     while True:
         try:
             value = condition()
@@ -46,9 +56,9 @@ async def async_wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_
             if value:
                 return value
         except ignoring:
-            _check_can_wait(condition, what, process, deadline, timeout_s, clock)
+            _check_can_wait(condition, what, process, deadline, timeout_s, masked, clock)
         else:
-            _check_can_wait(condition, what, process, deadline, timeout_s, clock)
+            _check_can_wait(condition, what, process, deadline, timeout_s, masked, clock)
         await asyncio.sleep(interval_s)
 
 
@@ -65,11 +75,11 @@ def assert_eventually_equal(read, expected, **options):
         assert (actual := read()) == expected, f"{actual!r} != {expected!r}"
 
 
-def _check_can_wait(condition, what, process, deadline, timeout_s, clock=time.monotonic):
+def _check_can_wait(condition, what, process, deadline, timeout_s, masked, clock=time.monotonic):
     if process is not None and process.poll() is not None:
         raise AssertionError(f"the process exited with status {process.returncode}: {_describe(condition, what)}")
     if clock() >= deadline:
-        raise WaitTimeout(f"not true after {timeout_s:g} s: {_describe(condition, what)}")
+        raise WaitTimeout(f"not true after {timeout_s:g} s: {_describe(condition, what)}", masked)
 
 
 def _describe(condition, what):

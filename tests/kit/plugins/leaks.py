@@ -5,12 +5,15 @@ happen during some later test, so the garbage is collected at the end of each te
 second, so it runs only if the test left a new file descriptor or a child process that was not waited for. A leak in
 a shared fixture is reported for the last test that used the fixture.
 
+An object that is still referenced is not freed, and so is not reported. CONTRIBUTING.md lists the other limits.
+
 To see where a leaked object was created, run the test with PYTHONTRACEMALLOC=20. A test that abandons resources on
 purpose, for example to simulate a crash, is marked `@pytest.mark.filterwarnings("ignore::ResourceWarning")`.
 """
 
 import contextlib
 import gc
+import multiprocessing
 import os
 import sys
 import tracemalloc
@@ -18,6 +21,7 @@ import warnings
 
 import pytest
 
+from tests.kit.plugins.retry import forbid_retry
 from tests.kit.processes import started
 
 _INTERRUPTED = pytest.StashKey[bool]()
@@ -44,6 +48,7 @@ class LeakDetector:
         self._reachable = set()  # survived the last full collection
         self._permanent = set()  # also outlived the shared fixtures that have ended since
         self._shared_fixture_ended = False
+        self._reported_children = set()
 
     def pytest_collection_finish(self):
         self._reachable = self._permanent = _open_resources()
@@ -86,11 +91,22 @@ class LeakDetector:
             if was_interrupted:
                 _forget_last_exception()
             self._collect()
+            self._warn_about_running_children()
             leaks, self._leaks = self._leaks, []
+            message = "resources were not closed:\n" + "\n".join(leaks)
+            if leaks:
+                forbid_retry(item, message)
         # A test that failed or skipped did not reach its own clean-up.
         if leaks and not was_interrupted:
-            pytest.fail("resources were not closed:\n" + "\n".join(leaks), pytrace=False)
+            pytest.fail(message, pytrace=False)
         return result
+
+    def _warn_about_running_children(self):
+        """multiprocessing keeps a reference to each running process, so Python never warns about one."""
+        running = set(multiprocessing.active_children())
+        for child in running - self._reported_children:
+            warnings.warn(f"{child} is still running", ResourceWarning, stacklevel=1)
+        self._reported_children = running
 
     def _collect(self):
         gc.unfreeze()  # a member that ran in this process has frozen the heap

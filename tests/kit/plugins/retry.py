@@ -1,7 +1,9 @@
 """The suite's only retry: a test that started real processes and failed only with WaitTimeout runs once more.
 
 On an overloaded machine a process can stall for longer than any timeout. Nothing else is retried: a failed assertion
-or a checker's verdict is a bug. The summary names every retried test. With BALSAD_SOAK=1 nothing is retried.
+or a checker's verdict is a bug. A timeout is therefore not retried if it masks another exception, if the wait ignored
+a failed assertion, or if the attempt also leaked a resource or had an uncaught exception in a thread or an event loop.
+The summary names every retried test. With BALSAD_SOAK=1 nothing is retried.
 """
 
 import os
@@ -9,6 +11,7 @@ import os
 import pytest
 from _pytest.runner import runtestprotocol
 
+from tests.kit.plugins.verdicts import contains_verdict, exception_chain
 from tests.kit.processes import started
 from tests.kit.waiting import WaitTimeout
 
@@ -16,7 +19,18 @@ RETRIED = "retried after"
 """Name of the report property that holds the timeout of the first attempt."""
 
 _TIMEOUTS = pytest.StashKey[dict]()
+_FORBIDDEN = pytest.StashKey[str]()
 _fixtures_with_processes = set()
+
+
+def forbid_retry(item, reason):
+    """Make the current attempt of the test its last. `reason` is added to the report of a timeout."""
+    item.stash[_FORBIDDEN] = reason
+
+
+def _hides_another_failure(timeout):
+    masked = [error.masked for error in exception_chain(timeout) if isinstance(error, WaitTimeout)]
+    return contains_verdict(timeout) or not all(isinstance(error, WaitTimeout | None) for error in masked)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -34,6 +48,8 @@ def pytest_fixture_setup(fixturedef):
 def pytest_runtest_makereport(item, call):
     if call.excinfo is not None and call.excinfo.errisinstance(WaitTimeout):
         item.stash.setdefault(_TIMEOUTS, {})[call.when] = str(call.excinfo.value).partition("\n")[0]
+        if _hides_another_failure(call.excinfo.value):
+            forbid_retry(item, "the timeout followed a failed assertion or another exception")
     return (yield)
 
 
@@ -44,7 +60,11 @@ def pytest_runtest_protocol(item, nextitem):
     timeouts = item.stash.get(_TIMEOUTS, {})
     only_timed_out = timeouts and all(report.when in timeouts for report in reports if report.failed)
     has_processes = started.count() > before or _uses_fixture_with_processes(item)
-    if only_timed_out and has_processes and not os.environ.get("BALSAD_SOAK"):
+    if only_timed_out and _FORBIDDEN in item.stash:
+        for report in reports:
+            if report.failed:
+                report.sections.append(("not retried", item.stash[_FORBIDDEN]))
+    elif only_timed_out and has_processes and not os.environ.get("BALSAD_SOAK"):
         # Shared fixtures are set up again too: one of them may hold the stalled process, or have cached the timeout.
         teardown = pytest.CallInfo.from_call(lambda: item.session._setupstate.teardown_exact(None), "teardown")
         if teardown.excinfo is None:
