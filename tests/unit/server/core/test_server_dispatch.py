@@ -551,6 +551,40 @@ def test_the_empty_entry_of_a_new_leader_is_counted_and_advances_the_consistent_
     in_loop(scenario())
 
 
+def test_writes_that_the_backend_contains_are_skipped_undecoded_while_a_request_waits(tmp_path: Path) -> None:
+    """At startup, the member's own publish request waits while the WAL is replayed."""
+
+    async def scenario() -> None:
+        async with still(tmp_path, way="bytes") as feed:
+            applier = feed.member.applier
+            entry, _, _ = feed.entry("txn", rpc.TxnRequest(success=[put_op(b"a")]))
+            entry.data = entry.data[:1]  # Decoding this would fail.
+            applier.consistent_index = entry.index
+            waiting = {55: Pending(55, None)}
+
+            applier.apply([entry], waiting)
+
+            assert (applier.applied_index, list(waiting)) == (entry.index, [55])
+
+    in_loop(scenario())
+
+
+@pytest.mark.parametrize("way", ["decoded", "bytes"])
+def test_a_request_whose_entry_arrived_in_a_snapshot_times_out(tmp_path: Path, way: str) -> None:
+    async def scenario() -> None:
+        async with still(tmp_path, way=way) as feed:
+            entry, pending, _ = feed.entry("lease_grant", rpc.LeaseGrantRequest(ID=5, TTL=60))
+            results: list[Any] = []
+            pending.done = results.append
+            feed.member.applier.consistent_index = entry.index
+
+            feed.member.applier.apply([entry], {pending.id: pending})
+
+            assert [type(result) for result in results] == [RequestTimedOutError]
+
+    in_loop(scenario())
+
+
 def test_counts(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with still(tmp_path, way="plain") as feed:

@@ -21,6 +21,7 @@ from balsad.errors import (
     CorruptError,
     NoSpaceError,
     RequestError,
+    RequestTimedOutError,
     UnknownError,
 )
 from balsad.server.auth import ANONYMOUS, Identity
@@ -319,8 +320,8 @@ class Applier:
         if is_v2_request(data):
             self._apply_v2(data, is_new, waiting)
             return
-        if not is_new and not waiting and data[0] in _IN_THE_BACKEND:
-            return
+        if not is_new and data[0] in _IN_THE_BACKEND:
+            return  # A request that still waits for this entry times out, as in etcd.
         try:
             request = raft_internal_pb2.InternalRaftRequest.FromString(data)
         except DecodeError:
@@ -382,6 +383,9 @@ class Applier:
         if result is not None:
             succeeded = not isinstance(result, RequestError) or isinstance(result, CompactedError)
             self._report_one("v3", go_name(field), succeeded, began, self._entry, result)
+        elif not is_new:
+            # A received snapshot contained the entry's effect, but not its response.
+            result = RequestTimedOutError()
         if result is None or pending is None:
             if isinstance(result, NoSpaceError) and not self.alarms.nospace:
                 self._listener.on_no_space(_nothing)
