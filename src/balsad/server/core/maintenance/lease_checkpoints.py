@@ -11,6 +11,7 @@ Source: etcd server/lease/lessor.go (checkpointScheduledLeases, Renew), server/e
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
@@ -36,6 +37,7 @@ class LeaseCheckpoints:
         self._driver = driver
         self._lessor = lessor
         self._in_flight = 0
+        self._clearing: Counter[int] = Counter()  # by lease ID, the clears that are proposed but not yet applied
 
     def check(self, now: float) -> None:
         """Propose the records that are due by `now`."""
@@ -45,6 +47,10 @@ class LeaseCheckpoints:
             due = self._lessor.due_checkpoints(now)
             if not due:
                 return
+            # A checkpoint that follows a clear in the log would undo the renewal at the next election.
+            due = [checkpoint for checkpoint in due if checkpoint[0] not in self._clearing]
+            if not due:
+                continue
             if not self._driver.leads_surely:
                 # They are due again after the next interval, when the new leader is known.
                 log.warning("Ignore the checkpoint request because current member isn't a leader")
@@ -57,7 +63,15 @@ class LeaseCheckpoints:
 
     def clear(self, lease_id: int, done: Callable[[RequestError | None], None]) -> None:
         """Clear the record of a lease that is being renewed; calls `done(None)` when that is applied here."""
-        self._propose([(lease_id, 0)], lambda result: done(result if isinstance(result, RequestError) else None))
+
+        def on_cleared(result: Result) -> None:
+            self._clearing[lease_id] -= 1
+            if not self._clearing[lease_id]:
+                del self._clearing[lease_id]
+            done(result if isinstance(result, RequestError) else None)
+
+        self._clearing[lease_id] += 1
+        self._propose([(lease_id, 0)], on_cleared)
 
     def _propose(self, checkpoints: list[tuple[int, int]], done: Callable[[Result], None]) -> None:
         request = rpc_pb2.LeaseCheckpointRequest(

@@ -1,0 +1,40 @@
+"""The order of lease checkpoints and renewals in the log."""
+
+from __future__ import annotations
+
+import itertools
+import time
+from pathlib import Path
+
+from balsad.server.core.maintenance.lease_checkpoints import CHECKPOINT_INTERVAL_S
+from balsad.server.proto import rpc_pb2 as rpc
+from tests.kit.clusters.server_kit import in_loop, running
+
+
+def test_no_checkpoint_follows_the_clear_of_a_renewal(tmp_path: Path) -> None:
+    """The next leader would use that checkpoint, and expire the lease before its renewed TTL has passed."""
+
+    async def scenario() -> None:
+        async with running(tmp_path, enable_lease_checkpoint=True) as life:
+            member = life.member
+            checkpoints = member.service.lease_checkpoints
+            results = []
+            member.proposals.propose("lease_grant", rpc.LeaseGrantRequest(ID=5, TTL=10**9), results.append)
+            await life.until(lambda: results, "the grant")
+            lease = member.lessor.lookup(5)
+            due_times = itertools.count(time.monotonic() + CHECKPOINT_INTERVAL_S, CHECKPOINT_INTERVAL_S + 1)
+
+            def is_checkpointed() -> bool:
+                checkpoints.check(next(due_times))
+                return lease.remaining_ttl_s > 0
+
+            await life.until(is_checkpointed, "a checkpoint")
+
+            checkpoints.clear(5, results.append)
+            checkpoints.check(next(due_times))
+            await life.until(lambda: len(results) == 2 and not member.driver.waiting, "the clear")
+
+            assert (results[1], lease.remaining_ttl_s) == (None, 0)
+            await life.until(is_checkpointed, "a checkpoint after the renewal")
+
+    in_loop(scenario())
