@@ -89,6 +89,8 @@ def test_files_are_rotated_by_size_and_their_number_is_limited(tmp_path: Path) -
     line = b'{"x":"%b"}\n' % (b"y" * 990)
     for _ in range(5):
         file.write(line * 1000, 1000)
-        wait_for(lambda: path.stat().st_size > 900_000 and file.waiting == 0)
+        # The file is missing for a moment during a rotation, so its size is read only after the write.
+        wait_for(lambda: file.waiting == 0)
+        assert path.stat().st_size > 900_000
     file.close()
     wait_for(lambda: len(list(tmp_path.glob("audit-*.gz"))) == 2 and len(list(tmp_path.iterdir())) == 3)
