@@ -9,6 +9,10 @@ import contextlib
 import json
 import os
 import signal
+import socket
+import socketserver
+import struct
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -298,16 +302,41 @@ def test_v2_commands_match_3_5_1(group: str, tools: tuple[Tool, Tool], tmp_path:
 
 
 def test_v2_tls_to_a_plain_port_fails_as_with_3_5_1(tools: tuple[Tool, Tool], tmp_path: Path) -> None:
-    # Which of the two the kernel tells depends on who was quicker.
+    # The server's close arrives as an EOF or as a reset, depending on timing. etcdctl connects twice: it exits with 2
+    # if the member list request is reset, and otherwise with 4 and the error of the command's own request.
+    reset = "read tcp HOST->EP: read: connection reset by peer"
     unavailable = "Error: client: etcd cluster is unavailable or misconfigured; error #0: "
     possible = {
         Printed(status, "", f"{unavailable}{reason}\n\nerror #0: {reason}\n")
-        for status, reason in ((4, "EOF"), (2, "read tcp HOST->EP: read: connection reset by peer"))
+        for status, reason in ((4, "EOF"), (2, reset), (4, reset))
     }
     with two_members("real", tmp_path, *tools) as pair:
         for tool in pair:
             printed = tool.run("etcdctl --endpoints https://${EP#http://} get /x")
             assert printed in possible, printed
+
+
+class ResettingHandler(socketserver.BaseRequestHandler):
+    def handle(self) -> None:
+        self.request.recv(1)
+        self.request.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        self.request.close()
+
+
+@pytest.mark.parametrize("line", ["--endpoints http://{} get /x", "--no-sync --endpoints https://{} get /x"])
+def test_v2_reports_a_reset_connection_as_3_5_1_does(tools: tuple[Tool, Tool], line: str) -> None:
+    with socketserver.TCPServer(("127.0.0.1", 0), ResettingHandler) as server:
+        address = f"127.0.0.1:{server.server_address[1]}"
+        thread = threading.Thread(target=server.serve_forever, args=(0.02,))
+        thread.start()
+        try:
+            ours, theirs = (tool.run("etcdctl " + line.format(address)) for tool in tools)
+        finally:
+            server.shutdown()
+            thread.join()
+
+    assert "HOST->HOST: read: connection reset by peer" in theirs.err
+    assert ours == theirs
 
 
 @pytest.mark.parametrize("name", programs() if os.environ.get("BALSAD_SOAK") else ["balsad"])

@@ -17,6 +17,7 @@ import ssl
 import time
 from base64 import b64encode
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 from urllib.parse import quote, urlencode, urlsplit
@@ -210,6 +211,8 @@ class Endpoints:
             raise EndpointError("i/o timeout", is_connection=True) from error
         except http.client.RemoteDisconnected as error:
             raise EndpointError("EOF") from error
+        except ConnectionResetError as error:
+            raise EndpointError(f"read tcp {connection.route}: read: {reason_of(error)}", is_connection=True) from error
         except http.client.IncompleteRead as error:
             raise EndpointError("unexpected EOF") from error
         except http.client.HTTPException as error:
@@ -244,7 +247,7 @@ def _left(url: str, deadline: float | None, header_deadline: float | None, *, ov
     return min(ends) - now if ends else None
 
 
-def _open(scheme: str, host: str, tls: Callable[[], ssl.SSLContext], server_name: str) -> http.client.HTTPConnection:
+def _open(scheme: str, host: str, tls: Callable[[], ssl.SSLContext], server_name: str) -> _Connection:
     """Open a connection. Raises EndpointError for an invalid address."""
     port = host.rpartition("]")[2].partition(":")[2]
     if is_decimal(port) and int(port) > 0xFFFF:
@@ -254,7 +257,7 @@ def _open(scheme: str, host: str, tls: Callable[[], ssl.SSLContext], server_name
         if scheme == "https":
             return _TlsConnection(host, tls(), server_name)
         if scheme == "http" and host:
-            return http.client.HTTPConnection(host)
+            return _Connection(host)
     except http.client.InvalidURL as error:
         raise EndpointError(str(error)) from error
     if not host and scheme == "http":
@@ -262,7 +265,21 @@ def _open(scheme: str, host: str, tls: Callable[[], ssl.SSLContext], server_name
     raise EndpointError(f"unsupported protocol scheme {quote_go(scheme)}")
 
 
-class _TlsConnection(http.client.HTTPConnection):
+class _Connection(http.client.HTTPConnection):
+    """`route` is LOCAL->REMOTE, as in Go's errors. It is recorded early because a reset socket has no peer address."""
+
+    def __init__(self, host: str) -> None:
+        super().__init__(host)
+        self.route = host
+
+    def connect(self) -> None:
+        super().connect()
+        with suppress(OSError):  # already reset: the next call on the socket reports it
+            addresses = self.sock.getsockname(), self.sock.getpeername()
+            self.route = "->".join(f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip, port, *_ in addresses)
+
+
+class _TlsConnection(_Connection):
     default_port = http.client.HTTPS_PORT
 
     def __init__(self, host: str, context: ssl.SSLContext, server_name: str) -> None:
@@ -284,8 +301,6 @@ def _endpoint_error(error: OSError | ValueError, host: str) -> EndpointError:
         return EndpointError(dial_error(error))
     if isinstance(error, socket.gaierror):
         return EndpointError(f"dial tcp: lookup {name.rpartition(':')[0]}: no such host", is_connection=True)
-    if isinstance(error, ConnectionResetError):
-        return EndpointError("read: connection reset by peer", is_connection=True)
     if isinstance(error, BrokenPipeError):
         return EndpointError("write: broken pipe")
     if isinstance(error, OSError):
