@@ -441,6 +441,7 @@ class Driver:
     def _on_snapshot_saved(self, saved: asyncio.Future[None]) -> None:
         ready = self._saving
         if ready is None or ready.snapshot is None or self._stopped:
+            saved.exception()  # asyncio logs an unread exception.
             return
         snapshot = ready.snapshot
         try:

@@ -110,9 +110,9 @@ class Defrags:
 
     def _on_flushed(self, flushed: asyncio.Future[None]) -> None:
         self._flushed = None
+        error = flushed.exception()  # Read it in any case: asyncio logs an unread exception.
         if self._stopped:
             return
-        error = flushed.exception()
         if error is not None:
             self._end(error)
         else:

@@ -133,9 +133,9 @@ class Snapshots:
     def _saved(self, saved: asyncio.Future[None]) -> None:
         snapshot, self._saving = self._saving, None
         assert snapshot is not None
+        error = saved.exception()  # Read it in any case: asyncio logs an unread exception.
         if self._stopped:
             return
-        error = saved.exception()
         if error is not None:
             self._failed(error)
             return
