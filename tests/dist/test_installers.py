@@ -68,7 +68,7 @@ def test_all_commands_start(
         assert run(commands / name, argument)
 
 
-@pytest.mark.parametrize("order", permutations(["wheel", "client"]), ids="-".join)
+@pytest.mark.parametrize("order", list(permutations(["wheel", "client"])), ids="-".join)
 def test_either_distribution_survives_the_removal_of_the_other(
     distributions: dict[str, str], tmp_path: Path, order: tuple[str, str]
 ) -> None:

@@ -77,6 +77,8 @@ def test_requests_and_responses_are_forwarded(tmp_path: Path) -> None:
         with start(real(), tmp_path / f"{who}-data", "--enable-v2") as member:
             with start_v2_proxy(program(who), data, member, "--proxy=on", "--proxy-failure-wait=100") as proxy:
                 proxy.wait()
+                # Setting the cluster version takes an index of the v2 store.
+                wait_until(lambda: member.get("/version")["etcdcluster"] != "not_decided")
                 keys = f"{proxy.url}/v2/keys"
                 results += [
                     asked(f"{keys}/a", "PUT", b"value=1"),
