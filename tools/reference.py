@@ -8,10 +8,11 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from balsad.balsadm import config_keys, problem
 from balsad.balsadm.backup import metrics
+from balsad.balsadm.base import problem
 from balsad.balsadm.cli.help import flag_row, own_flags, path_of, usage_of
 from balsad.balsadm.cli.tree import GROUPS, common_flags, make_root
+from balsad.balsadm.config import keys as config_keys
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
 from balsad.server.config.help import FLAGS_HELP

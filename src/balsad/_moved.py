@@ -2,7 +2,7 @@
 
 An old path gives the same module object as the new one, so classes keep their identity and old pickles load. Rows of
 `MODULES` are prefixes and apply repeatedly: `balsad.ops.problem` becomes `balsad.server.offline.problem` and then
-`balsad.balsadm.problem`. To move a module, add one row from its current path to its new one.
+`balsad.balsadm.base.problem`. To move a module, add one row from its current path to its new one.
 
 Code in this project never imports an old path.
 """
@@ -78,20 +78,57 @@ MODULES: dict[str, str] = {
     **_moved_into("balsad.server.offline", "balsad.balsadm", "state_dir times sizes"),
     "balsad.ctl.balsadm": "balsad.balsadm.cli",
     "balsad.balsadm.cli.texts": "balsad.balsadm.texts",
-    "balsad.balsadm.cli.cluster_file": "balsad.balsadm.config",
-    "balsad.balsadm.cli.columns": "balsad.balsadm.columns",
-    "balsad.balsadm.cli.connection": "balsad.balsadm.connection",
-    "balsad.balsadm.cli.frame": "balsad.balsadm.context",
-    "balsad.balsadm.changes.proof": "balsad.balsadm.changes.verification",
+    "balsad.balsadm.cli.cluster_file": "balsad.balsadm.config.cluster_file",
+    "balsad.balsadm.cli.columns": "balsad.balsadm.output.columns",
+    "balsad.balsadm.cli.connection": "balsad.balsadm.cluster.connection",
+    "balsad.balsadm.cli.frame": "balsad.balsadm.invocation.context",
+    "balsad.balsadm.backup.changes.proof": "balsad.balsadm.backup.changes.verification",
     "balsad.balsadm.doctor.pages": "balsad.balsadm.doctor.http_probes",
+    **_moved_into(
+        "balsad.balsadm",
+        "balsad.balsadm.base",
+        "problem finding plain files disk_space sizes state_dir times shell redaction",
+    ),
+    **_moved_into("balsad.balsadm", "balsad.balsadm.output", "columns progress terminal"),
+    **_moved_into("balsad.balsadm", "balsad.balsadm.config", "toml_edit"),
+    **_moved_into(
+        "balsad.balsadm", "balsad.balsadm.cluster", "call_problem connection members paging probing session verdict"
+    ),
+    **_moved_into("balsad.balsadm", "balsad.balsadm.invocation", "context subcommand"),
+    **_moved_into("balsad.balsadm", "balsad.balsadm.cli", "suggestions"),
+    **_moved_into("balsad.balsadm", "balsad.balsadm.history", "usage"),
+    **_moved_into("balsad.balsadm", "balsad.balsadm.backup", "changes timelines schedule"),
+    **_moved_into("balsad.balsadm", "balsad.balsadm.operations", "certs membership upgrade"),
+    **_moved_into(
+        "balsad.balsadm.operations.recover",
+        "balsad.balsadm.operations.engine",
+        "runner journal steps host_lock cluster_client same_keys leftovers",
+    ),
+    **_moved_into("balsad.balsadm.operations.recover", "balsad.balsadm.history", "salvage log_entries contents"),
+    **_moved_into(
+        "balsad.balsadm.operations.restart", "balsad.balsadm.hosts", "files installers release service settings unit"
+    ),
+    **_moved_into("balsad.balsadm.hosts", "balsad.balsadm.cluster", "zombies"),
+    **_moved_into("balsad.balsadm.operations.recover", "balsad.balsadm.hosts", "host_script"),
+    **_moved_into("balsad.balsadm.operations.restart", "balsad.balsadm.operations.engine", "installed_program"),
+    **_moved_into("balsad.balsadm.doctor", "balsad.balsadm.cluster", "raft_traffic metrics"),
+    "balsad.balsadm.config_keys": "balsad.balsadm.config.keys",
+    "balsad.balsadm.inventory": "balsad.balsadm.hosts",
+    "balsad.balsadm.repair": "balsad.balsadm.operations.recover",
+    "balsad.balsadm.rolling": "balsad.balsadm.operations.restart",
+    "balsad.balsadm.hosts.members": "balsad.balsadm.cluster.member_records",
+    "balsad.balsadm.hosts.hosts": "balsad.balsadm.hosts.host",
+    "balsad.balsadm.operations.recover.hosts": "balsad.balsadm.hosts.data_transfer",
+    "balsad.balsadm.operations.restart.engine": "balsad.balsadm.operations.engine.rolling",
+    "balsad.balsadm.operations.restart.members": "balsad.balsadm.operations.engine.member_hosts",
     # balsadm: backup
     "balsad.balsadm.backup.targets.folder": "balsad.balsadm.backup.targets.directory",
     "balsad.balsadm.cli.backup_settings": "balsad.balsadm.backup.settings",
     # balsadm: changes
-    "balsad.balsadm.changes.follower": "balsad.balsadm.changes.archiver",
-    "balsad.balsadm.changes.keeper": "balsad.balsadm.changes.scheduler",
-    "balsad.balsadm.changes.moments": "balsad.balsadm.timelines.resolver",
-    "balsad.balsadm.changes.turns": "balsad.balsadm.changes.leadership",
+    "balsad.balsadm.backup.changes.follower": "balsad.balsadm.backup.changes.archiver",
+    "balsad.balsadm.backup.changes.keeper": "balsad.balsadm.backup.changes.scheduler",
+    "balsad.balsadm.backup.changes.moments": "balsad.balsadm.backup.timelines.resolver",
+    "balsad.balsadm.backup.changes.turns": "balsad.balsadm.backup.changes.leadership",
     # balsadm: history
     "balsad.states": "balsad.balsadm.history",
     "balsad.balsadm.cli.past": "balsad.balsadm.cli.history",
@@ -99,9 +136,9 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.cli.past_when": "balsad.balsadm.history.points",
     "balsad.balsadm.cli.stored": "balsad.balsadm.history.sources",
     # balsadm: repair
-    "balsad.balsadm.cli.repairs": "balsad.balsadm.repair.runner",
-    "balsad.balsadm.cli.recover_cluster": "balsad.balsadm.repair.rebuild",
-    "balsad.balsadm.repair.living": "balsad.balsadm.repair.cluster_client",
+    "balsad.balsadm.cli.repairs": "balsad.balsadm.operations.engine.runner",
+    "balsad.balsadm.cli.recover_cluster": "balsad.balsadm.operations.recover.rebuild",
+    "balsad.balsadm.operations.recover.living": "balsad.balsadm.operations.engine.cluster_client",
     # balsadm: doctor
     "balsad.balsadm.cli.health": "balsad.balsadm.doctor.health",
     # balsadm: guard
@@ -114,8 +151,8 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.guard.notices": "balsad.balsadm.guard.alerts",
     "balsad.balsadm.guard.sending": "balsad.balsadm.guard.channels",
     # balsadm: schedule
-    "balsad.balsadm.cli.cron_job": "balsad.balsadm.schedule.kubernetes",
-    "balsad.balsadm.cli.schedule_needs": "balsad.balsadm.schedule.requirements",
+    "balsad.balsadm.cli.cron_job": "balsad.balsadm.backup.schedule.kubernetes",
+    "balsad.balsadm.cli.schedule_needs": "balsad.balsadm.backup.schedule.requirements",
     # balsadm: ui
     "balsad.balsadm.cli.ui_desk": "balsad.balsadm.ui.data_source",
 }
@@ -133,29 +170,29 @@ NAMES: dict[str, str] = {
     "balsad.server.transport.tls.peer:alternative_names": "balsad.base.tls.names:alternative_names",
     "balsad.server.transport.tls.peer:is_for_host": "balsad.base.tls.names:is_for_host",
     # balsadm
-    "balsad.balsadm.context:Run": "Context",
-    "balsad.balsadm.context:Aside": "SilentContext",
-    "balsad.balsadm.members:Seen": "MemberStatus",
-    "balsad.balsadm.members:Standing": "ClusterStatus",
-    "balsad.balsadm.members:look": "probe_cluster",
-    "balsad.balsadm.members:standing": "cluster_status",
-    "balsad.balsadm.members:without_strangers": "without_foreign_endpoints",
-    "balsad.balsadm.members:of_another": "foreign_member_error",
-    "balsad.balsadm.members:alone": "single_endpoint",
-    "balsad.balsadm.members:ask": "call_endpoint",
-    "balsad.balsadm.members:at_once": "run_concurrently",
-    "balsad.balsadm.times:seconds_of": "parse_duration",
-    "balsad.balsadm.times:time_of": "parse_past_time",
-    "balsad.balsadm.times:time_words": "format_local_time",
+    "balsad.balsadm.invocation.context:Run": "Context",
+    "balsad.balsadm.invocation.context:Aside": "SilentContext",
+    "balsad.balsadm.cluster.members:Seen": "MemberStatus",
+    "balsad.balsadm.cluster.members:Standing": "ClusterStatus",
+    "balsad.balsadm.cluster.members:look": "probe_cluster",
+    "balsad.balsadm.cluster.members:standing": "cluster_status",
+    "balsad.balsadm.cluster.members:without_strangers": "without_foreign_endpoints",
+    "balsad.balsadm.cluster.members:of_another": "foreign_member_error",
+    "balsad.balsadm.cluster.members:alone": "single_endpoint",
+    "balsad.balsadm.cluster.members:ask": "call_endpoint",
+    "balsad.balsadm.cluster.members:at_once": "run_concurrently",
+    "balsad.balsadm.base.times:seconds_of": "parse_duration",
+    "balsad.balsadm.base.times:time_of": "parse_past_time",
+    "balsad.balsadm.base.times:time_words": "format_local_time",
     # balsadm: backup
     # balsadm: changes
-    "balsad.balsadm.changes.archiver:Follower": "Archiver",
-    "balsad.balsadm.changes.archiver:Standing": "ArchiverStatus",
-    "balsad.balsadm.changes.archiver:runner_of": "load_runner",
-    "balsad.balsadm.changes.scheduler:Keeper": "Scheduler",
+    "balsad.balsadm.backup.changes.archiver:Follower": "Archiver",
+    "balsad.balsadm.backup.changes.archiver:Standing": "ArchiverStatus",
+    "balsad.balsadm.backup.changes.archiver:runner_of": "load_runner",
+    "balsad.balsadm.backup.changes.scheduler:Keeper": "Scheduler",
     # balsadm: history
     # balsadm: repair
-    "balsad.balsadm.repair.cluster_client:Living": "ClusterClient",
+    "balsad.balsadm.operations.engine.cluster_client:Living": "ClusterClient",
     # balsadm: doctor
     "balsad.balsadm.doctor.health:look": "probe_facts",
     "balsad.balsadm.doctor.health:noted_members": "recorded_members",

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.changes import events
 from balsad.client import put_request, sync
 from tests.judges import judge
 from tests.kit.balsadm.balsadm_kit import balsadm

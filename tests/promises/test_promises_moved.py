@@ -1,4 +1,4 @@
-"""Import paths of earlier releases keep working. `modules.txt` lists every module of ce9d24df."""
+"""Import paths of earlier releases keep working. `modules.txt` lists the modules of ce9d24df and 98a4ed6d."""
 
 import importlib
 import pickle
@@ -35,7 +35,7 @@ def test_every_old_name_is_defined_after_an_import_of_its_old_module():
 
 
 def test_a_pickle_of_an_old_class_path_loads():
-    from balsad.balsadm.problem import Problem
+    from balsad.balsadm.base.problem import Problem
 
     assert pickle.loads(b"cbalsad.ops.problem\nProblem\n.") is Problem
 

@@ -3,7 +3,7 @@
 import re
 from datetime import UTC, datetime
 
-from balsad.balsadm.times import parse_past_time
+from balsad.balsadm.base.times import parse_past_time
 from tools import reference
 
 

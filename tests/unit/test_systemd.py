@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.config import KnownCluster
-from balsad.balsadm.schedule.job import Job, JobKind
-from balsad.balsadm.schedule.systemd import backup_units
+from balsad.balsadm.backup.schedule.job import Job, JobKind
+from balsad.balsadm.backup.schedule.systemd import backup_units
+from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.server.config import load
 
 FOLDER = Path(__file__).resolve().parents[2] / "packaging" / "systemd"

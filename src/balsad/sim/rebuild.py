@@ -10,7 +10,7 @@ import random
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from balsad.balsadm.repair.survivors import choose, commit_whole_log, read_survivor
+from balsad.balsadm.operations.recover.survivors import choose, commit_whole_log, read_survivor
 from balsad.server.storage import DataDir
 from balsad.sim.disk import SimDisk
 from balsad.sim.loop import Process

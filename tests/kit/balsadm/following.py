@@ -13,20 +13,20 @@ from pathlib import Path
 from typing import Any
 
 from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.changes.archiver import Archiver
+from balsad.balsadm.backup.changes.events import Event
+from balsad.balsadm.backup.changes.options import Options, Timings
+from balsad.balsadm.backup.changes.restore import build
+from balsad.balsadm.backup.changes.scheduler import BackupActions
+from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.packing import make_packer
 from balsad.balsadm.backup.run import Outcome
 from balsad.balsadm.backup.targets import Target
-from balsad.balsadm.changes.archiver import Archiver
-from balsad.balsadm.changes.events import Event
-from balsad.balsadm.changes.options import Options, Timings
-from balsad.balsadm.changes.restore import build
-from balsad.balsadm.changes.scheduler import BackupActions
-from balsad.balsadm.changes.store import ChangeStore
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.timelines.catalog import ClusterHistory
-from balsad.balsadm.timelines.resolver import Request, RestorePoint, resolve
-from balsad.balsadm.timelines.store import load_catalog
-from balsad.balsadm.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.timelines.catalog import ClusterHistory
+from balsad.balsadm.backup.timelines.resolver import Request, RestorePoint, resolve
+from balsad.balsadm.backup.timelines.store import load_catalog
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.base.problem import Problem
 from balsad.client import Client
 from balsad.client.codec import decode
 from balsad.client.loops import SmallLoop

@@ -6,8 +6,8 @@ import sys
 from contextlib import contextmanager
 
 from balsad.balsadm.cli.tree import make_root
-from balsad.balsadm.context import Context
 from balsad.balsadm.guard import state
+from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.texts import Texts
 from balsad.ctl.console import Console
 from tests.kit.waiting import wait_until

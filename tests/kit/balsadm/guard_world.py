@@ -12,11 +12,11 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass, field, replace
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard.action_log import ActionLog
 from balsad.balsadm.guard.history import Facts, History, Member, Timings, observe
 from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Journal, Result
 from balsad.balsadm.guard.rules import ACTIONS, MEMBER, Decision, Policy, decide, parse_hours
-from balsad.balsadm.problem import Problem
 from tests.kit.fakes.shared_target import SharedTarget
 
 STEP_S = 60.0

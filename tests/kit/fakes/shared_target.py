@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsad.balsadm.backup.targets import Item
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
 
 
 class SharedTarget:

@@ -12,8 +12,8 @@ from dataclasses import replace
 from typing import Any
 
 from balsad.balsadm.cli import main
-from balsad.balsadm.repair import steps
-from balsad.balsadm.repair.journal import Journal
+from balsad.balsadm.operations.engine import steps
+from balsad.balsadm.operations.engine.journal import Journal
 
 MOMENTS = ("before", "during", "after", "noted")
 DURING_S = 0.1

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 
 from balsad.balsadm.cli.tree import make_root
-from balsad.balsadm.context import Context
 from balsad.balsadm.guard.daemon import serve
 from balsad.balsadm.guard.history import Timings
+from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.texts import Texts
 from balsad.ctl.console import Console
 

@@ -15,8 +15,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from balsad.balsadm import config, toml_edit
-from balsad.balsadm.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.config import cluster_file as config
+from balsad.balsadm.config import toml_edit
 
 PLAIN = '[clusters.a]\nendpoints = ["a:1"]\n'
 ACL = "system.posix_acl_access"

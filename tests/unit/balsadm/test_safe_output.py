@@ -9,13 +9,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsad.balsadm.files import create_private, replace_file
-from balsad.balsadm.output import Output
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.progress import ProgressMeter
-from balsad.balsadm.redaction import origin, redact
-from balsad.balsadm.shell import command_line
-from balsad.balsadm.terminal import Color, Colored
+from balsad.balsadm.base.files import create_private, replace_file
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.redaction import origin, redact
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.progress import ProgressMeter
+from balsad.balsadm.output.terminal import Color, Colored
 from balsad.balsadm.texts import Texts
 from balsad.ctl.console import Console
 

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 
 import pytest
 
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.times import format_local_time, parse_duration, parse_past_time
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.times import format_local_time, parse_duration, parse_past_time
 
 NOW = datetime(2026, 12, 18, 16, 0, tzinfo=UTC)
 

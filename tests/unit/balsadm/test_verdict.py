@@ -7,8 +7,8 @@ from dataclasses import replace
 
 import pytest
 
+from balsad.balsadm.cluster.verdict import ClusterState, Contact, Health, Probe, Progress, Read, classify
 from balsad.balsadm.texts import LANGUAGES, Texts
-from balsad.balsadm.verdict import ClusterState, Contact, Health, Probe, Progress, Read, classify
 
 CURRENT = Progress(leader_id=1, committed=90_000, applied=90_000)
 LEADERLESS = replace(CURRENT, leader_id=0)

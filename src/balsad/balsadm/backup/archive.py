@@ -18,7 +18,7 @@ from balsad.balsadm.backup.ahead import in_order
 from balsad.balsadm.backup.manifest import AlteredManifestError, ForeignManifestError, Manifest, part_name
 from balsad.balsadm.backup.packing import AGE, UnreadableError, unpack
 from balsad.balsadm.backup.targets import Item, Target
-from balsad.balsadm.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Problem
 
 VERIFIED_PREFIX: Final = "proof-"
 FAILURE: Final = "failure-"

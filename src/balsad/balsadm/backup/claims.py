@@ -25,8 +25,8 @@ from typing import Final
 from balsad.balsadm.backup import manifest as manifests
 from balsad.balsadm.backup.archive import CLAIMS
 from balsad.balsadm.backup.targets import Target
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.timelines.timeline import ClusterIdentity
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
+from balsad.balsadm.base.problem import Problem
 
 TAKE_OVER_S: Final = 600
 HOUR_S: Final = 3600

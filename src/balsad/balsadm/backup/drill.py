@@ -24,7 +24,7 @@ from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.spool import DRILL
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.source import LiveHash
@@ -190,7 +190,7 @@ def restore(path: str, data_dir: str, *, pages: bool) -> str:
 
 
 async def _read_all(client: Client, count: int) -> None:
-    from balsad.balsadm.paging import get_page
+    from balsad.balsadm.cluster.paging import get_page
 
     key, seen = _EVERYTHING, 0
     while True:

@@ -18,9 +18,9 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from balsad.balsadm.backup.checksummed import checksum_of
-from balsad.balsadm.plain import of_plain
-from balsad.balsadm.timelines.anchor import Anchor
-from balsad.balsadm.timelines.timeline import Timeline
+from balsad.balsadm.backup.timelines.anchor import Anchor
+from balsad.balsadm.backup.timelines.timeline import Timeline
+from balsad.balsadm.base.plain import of_plain
 
 FORMAT: Final = 1
 FILE_NAME: Final = "manifest.json"

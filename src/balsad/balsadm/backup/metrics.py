@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Final
 
-from balsad.balsadm.problem import os_errors_as
+from balsad.balsadm.base.problem import os_errors_as
 
 HELP: Final = {
     "last_run_timestamp_seconds": "When the last backup run ended.",

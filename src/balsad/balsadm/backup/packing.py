@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from balsad.balsadm.problem import USAGE, Problem, extra_package, os_errors_as
+from balsad.balsadm.base.problem import USAGE, Problem, extra_package, os_errors_as
 
 ZSTD: Final = "zstd"
 GZIP: Final = "gzip"

@@ -18,12 +18,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from balsad.balsadm.backup.archive import Backup
+from balsad.balsadm.backup.changes.chain import expired
+from balsad.balsadm.backup.changes.segment import Segment
+from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.targets import Target
-from balsad.balsadm.changes.chain import expired
-from balsad.balsadm.changes.segment import Segment
-from balsad.balsadm.changes.store import ChangeStore
-from balsad.balsadm.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.timelines.resolver import furthest
+from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.resolver import furthest
 
 _PERIOD_FORMATS: Final = {"hourly": "%Y%m%d%H", "daily": "%Y%m%d", "weekly": "%G%V", "monthly": "%Y%m"}
 

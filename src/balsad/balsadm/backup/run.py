@@ -32,12 +32,12 @@ from balsad.balsadm.backup.packing import AGE, Packer
 from balsad.balsadm.backup.retention import Keep, expired_backups
 from balsad.balsadm.backup.source import LiveHash, Source
 from balsad.balsadm.backup.spool import Spool
+from balsad.balsadm.backup.timelines.placement import Placement
+from balsad.balsadm.backup.timelines.store import load_catalog, record_backup, remove_backups
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.backup.verify import SOURCE_FAULTS, record_verdict
-from balsad.balsadm.disk_space import require_space
-from balsad.balsadm.problem import Problem, reason
-from balsad.balsadm.timelines.placement import Placement
-from balsad.balsadm.timelines.store import load_catalog, record_backup, remove_backups
-from balsad.balsadm.timelines.timeline import ClusterIdentity
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import Problem, reason
 
 _MIB: Final = 1 << 20
 PARTS_WANTED: Final = 64

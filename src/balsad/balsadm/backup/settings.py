@@ -11,10 +11,10 @@ from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.packing import read_identity
 from balsad.balsadm.backup.retention import Keep
 from balsad.balsadm.backup.targets import Target, open_target
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.state_dir import state_dir
-from balsad.balsadm.times import parse_duration
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.invocation.context import Context
 
 _PERIODS = ("hourly", "daily", "weekly", "monthly")
 _KEEP_CHANGES = "7d"

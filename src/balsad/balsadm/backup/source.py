@@ -8,11 +8,13 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad.balsadm.backup.changes.continuity import has_diverged
+from balsad.balsadm.backup.changes.member import read_position
 from balsad.balsadm.backup.manifest import SavedMember
 from balsad.balsadm.backup.member_http import MemberHttp
-from balsad.balsadm.changes.continuity import has_diverged
-from balsad.balsadm.changes.member import read_position
-from balsad.balsadm.members import (
+from balsad.balsadm.backup.timelines.anchor import Anchor
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.cluster.members import (
     MemberStatus,
     alarms,
     call_endpoint,
@@ -20,8 +22,6 @@ from balsad.balsadm.members import (
     probe_cluster,
     single_endpoint,
 )
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.timelines.anchor import Anchor
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop, sleep
 from balsad.client.messages import ResponseHeader

@@ -20,8 +20,8 @@ from dataclasses import asdict
 from typing import Any, Final, Self
 
 from balsad.balsadm.backup.manifest import FileFacts
-from balsad.balsadm.problem import Problem, os_errors_as, reason
-from balsad.balsadm.state_dir import STALE_S
+from balsad.balsadm.base.problem import Problem, os_errors_as, reason
+from balsad.balsadm.base.state_dir import STALE_S
 
 _FILES: Final = ("run.json", "parts.jsonl", "snapshot.db")
 DRILL: Final = "drill-"

@@ -13,9 +13,9 @@ from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.claims import Capabilities, probe_target
 from balsad.balsadm.backup.spool import Spool
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.state_dir import state_dir
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.invocation.context import Context
 
 _FREE_BYTES_MIN: Final = 64 << 10
 

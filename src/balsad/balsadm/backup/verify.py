@@ -13,8 +13,8 @@ from typing import Any, Final
 from balsad.balsadm.backup.archive import FAILURE, VERIFIED_PREFIX, Archive, Backup, Failures
 from balsad.balsadm.backup.drill import Drill, Verdict
 from balsad.balsadm.backup.source import LiveHash
-from balsad.balsadm.disk_space import require_space
-from balsad.balsadm.problem import os_errors_as
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import os_errors_as
 
 SOURCE_FAULTS: Final = ("hash-differs", "member-behind")
 """Findings about the member that supplied a snapshot."""

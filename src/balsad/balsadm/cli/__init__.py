@@ -24,7 +24,7 @@ A command reaches the cluster through `context.session` and reports through `con
     raise Problem("no-target", code=USAGE, ...)       ends the command with the text `problem.no-target`
     context.confirm(steps)                            before a change: shows the plan, handles --dry-run and --yes
 
-Exit codes are in `balsad.balsadm.problem`. The packages below raise `Problem` with an ID and fields, never with text.
+Exit codes are in `base/problem.py`. The packages below raise `Problem` with an ID and fields, never with text.
 """
 
 from __future__ import annotations

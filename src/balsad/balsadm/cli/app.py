@@ -8,12 +8,12 @@ from contextlib import suppress
 from importlib import import_module
 from typing import Final
 
+from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
+from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cli.help import print_help
 from balsad.balsadm.cli.tree import make_root
-from balsad.balsadm.context import Context, Done
-from balsad.balsadm.problem import PARTLY, USAGE, Problem
-from balsad.balsadm.redaction import redact
-from balsad.balsadm.terminal import printable
+from balsad.balsadm.invocation.context import Context, Done
+from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.texts import Texts, language_of
 from balsad.ctl.command import Command, UnknownCommandError
 from balsad.ctl.console import EXIT_OK, Console, Exit

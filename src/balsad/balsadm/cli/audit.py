@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
 from balsad.balsadm.cli.names import limit_of, shown
-from balsad.balsadm.context import Context
 from balsad.balsadm.history import audit
 from balsad.balsadm.history.audit_rows import Keys, row_of
-from balsad.balsadm.inventory.servers import find_all
-from balsad.balsadm.problem import FAILED, USAGE, Problem, reason
+from balsad.balsadm.hosts.servers import find_all
+from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
 
 _GUARD_ENTRIES_MAX: Final = 200

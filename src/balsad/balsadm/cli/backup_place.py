@@ -6,14 +6,14 @@ import os
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from balsad.balsadm import config as cluster_file
 from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.claims import probe_target
 from balsad.balsadm.backup.run import Outcome
 from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.config import cluster_file
+from balsad.balsadm.invocation.context import Context
 
 KEEP: Final = {"within": "1d", "daily": 14, "weekly": 8}
 """The retention of a new target. A manual backup before a change is kept for at least a day."""

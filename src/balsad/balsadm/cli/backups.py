@@ -13,6 +13,7 @@ from datetime import UTC, datetime, timedelta
 
 from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import Archive, Backup
+from balsad.balsadm.backup.changes.service import describe_reason
 from balsad.balsadm.backup.manifest import Manifest, format_time
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
@@ -21,22 +22,21 @@ from balsad.balsadm.backup.retention import expired_backups, remove_expired_segm
 from balsad.balsadm.backup.run import BackupRun, Options, Outcome, Progress
 from balsad.balsadm.backup.source import Source
 from balsad.balsadm.backup.target_setup import check_new_target, is_target_full, spool_of
+from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
+from balsad.balsadm.backup.timelines.health import assess, cluster_revision
+from balsad.balsadm.backup.timelines.selection import find_backup, select_history
+from balsad.balsadm.backup.timelines.store import load_catalog, remove_backups
+from balsad.balsadm.backup.timelines.timeline import Reason, addresses_of
 from balsad.balsadm.backup.verify import drill_backup
-from balsad.balsadm.changes.service import describe_reason
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.base.times import format_local_time, parse_duration
 from balsad.balsadm.cli import backup_place
 from balsad.balsadm.cli.changes import print_timelines, verify_changes, verify_latest, verify_segments
-from balsad.balsadm.connection import page_tls
-from balsad.balsadm.context import Context
-from balsad.balsadm.finding import Finding
-from balsad.balsadm.problem import Problem, ignored
-from balsad.balsadm.session import FAILURES
-from balsad.balsadm.state_dir import scratch_dir
-from balsad.balsadm.timelines.catalog import Catalog, ClusterHistory
-from balsad.balsadm.timelines.health import assess, cluster_revision
-from balsad.balsadm.timelines.selection import find_backup, select_history
-from balsad.balsadm.timelines.store import load_catalog, remove_backups
-from balsad.balsadm.timelines.timeline import Reason, addresses_of
-from balsad.balsadm.times import format_local_time, parse_duration
+from balsad.balsadm.cluster.connection import page_tls
+from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.invocation.context import Context
 from balsad.ctl.console import Exit
 from balsad.ctl.go_text import humanize_bytes
 

@@ -9,20 +9,20 @@ from typing import Any
 
 from cryptography import x509
 
-from balsad.balsadm.certs import pem, planning
-from balsad.balsadm.certs.defects import file_defects
-from balsad.balsadm.certs.inventory import CertificateFile, Inventory, take_inventory
-from balsad.balsadm.certs.keys import parse_key_file
-from balsad.balsadm.certs.renewal import Renewal, Replacement
-from balsad.balsadm.context import Context
-from balsad.balsadm.finding import Finding
-from balsad.balsadm.inventory.machine import on_all
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.repair import runner
-from balsad.balsadm.repair.cluster_client import ClusterClient
-from balsad.balsadm.rolling.installers import Task
-from balsad.balsadm.rolling.members import inspect_members
-from balsad.balsadm.times import parse_duration
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.certs import pem, planning
+from balsad.balsadm.operations.certs.defects import file_defects
+from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, take_inventory
+from balsad.balsadm.operations.certs.keys import parse_key_file
+from balsad.balsadm.operations.certs.renewal import Renewal, Replacement
+from balsad.balsadm.operations.engine import runner
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.member_hosts import inspect_members
 
 
 def list_all(context: Context) -> None:

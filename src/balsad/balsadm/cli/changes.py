@@ -8,15 +8,15 @@ from datetime import UTC, datetime
 
 from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import Archive, Backup
-from balsad.balsadm.changes.service import describe_reason
-from balsad.balsadm.changes.store import ChangeStore
-from balsad.balsadm.context import Context
+from balsad.balsadm.backup.changes.service import describe_reason
+from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.health import BackupHealth, TimelineSummary, range_fields, range_note
+from balsad.balsadm.backup.timelines.resolver import Refusal, Request, resolve
+from balsad.balsadm.base.problem import ignored
+from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.sources import BackupSource, advising, time_text
-from balsad.balsadm.problem import ignored
-from balsad.balsadm.state_dir import scratch_dir
-from balsad.balsadm.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.timelines.health import BackupHealth, TimelineSummary, range_fields, range_note
-from balsad.balsadm.timelines.resolver import Refusal, Request, resolve
+from balsad.balsadm.invocation.context import Context
 
 
 def print_timelines(context: Context, clusters: Sequence[BackupHealth]) -> None:
@@ -114,7 +114,7 @@ def verify_latest(context: Context, archive: Archive, history: ClusterHistory, v
 
 def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) -> None:
     """Read all segments of a timeline. Raises Problem."""
-    from balsad.balsadm.changes.verification import damaged_segments, missing_segments
+    from balsad.balsadm.backup.changes.verification import damaged_segments, missing_segments
 
     if not stored.segments:
         return
@@ -129,7 +129,7 @@ def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) 
 
 def verify_changes(context: Context, archive: Archive, stored: StoredTimeline, backup: Backup) -> None:
     """Compare a full backup with the previous one and the segments between them. Raises Problem."""
-    from balsad.balsadm.changes.verification import base_before, verify_chain
+    from balsad.balsadm.backup.changes.verification import base_before, verify_chain
 
     before = base_before(stored, backup)
     if before is None:

@@ -8,13 +8,13 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from balsad.balsadm import config as cluster_file
-from balsad.balsadm.config import KnownCluster
-from balsad.balsadm.connection import Connection, make_client
-from balsad.balsadm.context import Context
-from balsad.balsadm.inventory.servers import find_local
-from balsad.balsadm.members import reach
-from balsad.balsadm.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.connection import Connection, make_client
+from balsad.balsadm.cluster.members import reach
+from balsad.balsadm.config import cluster_file
+from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.hosts.servers import find_local
+from balsad.balsadm.invocation.context import Context
 from balsad.client.client import Client
 from balsad.client.messages import MemberListResponse
 from balsad.errors import RequestError

@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
-from balsad.balsadm import suggestions
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.cli import suggestions
 from balsad.balsadm.cli.help import path_of, value_name
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.session import FAILURES
+from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
 from balsad.ctl.completion import ASK, SHELLS, print_completions

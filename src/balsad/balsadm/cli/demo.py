@@ -6,11 +6,11 @@ import os
 import shutil
 from collections.abc import Sequence
 
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.demo.cluster import BALSAD, demo_cluster, write_forever
 from balsad.balsadm.demo.scenarios import cause
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.shell import quote
+from balsad.balsadm.invocation.context import Context
 
 
 def run(context: Context) -> None:

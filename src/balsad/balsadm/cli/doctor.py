@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import FAILED, Problem, unknown
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.health import examine
-from balsad.balsadm.finding import Finding
-from balsad.balsadm.output import Output
-from balsad.balsadm.problem import FAILED, Problem, unknown
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.output.printer import Output
 
 
 def run(context: Context) -> None:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.sizes import humanize_bytes
-from balsad.balsadm.usage import Usage, describe_growth, label, measure_cluster, measure_file
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.history.usage import Usage, describe_growth, label, measure_cluster, measure_file
+from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
 
 

@@ -6,9 +6,9 @@ import os
 import sys
 from typing import IO, Final
 
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
 from balsad.balsadm.doctor import messages
-from balsad.balsadm.problem import FAILED, USAGE, Problem, reason
+from balsad.balsadm.invocation.context import Context
 
 _LOG_BYTES_MAX: Final = 1 << 20
 """Only this much of the end of a log is searched."""

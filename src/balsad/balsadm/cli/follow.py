@@ -7,12 +7,12 @@ import time
 from functools import partial
 from typing import Final
 
-from balsad.balsadm.changes import events
-from balsad.balsadm.changes.archiver import Archiver
-from balsad.balsadm.changes.service import export_metrics, log_event, make_archiver
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import FAILED
-from balsad.balsadm.session import FAILURES
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.archiver import Archiver
+from balsad.balsadm.backup.changes.service import export_metrics, log_event, make_archiver
+from balsad.balsadm.base.problem import FAILED
+from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.invocation.context import Context
 
 _RETRY_S: Final = 2.0
 

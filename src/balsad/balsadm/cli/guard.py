@@ -7,16 +7,16 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem
+from balsad.balsadm.base.times import format_local_time, parse_duration
+from balsad.balsadm.cluster.session import of_cluster
 from balsad.balsadm.guard import channels, maintenance, messages, state
 from balsad.balsadm.guard.action_log import open_action_log, recent_entries
 from balsad.balsadm.guard.alerts import Alert, Notification
 from balsad.balsadm.guard.rules import Decision
 from balsad.balsadm.guard.settings import GuardSettings, load_settings
 from balsad.balsadm.guard.state import ActionState, AlertState, QueueState
-from balsad.balsadm.problem import FAILED, USAGE, Problem
-from balsad.balsadm.session import of_cluster
-from balsad.balsadm.times import format_local_time, parse_duration
+from balsad.balsadm.invocation.context import Context
 
 _ENTRIES_SHOWN: Final = 20
 
@@ -104,8 +104,8 @@ def test(context: Context) -> None:
 
 
 def install(context: Context) -> None:
+    from balsad.balsadm.backup.schedule.job import Job, JobKind
     from balsad.balsadm.cli.schedule import named_cluster, set_up
-    from balsad.balsadm.schedule.job import Job, JobKind
 
     cluster = named_cluster(context)
     if not context.flags.on("remove"):

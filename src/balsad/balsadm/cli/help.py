@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from balsad.balsadm.cli.tree import GROUPS, common_flags
-from balsad.balsadm.columns import terminal_width, width, wrap
+from balsad.balsadm.output.columns import terminal_width, width, wrap
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
 from balsad.ctl.console import Console

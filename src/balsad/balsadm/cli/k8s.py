@@ -7,16 +7,16 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem, ignored
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.context import Context
 from balsad.balsadm.history import State
 from balsad.balsadm.history.kinds import DEFINITIONS, custom_kinds, is_own, nearest
 from balsad.balsadm.history.objects import Object, below, in_directory, likely_directory, objects
 from balsad.balsadm.history.points import state_in
 from balsad.balsadm.history.state import common_start
+from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import How, UnreadableValueError, decode, find_stored, to_yaml
-from balsad.balsadm.problem import FAILED, USAGE, Problem, ignored
-from balsad.balsadm.shell import quote
 from balsad.client.messages import KeyValue
 
 _NAMESPACE = "default"

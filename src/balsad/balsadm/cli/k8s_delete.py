@@ -11,13 +11,15 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.k8s import common_directory, everything, find, named, needs, needs_kind, opened, root_of
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.context import Context
 from balsad.balsadm.history import FileState, LiveState, State, differences
 from balsad.balsadm.history.copies import keep_copy, read_copy
 from balsad.balsadm.history.objects import Object, below, in_directory, is_kind
 from balsad.balsadm.history.rollback import Step, live_leases, plan_rollback, write_steps
+from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import (
     How,
     UnreadableValueError,
@@ -28,8 +30,6 @@ from balsad.balsadm.k8s import (
     read_stored,
     without_finalizers,
 )
-from balsad.balsadm.problem import PARTLY, USAGE, Problem
-from balsad.balsadm.shell import quote
 from balsad.client import delete_request, put_request
 from balsad.client.messages import DeleteRangeRequest, KeyValue, PutRequest
 

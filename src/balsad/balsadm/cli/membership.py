@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import os
 
-from balsad.balsadm import config
-from balsad.balsadm.certs.keys import KeyFile, parse_key_file
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.clusters import require_new_name, require_valid_name
-from balsad.balsadm.context import Context
-from balsad.balsadm.membership.add import AddMember, AddRequest, plan_add
-from balsad.balsadm.membership.addresses import parse_address, parse_destination, parse_member_name
-from balsad.balsadm.membership.create import CreateCluster, CreatePlan, check_plan, parse_hosts
-from balsad.balsadm.membership.move import MoveMember, plan_move
-from balsad.balsadm.membership.remove import RemoveMember, plan_remove
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.repair import runner
-from balsad.balsadm.repair.cluster_client import ClusterClient
-from balsad.balsadm.times import parse_duration
+from balsad.balsadm.config import cluster_file as config
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.certs.keys import KeyFile, parse_key_file
+from balsad.balsadm.operations.engine import runner
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.membership.add import AddMember, AddRequest, plan_add
+from balsad.balsadm.operations.membership.addresses import parse_address, parse_destination, parse_member_name
+from balsad.balsadm.operations.membership.create import CreateCluster, CreatePlan, check_plan, parse_hosts
+from balsad.balsadm.operations.membership.move import MoveMember, plan_move
+from balsad.balsadm.operations.membership.remove import RemoveMember, plan_remove
 
 
 def add(context: Context) -> None:

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.history import State, is_prefix
-from balsad.balsadm.problem import USAGE, Problem
+from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
 
 

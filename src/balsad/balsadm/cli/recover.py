@@ -8,34 +8,35 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.context import Context
-from balsad.balsadm.disk_space import require_space
+from balsad.balsadm.cluster.member_records import is_peer_url
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates, report_hidden
+from balsad.balsadm.history.contents import shares
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
-from balsad.balsadm.inventory.hosts import MemberHost, find_host, noted_host
-from balsad.balsadm.inventory.machine import on_all
-from balsad.balsadm.inventory.members import is_peer_url
-from balsad.balsadm.inventory.zombies import find_zombies
-from balsad.balsadm.members import MemberStatus
-from balsad.balsadm.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.repair import rebuild, runner
-from balsad.balsadm.repair.contents import shares
-from balsad.balsadm.repair.free_space import FreeSpace, plan_space
-from balsad.balsadm.repair.host_lock import HostLock
-from balsad.balsadm.repair.hosts import HostWork
-from balsad.balsadm.repair.journal import new_stamp, refuse_second, unfinished
-from balsad.balsadm.repair.leftovers import Leftover, of_journals, on_host
-from balsad.balsadm.repair.replace_member import (
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine import runner
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.journal import new_stamp, refuse_second, unfinished
+from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
+from balsad.balsadm.operations.recover import rebuild
+from balsad.balsadm.operations.recover.free_space import FreeSpace, plan_space
+from balsad.balsadm.operations.recover.replace_member import (
     MemberPlan,
     ReplaceMember,
     find_member,
     old_version,
     refuse_host_of_another,
 )
-from balsad.balsadm.state_dir import state_dir
-from balsad.balsadm.times import parse_duration, parse_past_time
 from balsad.ctl.go_text import humanize_bytes
 
 _SHARES_SHOWN: Final = 5

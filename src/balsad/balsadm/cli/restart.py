@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from functools import partial
 
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.repair import runner
-from balsad.balsadm.rolling.restart import RollingRestart, plan_restart
-from balsad.balsadm.times import parse_duration
-from balsad.balsadm.upgrade.next_start import check_next_start
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine import runner
+from balsad.balsadm.operations.restart.restart import RollingRestart, plan_restart
+from balsad.balsadm.operations.upgrade.next_start import check_next_start
 
 
 def run(context: Context) -> None:

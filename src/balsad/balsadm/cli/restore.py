@@ -5,18 +5,18 @@ from __future__ import annotations
 import os
 from contextlib import closing
 
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.rollback import put_back
-from balsad.balsadm.context import Context
-from balsad.balsadm.disk_space import require_space
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import verify_source
-from balsad.balsadm.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.repair.new_data import restore_options
-from balsad.balsadm.repair.rebuild import members_flag, print_hosts, rebuild
-from balsad.balsadm.repair.runner import resume_if_interrupted
-from balsad.balsadm.shell import quote
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.runner import resume_if_interrupted
+from balsad.balsadm.operations.recover.new_data import restore_options
+from balsad.balsadm.operations.recover.rebuild import members_flag, print_hosts, rebuild
 from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import snapshot_restore

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
-from balsad.balsadm.context import Context
 from balsad.balsadm.history import FileState, LiveState, State, differences
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.points import open_state
 from balsad.balsadm.history.rollback import TXN_OPS, Plan, batches, live_leases, plan_rollback, write_steps
-from balsad.balsadm.problem import PARTLY, USAGE, Problem
-from balsad.balsadm.shell import quote
+from balsad.balsadm.invocation.context import Context
 
 _SHOWN: Final = 20
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 
-from balsad.balsadm.config import KnownCluster
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.schedule import systemd
-from balsad.balsadm.schedule.cron import cron_line
-from balsad.balsadm.schedule.job import Job, JobKind
+from balsad.balsadm.backup.schedule import systemd
+from balsad.balsadm.backup.schedule.cron import cron_line
+from balsad.balsadm.backup.schedule.job import Job, JobKind
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.invocation.context import Context
 
 
 def run(context: Context) -> None:
@@ -63,7 +63,7 @@ def set_up(context: Context, job: Job) -> None:
 
 
 def _print_manifests(context: Context, job: Job) -> None:
-    from balsad.balsadm.schedule import kubernetes
+    from balsad.balsadm.backup.schedule import kubernetes
 
     context.output.line(kubernetes.manifests(job).rstrip())
     for warning in kubernetes.unsupported_settings(job):

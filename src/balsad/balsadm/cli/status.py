@@ -9,16 +9,16 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cli.doctor import report_failure
-from balsad.balsadm.context import Context
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
+from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.doctor.health import Report, summarize
-from balsad.balsadm.members import MemberStatus, cluster_health, cluster_status
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.repair.leftovers import of_journals
-from balsad.balsadm.state_dir import state_dir
-from balsad.balsadm.terminal import Color, Colored
-from balsad.balsadm.verdict import ClusterState, Health
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.leftovers import of_journals
+from balsad.balsadm.output.terminal import Color, Colored
 from balsad.ctl.go_text import humanize_bytes
 
 WATCH_S: Final = 2.0
@@ -53,7 +53,7 @@ def front(context: Context) -> None:
     if is_selected or context.session.cluster_file.clusters:
         _show(context, summarize(context, is_thorough=True), findings_max=_FRONT_FINDINGS_MAX)
         return
-    from balsad.balsadm.inventory.servers import find_local
+    from balsad.balsadm.hosts.servers import find_local
 
     servers = find_local()
     if servers:
@@ -127,7 +127,7 @@ def _show_leftovers(context: Context) -> None:
 
 
 def _show_backups(context: Context, report: Report) -> None:
-    from balsad.balsadm.timelines.health import backup_health, range_fields, range_note
+    from balsad.balsadm.backup.timelines.health import backup_health, range_fields, range_note
 
     if not report.facts.backups:
         return

@@ -8,11 +8,11 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from balsad.balsadm.connection import make_client
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.cluster.connection import make_client
+from balsad.balsadm.cluster.members import without_foreign_endpoints
 from balsad.balsadm.doctor.health import recorded_members
-from balsad.balsadm.members import without_foreign_endpoints
-from balsad.balsadm.problem import FAILED, REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.ui import Site, Visitor
 from balsad.balsadm.ui.data_source import ClusterDataSource, ClusterSamples
 from balsad.client import Client

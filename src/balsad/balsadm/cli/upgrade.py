@@ -6,22 +6,22 @@ import os
 import tempfile
 from contextlib import closing
 
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.repair import runner
-from balsad.balsadm.repair.cluster_client import ClusterClient
-from balsad.balsadm.repair.journal import Journal
-from balsad.balsadm.rolling.release import Release
-from balsad.balsadm.state_dir import state_dir
-from balsad.balsadm.times import parse_duration
-from balsad.balsadm.upgrade.check import UpgradeCheck
-from balsad.balsadm.upgrade.plan import Action
-from balsad.balsadm.upgrade.planner import pending_switch, plan_finalize, plan_upgrade, select
-from balsad.balsadm.upgrade.records import read_records, upgrades_in_effect
-from balsad.balsadm.upgrade.release import load_release, named_release, with_level
-from balsad.balsadm.upgrade.rollback import plan_rollback
-from balsad.balsadm.upgrade.rollout import Rollout
-from balsad.balsadm.upgrade.survey import lowest_series, survey
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.hosts.release import Release
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine import runner
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.upgrade.check import UpgradeCheck
+from balsad.balsadm.operations.upgrade.plan import Action
+from balsad.balsadm.operations.upgrade.planner import pending_switch, plan_finalize, plan_upgrade, select
+from balsad.balsadm.operations.upgrade.records import read_records, upgrades_in_effect
+from balsad.balsadm.operations.upgrade.release import load_release, named_release, with_level
+from balsad.balsadm.operations.upgrade.rollback import plan_rollback
+from balsad.balsadm.operations.upgrade.rollout import Rollout
+from balsad.balsadm.operations.upgrade.survey import lowest_series, survey
 
 
 def run(context: Context) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import platform
 
 from balsad import __version__
-from balsad.balsadm.context import Context
+from balsad.balsadm.invocation.context import Context
 
 
 def run(context: Context) -> None:

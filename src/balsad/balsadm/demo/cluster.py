@@ -15,9 +15,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from typing import IO, Final
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.demo.directory import MEMBERS, DemoDirectory
 from balsad.balsadm.demo.sample_data import write_order_count, write_sample_data
-from balsad.balsadm.problem import Problem
 from balsad.base.ports import HeldPort
 from balsad.client.sync import Client
 from balsad.errors import RequestError

@@ -22,9 +22,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from balsad.balsadm import config
-from balsad.balsadm.files import make_private_directory, replace_file
-from balsad.balsadm.problem import REFUSED, Problem
+from balsad.balsadm.base.files import make_private_directory, replace_file
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.config import cluster_file as config
 from balsad.client.sync import Client
 from balsad.client.tls import client_context
 

@@ -6,11 +6,11 @@ import os
 from collections.abc import Callable
 from typing import Final
 
+from balsad.balsadm.base.problem import REFUSED, Problem, unknown
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.state_dir import new_dir
 from balsad.balsadm.demo.directory import MEMBERS, QUOTA_BYTES, DemoDirectory
 from balsad.balsadm.demo.sample_data import SETTINGS_PREFIX
-from balsad.balsadm.problem import REFUSED, Problem, unknown
-from balsad.balsadm.shell import command_line
-from balsad.balsadm.state_dir import new_dir
 from balsad.errors import NoSpaceError
 
 _FILLER_BYTES: Final = 256 << 10

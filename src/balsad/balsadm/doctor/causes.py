@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.finding import Finding
+from balsad.balsadm.base.finding import Finding
 
 _OF_AN_OUTAGE: Final = frozenset({"leader-changes"})
 _OF_STALE_BACKUPS: Final = frozenset({"changes-behind", "backup-old", "no-backup", "backup-unproven"})

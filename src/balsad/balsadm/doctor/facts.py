@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from balsad.balsadm.doctor.metrics import Metrics
-from balsad.balsadm.finding import Finding
-from balsad.balsadm.shell import etcdctl_command
-from balsad.balsadm.verdict import ClusterState, Health
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.shell import etcdctl_command
+from balsad.balsadm.cluster.metrics import Metrics
+from balsad.balsadm.cluster.verdict import ClusterState, Health
 
 __all__ = ["Finding"]
 

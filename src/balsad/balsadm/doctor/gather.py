@@ -6,16 +6,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.cluster.members import call_endpoint, why_unreachable
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
-from balsad.balsadm.members import call_endpoint, why_unreachable
-from balsad.balsadm.verdict import Health
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
     from balsad.balsadm.backup.archive import Backup
-    from balsad.balsadm.members import MemberStatus
+    from balsad.balsadm.cluster.members import MemberStatus
     from balsad.client.client import Client
     from balsad.client.loops import SmallLoop
 
@@ -199,7 +199,7 @@ class Gatherer:
 
     def ca_file(self, path: str) -> None:
         """Read the CAs of a file. Of a bundle, only those that have issued a certificate in use are of interest."""
-        from balsad.balsadm.certs import pem
+        from balsad.balsadm.operations.certs import pem
 
         try:
             with open(path, errors="replace") as file:

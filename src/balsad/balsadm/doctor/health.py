@@ -9,8 +9,13 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.connection import page_tls
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.cluster.connection import page_tls
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health, probe_members
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.checks import (
     BACKUPS,
     CERTIFICATES,
@@ -25,19 +30,14 @@ from balsad.balsadm.doctor.checks import (
 )
 from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, address
 from balsad.balsadm.doctor.gather import Gatherer, members_of
-from balsad.balsadm.finding import Finding
-from balsad.balsadm.inventory.zombies import find_zombies
-from balsad.balsadm.members import MemberStatus, cluster_health, probe_members
-from balsad.balsadm.problem import REFUSED, Problem
-from balsad.balsadm.repair.journal import unfinished
-from balsad.balsadm.state_dir import state_dir
-from balsad.balsadm.verdict import Health
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.journal import unfinished
 from balsad.client.client import Client
 from balsad.client.messages import Member
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
-    from balsad.balsadm.repair.cluster_client import ClusterClient
+    from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 
 _NO_MEMBER_LIST: Final = ("unreachable", "no-answer", "no-login")
 """Problems after which the recorded members are probed instead."""
@@ -174,7 +174,7 @@ def _with_starts(
 def _start_command(context: Context, member: MemberFacts) -> str:
     """The command that starts or restarts a member from this machine; empty if its service manager is unknown."""
     # Imported late: it would add a third to the start-up time of `status`, which rarely needs it.
-    from balsad.balsadm.inventory.hosts import start_of
+    from balsad.balsadm.hosts.host import start_of
 
     settings = context.session.connection.host_settings(member.name)
     is_running = member.health is not Health.STOPPED
@@ -183,7 +183,7 @@ def _start_command(context: Context, member: MemberFacts) -> str:
 
 def _lost_data_dir(context: Context, member: MemberFacts) -> str:
     """The data dir of a stopped member if it is on this machine and has no data. No other machine is contacted."""
-    from balsad.balsadm.inventory.hosts import find_host, noted_host
+    from balsad.balsadm.hosts.host import find_host, noted_host
 
     place = member.name, member.peer_urls, context.session.connection.host_settings(member.name)
     host = noted_host(*place)
@@ -201,7 +201,7 @@ def _lost_data_dir(context: Context, member: MemberFacts) -> str:
 
 def _are_pods(context: Context) -> bool:
     """Whether the members are static pods: they are if we use kubeadm's certificates, or if the local one is."""
-    from balsad.balsadm.inventory.servers import KUBEADM, find_all
+    from balsad.balsadm.hosts.servers import KUBEADM, find_all
 
     if os.path.dirname(context.session.connection.cert) == f"/{KUBEADM}":
         return True
@@ -275,8 +275,8 @@ def report_hidden(context: Context, statuses: Sequence[MemberStatus]) -> None:
 
 def _gather_backups(context: Context, gatherer: Gatherer) -> None:
     from balsad.balsadm.backup.settings import archive_of
+    from balsad.balsadm.backup.timelines.health import backup_health
     from balsad.balsadm.doctor.gather import BACKUPS_READ
-    from balsad.balsadm.timelines.health import backup_health
 
     connection = context.session.connection
     if connection.cluster is None:
@@ -296,7 +296,7 @@ def _gather_backups(context: Context, gatherer: Gatherer) -> None:
 def _gather_machine(context: Context, gatherer: Gatherer) -> None:
     """This machine, and the member of the cluster that runs on it, if one does."""
     from balsad.balsadm.doctor.machine import inspect_machine
-    from balsad.balsadm.inventory.servers import find_local
+    from balsad.balsadm.hosts.servers import find_local
 
     facts = gatherer.facts
     root = context.flag("root") or "/"

@@ -15,10 +15,10 @@ from ssl import SSLContext
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
+from balsad.balsadm.cluster.members import why_unreachable
+from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.doctor.facts import CertificateFacts, MemberFacts
 from balsad.balsadm.doctor.gather import REQUEST_S
-from balsad.balsadm.doctor.metrics import Metrics
-from balsad.balsadm.members import why_unreachable
 from balsad.base.tls.names import is_for_host
 
 S = TypeVar("S")
@@ -113,7 +113,7 @@ def _read(about: str, data: bytes, host: str = "") -> CertificateFacts:
     """A certificate in DER or PEM. Raises ValueError."""
     from cryptography import x509
 
-    from balsad.balsadm.certs import pem
+    from balsad.balsadm.operations.certs import pem
 
     is_pem = b"-----BEGIN" in data
     certificate = x509.load_pem_x509_certificate(data) if is_pem else x509.load_der_x509_certificate(data)

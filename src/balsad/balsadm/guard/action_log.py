@@ -15,12 +15,12 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.settings import target_of
 from balsad.balsadm.backup.targets import Target
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.guard import state
 from balsad.balsadm.guard.journal import Entry, Event, Journal, Result, apply_entry
 from balsad.balsadm.guard.state import ActionState
-from balsad.balsadm.plain import of_plain, to_plain
-from balsad.balsadm.problem import REFUSED, Problem
+from balsad.balsadm.invocation.context import Context
 
 DIRECTORY: Final = "guard/"
 FORMAT: Final = 1

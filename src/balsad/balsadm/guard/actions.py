@@ -16,7 +16,9 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from balsad.balsadm.context import Context, SilentContext
+from balsad.balsadm.base.problem import PARTLY, REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.doctor.health import initial_facts
 from balsad.balsadm.guard import state
 from balsad.balsadm.guard.action_log import ActionLog, open_action_log
@@ -27,10 +29,8 @@ from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Journal, Re
 from balsad.balsadm.guard.messages import Log, action_text, problem_text, reason_text, result_text
 from balsad.balsadm.guard.rules import COMPACTION, MEMBER, RULES, Decision, Policy, decide
 from balsad.balsadm.guard.state import ActionState
-from balsad.balsadm.problem import PARTLY, REFUSED, Problem
-from balsad.balsadm.session import FAILURES
-from balsad.balsadm.shell import command_line
-from balsad.balsadm.subcommand import error_texts, run_balsadm
+from balsad.balsadm.invocation.context import Context, SilentContext
+from balsad.balsadm.invocation.subcommand import error_texts, run_balsadm
 from balsad.errors import CompactedError
 
 _RETRY_S: Final = 30.0

@@ -7,7 +7,11 @@ from collections.abc import Iterator
 from contextlib import closing
 from typing import Final
 
-from balsad.balsadm.context import Context, SilentContext
+from balsad.balsadm.backup.timelines.health import stored_revision
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.members import cluster_health
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import METRICS
 from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.doctor.health import gather, probe_facts
@@ -15,17 +19,13 @@ from balsad.balsadm.guard.alerts import Key
 from balsad.balsadm.guard.history import Facts, Member
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.guard.rules import COMPACTION, MEMBER, Decision
-from balsad.balsadm.inventory.hosts import MemberHost, find_host, noted_host
-from balsad.balsadm.inventory.servers import all_of_member, of_member
-from balsad.balsadm.members import cluster_health
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.repair.leftovers import on_host
-from balsad.balsadm.repair.runner import cluster_client
-from balsad.balsadm.repair.same_keys import check_same_keys
-from balsad.balsadm.sizes import humanize_bytes
-from balsad.balsadm.subcommand import CONNECTION, error_texts, finding_text, run_balsadm
-from balsad.balsadm.timelines.health import stored_revision
-from balsad.balsadm.verdict import Health
+from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
+from balsad.balsadm.hosts.servers import all_of_member, of_member
+from balsad.balsadm.invocation.context import Context, SilentContext
+from balsad.balsadm.invocation.subcommand import CONNECTION, error_texts, finding_text, run_balsadm
+from balsad.balsadm.operations.engine.leftovers import on_host
+from balsad.balsadm.operations.engine.runner import cluster_client
+from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.errors import RequestError
 
 REPAIR_FLAGS: Final = tuple(name for name in CONNECTION if name not in ("target", "identity"))

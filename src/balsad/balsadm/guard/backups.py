@@ -8,18 +8,18 @@ from collections.abc import Iterable
 from contextlib import closing
 from typing import Final
 
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.archiver import Archiver
+from balsad.balsadm.backup.changes.service import export_metrics, log_event, make_archiver
 from balsad.balsadm.backup.settings import identities_of, recipients_of
-from balsad.balsadm.changes import events
-from balsad.balsadm.changes.archiver import Archiver
-from balsad.balsadm.changes.service import export_metrics, log_event, make_archiver
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.guard.alerts import ERROR, Alert
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.messages import problem_text
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.session import FAILURES
-from balsad.balsadm.subcommand import CONNECTION, run_backup
-from balsad.balsadm.times import format_local_time
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
 
 _RESTORE_TEST_S: Final = 86400.0
 _RESTORE_TEST_RETRY_S: Final = 3600.0

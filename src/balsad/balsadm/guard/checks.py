@@ -7,13 +7,13 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.session import of_cluster
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.guard.alerts import Alert, CheckResult, Key, alert_key
 from balsad.balsadm.guard.messages import problem_text
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.session import of_cluster
-from balsad.balsadm.subcommand import CONNECTION, finding_text, run_balsadm
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
 
 OUTAGES: Final = frozenset({"no-leader", "unreachable", "no-answer", "no-login"})
 """The ways in which `doctor` reports that the cluster does not serve. One outage may show as each in turn."""

@@ -19,11 +19,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.backup.changes.archiver import load_runner
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.settings import setting
-from balsad.balsadm.changes.archiver import load_runner
-from balsad.balsadm.connection import Connection
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.guard import checks, state
 from balsad.balsadm.guard.actions import Actions
 from balsad.balsadm.guard.alerts import Alert, CheckResult
@@ -37,7 +37,7 @@ from balsad.balsadm.guard.settings import GuardSettings, load_settings
 from balsad.balsadm.guard.space import with_prefixes
 from balsad.balsadm.guard.state import AlertState
 from balsad.balsadm.guard.upgrade import UpgradeWatcher
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.invocation.context import Context
 
 _RELOAD_S: Final = 1.0
 _NO_BACKUPS: Final = checks.OUTAGES | {"backup-target-full", "backup-target-unreachable", "cluster-mismatch"}

@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard import state
 from balsad.balsadm.guard.channels import Channel, DeliveryError, send
 from balsad.balsadm.guard.formats import SPACING_S, Message
 from balsad.balsadm.guard.state import QueuedMessage, QueueState
-from balsad.balsadm.problem import Problem
 
 MESSAGES_MAX: Final = 1000
 """Per channel. Beyond this, the oldest are dropped and the loss is logged."""

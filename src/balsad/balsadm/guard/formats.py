@@ -35,7 +35,7 @@ from typing import Any, Final
 from urllib.parse import quote_plus
 
 from balsad.balsadm.guard.alerts import ERROR, Notification
-from balsad.balsadm.terminal import printable
+from balsad.balsadm.output.terminal import printable
 
 Message = Mapping[str, Any]
 """A notification in the `json` format, from which all others are derived."""

@@ -19,13 +19,13 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.guard.action_log import ActionLog, open_action_log
 from balsad.balsadm.guard.alerts import Alert
 from balsad.balsadm.guard.journal import Entry, Event, Journal, Maintenance
 from balsad.balsadm.guard.messages import action_text, problem_text
-from balsad.balsadm.problem import REFUSED, Problem
-from balsad.balsadm.times import format_local_time
+from balsad.balsadm.invocation.context import Context
 
 _OPENING_S: Final = 600.0
 _GRACE_S: Final = 60.0

@@ -8,17 +8,17 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import Any
 
-from balsad.balsadm.context import Context
-from balsad.balsadm.finding import without_advice
+from balsad.balsadm.base.finding import without_advice
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.redaction import redact_all
+from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.guard.alerts import Notification
 from balsad.balsadm.guard.formats import Message, object_of
 from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Reason, Result
 from balsad.balsadm.guard.rules import RULES, Decision
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.redaction import redact_all
-from balsad.balsadm.terminal import printable
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.texts import Texts
-from balsad.balsadm.times import format_local_time
 
 
 class Log:

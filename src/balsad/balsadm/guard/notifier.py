@@ -10,7 +10,8 @@ from dataclasses import replace
 from typing import Final, TypeVar
 
 from balsad.balsadm.backup.settings import target_of
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.session import of_cluster
 from balsad.balsadm.guard import state
 from balsad.balsadm.guard.action_log import known_cluster_id, open_action_log
 from balsad.balsadm.guard.alerts import ERROR, Alert, AlertTracker, CheckResult, Notification
@@ -22,8 +23,7 @@ from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.maintenance import is_planned
 from balsad.balsadm.guard.messages import Log, message_of, notification_text
 from balsad.balsadm.guard.state import QueuedMessage, QueueState
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.session import of_cluster
+from balsad.balsadm.invocation.context import Context
 
 T = TypeVar("T")
 LOG: Final = ""

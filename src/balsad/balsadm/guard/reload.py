@@ -12,16 +12,16 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from balsad.balsadm import config
 from balsad.balsadm.backup import settings as backup_settings
 from balsad.balsadm.backup.packing import make_packer
-from balsad.balsadm.connection import Connection, page_tls
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cluster.connection import Connection, page_tls
+from balsad.balsadm.cluster.member_records import notes_path
+from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.guard.settings import GuardSettings, load_settings
-from balsad.balsadm.inventory.members import notes_path
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.state_dir import state_dir
-from balsad.balsadm.times import parse_duration
+from balsad.balsadm.invocation.context import Context
 
 
 @dataclass(frozen=True, slots=True)

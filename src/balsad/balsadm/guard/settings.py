@@ -7,13 +7,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from balsad.balsadm.config import KnownCluster
-from balsad.balsadm.context import Context
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.guard.alerts import Alert, Notification
 from balsad.balsadm.guard.channels import Channel, is_http_url
 from balsad.balsadm.guard.formats import FORMATS, Format, fill_template, object_of
 from balsad.balsadm.guard.rules import Hours, Policy, parse_hours
-from balsad.balsadm.problem import USAGE, Problem
+from balsad.balsadm.invocation.context import Context
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,11 +7,11 @@ from contextlib import closing
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm import usage
-from balsad.balsadm.context import Context, SilentContext
+from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.guard.alerts import Alert, CheckResult
 from balsad.balsadm.guard.messages import problem_text
-from balsad.balsadm.session import FAILURES
+from balsad.balsadm.history import usage
+from balsad.balsadm.invocation.context import Context, SilentContext
 
 _SPACE_ALERTS: Final = frozenset({"alarm-space", "space-forecast"})
 _BUDGET_S: Final = 20.0

@@ -15,13 +15,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
-from balsad.balsadm.files import replace_file
+from balsad.balsadm.base.files import replace_file
+from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as, reason
+from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.guard.alerts import Alert
 from balsad.balsadm.guard.history import History
 from balsad.balsadm.guard.rules import Decision
-from balsad.balsadm.plain import of_plain, to_plain
-from balsad.balsadm.problem import REFUSED, Problem, os_errors_as, reason
-from balsad.balsadm.state_dir import state_dir
 
 T = TypeVar("T")
 FORMAT: Final = 1

@@ -13,9 +13,9 @@ import os
 from typing import Any, Final
 
 import balsad
-from balsad.balsadm.context import Context
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.subcommand import CONNECTION, finding_text, run_balsadm
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
 
 _DRY_RUN_TIMEOUT_S: Final = 300.0
 _OLD_FINDINGS: Final = {

@@ -22,9 +22,9 @@ from itertools import islice
 from pathlib import Path
 from typing import IO, Any, Final, cast
 
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history.state import is_prefix
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.times import parse_past_time
 from balsad.client.kv import prefix_end
 
 _ROTATED: Final = re.compile(r"-(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d)\.\d{3}$")

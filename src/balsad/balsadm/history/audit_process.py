@@ -13,8 +13,8 @@ import sys
 from contextlib import suppress
 from dataclasses import asdict
 
+from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.history.audit import AuditFilter, Entry, search
-from balsad.balsadm.problem import Problem, reason
 
 _BYTES = ("key", "prefix")
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from itertools import groupby, islice
 from typing import Final
 
+from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, next_page_keys
 from balsad.balsadm.history.state import State
-from balsad.balsadm.paging import FIRST_PAGE_KEYS, next_page_keys
 from balsad.client.messages import KeyValue
 
 PART_KEYS: Final = 500

@@ -15,9 +15,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
+from balsad.balsadm.base.problem import USAGE, Problem, reason
+from balsad.balsadm.base.state_dir import new_dir, state_dir
 from balsad.balsadm.history.state import Version
-from balsad.balsadm.problem import USAGE, Problem, reason
-from balsad.balsadm.state_dir import new_dir, state_dir
 from balsad.client.messages import KeyValue
 
 DIRECTORY: Final = "deleted"

@@ -10,8 +10,8 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from balsad.balsadm.problem import REFUSED, Problem
-from balsad.balsadm.state_dir import scratch_dir
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.wal_scan import scan_log
@@ -65,7 +65,7 @@ def log_beside(db_file: str) -> tuple[str, int]:
 @contextmanager
 def db_of_data_dir(path: str, name: str = "") -> Iterator[str]:
     """A db file with everything that a stopped member has; `name` is what the user called it. Raises Problem."""
-    from balsad.balsadm.repair.salvage import salvage_all
+    from balsad.balsadm.history.salvage import salvage_all
 
     refuse_running(path)
     member = member_dir(path) or path

@@ -14,10 +14,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import Final
 
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.history.data_dir import refuse_running
 from balsad.balsadm.history.snapshot_file import opened_snapshot
 from balsad.balsadm.history.state import Version, common_start
-from balsad.balsadm.problem import USAGE, Problem
 from balsad.base.wire import read_uvarint, uvarint
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue

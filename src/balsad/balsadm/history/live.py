@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final
 
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.cluster.paging import get_page, is_too_large
 from balsad.balsadm.history.state import Version
-from balsad.balsadm.paging import get_page, is_too_large
-from balsad.balsadm.problem import USAGE, Problem
 from balsad.client import Client, get_request, prefix_end
 from balsad.client.messages import KeyValue, RangeResponse
 from balsad.errors import CompactedError, PermissionDeniedError, RequestError, TooManyOpsError

@@ -18,17 +18,17 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.changes.history import History
-from balsad.balsadm.context import Context
+from balsad.balsadm.backup.changes.history import History
+from balsad.balsadm.backup.timelines.resolver import Request, RestorePoint
+from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history import FileState, LiveState, State, Version
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.history.snapshot_file import check_hash
 from balsad.balsadm.history.sources import BackupSource, advising, report_log_beside, report_notes, time_text
-from balsad.balsadm.problem import USAGE, Problem, ignored
-from balsad.balsadm.timelines.resolver import Request, RestorePoint
-from balsad.balsadm.times import parse_past_time
+from balsad.balsadm.invocation.context import Context
 from balsad.client.messages import ResponseHeader
 
 BACKUP: Final = "backup:"

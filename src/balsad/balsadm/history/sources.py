@@ -12,21 +12,13 @@ from typing import Final
 
 from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import LATEST, Archive
-from balsad.balsadm.changes.continuity import has_diverged
-from balsad.balsadm.changes.member import read_position
-from balsad.balsadm.changes.segment import Moment, Segment
-from balsad.balsadm.changes.store import ChangeStore, SegmentDamagedError, SegmentGoneError
-from balsad.balsadm.changes.times import time_of_revision
-from balsad.balsadm.context import Context
-from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_dir
-from balsad.balsadm.history.file import db_path, reading
-from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
-from balsad.balsadm.problem import USAGE, Problem, ignored
-from balsad.balsadm.shell import command_line
-from balsad.balsadm.state_dir import scratch_dir
-from balsad.balsadm.subcommand import CONNECTION
-from balsad.balsadm.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.timelines.resolver import (
+from balsad.balsadm.backup.changes.continuity import has_diverged
+from balsad.balsadm.backup.changes.member import read_position
+from balsad.balsadm.backup.changes.segment import Moment, Segment
+from balsad.balsadm.backup.changes.store import ChangeStore, SegmentDamagedError, SegmentGoneError
+from balsad.balsadm.backup.changes.times import time_of_revision
+from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.resolver import (
     Refusal,
     Request,
     RestorePoint,
@@ -36,9 +28,17 @@ from balsad.balsadm.timelines.resolver import (
     replaced_refusal,
     resolve,
 )
-from balsad.balsadm.timelines.selection import find_backup, load_history
-from balsad.balsadm.timelines.store import newest_anchor
-from balsad.balsadm.times import format_local_time, parse_past_time
+from balsad.balsadm.backup.timelines.selection import find_backup, load_history
+from balsad.balsadm.backup.timelines.store import newest_anchor
+from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.base.times import format_local_time, parse_past_time
+from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_dir
+from balsad.balsadm.history.file import db_path, reading
+from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.subcommand import CONNECTION
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import open_db
 
@@ -160,7 +160,7 @@ class BackupSource:
         If a file turns out to be damaged, the request is resolved again without it: the result is the same data from
         other files, or a refusal.
         """
-        from balsad.balsadm.changes.restore import UNKNOWN_TTL_S, OtherHistoryError, build
+        from balsad.balsadm.backup.changes.restore import UNKNOWN_TTL_S, OtherHistoryError, build
 
         output, identities, reloads = self.context.output, settings.identities_of(self.context), 0
         with scratch_dir(os.environ, "restores") as scratch:

@@ -16,11 +16,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from balsad.balsadm.disk_space import require_space
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.snapshot_file import check_hash
-from balsad.balsadm.problem import REFUSED, Problem
-from balsad.balsadm.sizes import humanize_bytes
-from balsad.balsadm.state_dir import scratch_dir
 from balsad.errors import RequestError
 from balsad.server.config import StartError
 from balsad.server.env.real import UnsyncedDisk

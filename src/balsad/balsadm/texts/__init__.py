@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Final, Protocol
 
-from balsad.balsadm.shell import etcdctl_command
+from balsad.balsadm.base.shell import etcdctl_command
 
 LANGUAGES: Final = ("en", "zh")
 

@@ -8,7 +8,7 @@ from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.archive import Backup
-from balsad.balsadm.sizes import humanize_bytes
+from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.axes import TimeAxis
 from balsad.balsadm.ui.layout import day_and_time, grouped, notice, sub, table, titled
@@ -16,8 +16,8 @@ from balsad.balsadm.ui.markup import Child, Markup, join, link, tag
 from balsad.balsadm.ui.visit import SOON_S, Page, Visit
 
 if TYPE_CHECKING:
-    from balsad.balsadm.changes.chain import Span
-    from balsad.balsadm.timelines.health import TimelineSummary
+    from balsad.balsadm.backup.changes.chain import Span
+    from balsad.balsadm.backup.timelines.health import TimelineSummary
 
 DAYS: Final = 14
 KINDS: Final = {"proven": "good", "failed": "bad", "unproven": "warn"}

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.sizes import humanize_bytes
+from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.axes import TimeAxis, round_up
 from balsad.balsadm.ui.layout import clock, grouped, notice, sub, titled

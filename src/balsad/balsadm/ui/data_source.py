@@ -17,20 +17,20 @@ from datetime import UTC, datetime
 from typing import Any, Final, Generic, TypeVar
 
 from balsad.balsadm.backup import settings
-from balsad.balsadm.connection import Connection, page_tls
-from balsad.balsadm.context import Context, SilentContext
+from balsad.balsadm.backup.timelines.health import backup_health, cluster_revision, range_note
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.connection import Connection, page_tls
+from balsad.balsadm.cluster.members import MemberStatus, probe_cluster
+from balsad.balsadm.cluster.raft_traffic import in_doubt, refine_verdicts
 from balsad.balsadm.doctor.facts import Facts
 from balsad.balsadm.doctor.gather import Gatherer, members_of
 from balsad.balsadm.doctor.health import examine
-from balsad.balsadm.doctor.raft_traffic import in_doubt, refine_verdicts
 from balsad.balsadm.guard.action_log import recent_entries
 from balsad.balsadm.guard.messages import entry_lines
 from balsad.balsadm.history import FileState, LiveState, Version
 from balsad.balsadm.history.points import BACKUP, FILE, state_in, with_stored
-from balsad.balsadm.members import MemberStatus, probe_cluster
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.texts import Note, Texts
-from balsad.balsadm.timelines.health import backup_health, cluster_revision, range_note
 from balsad.balsadm.ui import Checked, Kept, Opened
 from balsad.balsadm.ui.feed import KeyChange
 from balsad.balsadm.ui.samples import INTERVAL_S, SAMPLES, Reading, Sample, reading_of_page, sample_between

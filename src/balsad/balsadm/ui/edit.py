@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.history import LiveState
 from balsad.balsadm.history.rollback import Plan, Step
 from balsad.balsadm.k8s import How, find_stored
-from balsad.balsadm.problem import REFUSED, Problem
 from balsad.balsadm.ui.layout import key_head, notice
 from balsad.balsadm.ui.markup import Markup, hidden, join, plain, tag
 from balsad.balsadm.ui.rollback import show

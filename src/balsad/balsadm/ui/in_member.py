@@ -13,9 +13,9 @@ from ssl import SSLContext
 from typing import Final
 from weakref import WeakKeyDictionary
 
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.history.audit import AuditFilter, Entry
 from balsad.balsadm.history.audit_process import search_in_subprocess
-from balsad.balsadm.problem import REFUSED, Problem
 from balsad.balsadm.ui.listing import ReadRate
 from balsad.balsadm.ui.samples import Samples
 from balsad.balsadm.ui.site import Site

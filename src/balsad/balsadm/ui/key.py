@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import quote_from_bytes
 
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.history import LiveState, State, Version
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.sizes import humanize_bytes
 from balsad.balsadm.ui.edit import is_editable
 from balsad.balsadm.ui.layout import (
     choice,

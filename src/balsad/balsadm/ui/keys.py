@@ -7,8 +7,8 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
+from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.history import LiveState
-from balsad.balsadm.sizes import humanize_bytes
 from balsad.balsadm.ui.layout import crumbs, grouped, notice, past, prefix_field, sub, table, time_field
 from balsad.balsadm.ui.listing import Entry, Listing
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, tag

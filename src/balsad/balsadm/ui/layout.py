@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.finding import without_advice
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.finding import without_advice
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, sentence, tag
 from balsad.balsadm.ui.visit import SOON_S, Checked, Finding, Opened, Page, Visit

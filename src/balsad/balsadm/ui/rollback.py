@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass
 from typing import Final
 
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.history import Difference, LiveState, State, Version, differences
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.rollback import TXN_OPS, Plan, Step, batches, live_leases, plan_rollback, write_steps
-from balsad.balsadm.problem import REFUSED, Problem
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.layout import field, grouped, notice, sub, table, titled
 from balsad.balsadm.ui.markup import Child, Markup, hidden, join, key_text, link, plain, tag

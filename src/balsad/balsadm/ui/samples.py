@@ -12,10 +12,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.doctor.metrics import quantile
+from balsad.balsadm.cluster.metrics import quantile
 
 if TYPE_CHECKING:
-    from balsad.balsadm.doctor.metrics import Metrics as MetricsPage
+    from balsad.balsadm.cluster.metrics import Metrics as MetricsPage
     from balsad.server.observe import Metrics
     from balsad.server.observe.cells import Histogram
 

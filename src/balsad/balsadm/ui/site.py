@@ -10,8 +10,8 @@ from importlib import import_module
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.call_problem import problem_of_call
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.texts import LANGUAGES, Texts, accepted_language
 from balsad.balsadm.ui.access import Sessions, Token, is_own_name, is_own_origin
 from balsad.balsadm.ui.layout import HEADERS, field, notice, sub, titled, whole

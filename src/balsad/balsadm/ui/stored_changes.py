@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.changes.segment import Segment, SegmentError, moments, whole_changes
-from balsad.balsadm.changes.times import time_of_revision
-from balsad.balsadm.context import Context
+from balsad.balsadm.backup.changes.segment import Segment, SegmentError, moments, whole_changes
+from balsad.balsadm.backup.changes.times import time_of_revision
 from balsad.balsadm.history.points import continued_source
+from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.ui.feed import EVENTS_KEPT, KeyChange, change_kind
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue

@@ -7,17 +7,17 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import State, Version
-from balsad.balsadm.problem import Problem
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.markup import Markup, Query
 from balsad.client import Client
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.archive import Backup
+    from balsad.balsadm.backup.timelines.health import TimelineSummary
+    from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.history.audit import AuditFilter
-    from balsad.balsadm.members import MemberStatus
-    from balsad.balsadm.timelines.health import TimelineSummary
     from balsad.balsadm.ui.feed import KeyChange
     from balsad.balsadm.ui.samples import Sample
     from balsad.balsadm.ui.visitor import Visitor

@@ -9,9 +9,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.rollback import Plan
-from balsad.balsadm.members import MemberStatus
-from balsad.balsadm.problem import USAGE, Problem
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.feed import Feeds
 from balsad.balsadm.ui.listing import Listings, ReadRate, present

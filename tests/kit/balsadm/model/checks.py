@@ -20,11 +20,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.timelines import resolver
+from balsad.balsadm.backup.timelines.store import load_catalog
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import verifier
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.timelines import resolver
-from balsad.balsadm.timelines.store import load_catalog
-from balsad.balsadm.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue
 from balsad.errors import RequestError

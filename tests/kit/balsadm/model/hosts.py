@@ -22,11 +22,11 @@ from typing import Any
 import pytest
 
 from balsad.balsadm.backup import archive, drill, manifest, run, settings, source, verify
+from balsad.balsadm.backup.changes import gathering, merging, outbox, verification
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.targets import Target, open_target
-from balsad.balsadm.changes import gathering, merging, outbox, verification
+from balsad.balsadm.backup.timelines import store
 from balsad.balsadm.cli import backups
-from balsad.balsadm.timelines import store
 from balsad.server.api import mount
 from balsad.server.env.real import RealDisk
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm

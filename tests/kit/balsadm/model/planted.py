@@ -13,18 +13,18 @@ from pytest import MonkeyPatch
 
 from balsad.balsadm.backup import targets
 from balsad.balsadm.backup.archive import Backup
-from balsad.balsadm.changes import archiver, member, watching
-from balsad.balsadm.changes.leases import LeaseLookup
-from balsad.balsadm.changes.scheduler import Scheduler
-from balsad.balsadm.changes.times import ClusterClock
+from balsad.balsadm.backup.changes import archiver, member, watching
+from balsad.balsadm.backup.changes.leases import LeaseLookup
+from balsad.balsadm.backup.changes.scheduler import Scheduler
+from balsad.balsadm.backup.changes.times import ClusterClock
+from balsad.balsadm.backup.timelines import placement
+from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
+from balsad.balsadm.backup.timelines.resolver import Refusal, Request, resolve
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli import restore
 from balsad.balsadm.history import sources, verifier
 from balsad.balsadm.history.snapshot_file import check_hash
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.timelines import placement
-from balsad.balsadm.timelines.catalog import Catalog, ClusterHistory
-from balsad.balsadm.timelines.resolver import Refusal, Request, resolve
-from balsad.balsadm.timelines.timeline import ClusterIdentity
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.restore import RestoreOptions
 from tests.kit.balsadm.model.actions import plan

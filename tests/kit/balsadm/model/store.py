@@ -7,7 +7,7 @@ import threading
 from collections.abc import Sequence
 
 from balsad.balsadm.backup.targets import Item
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
 
 URL = "model://target"
 DAMAGES = ("delete", "truncate", "flip")

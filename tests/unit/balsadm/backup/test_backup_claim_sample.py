@@ -10,7 +10,7 @@ import pytest
 
 from balsad.balsadm.backup.claims import Claim, OtherRunner, claim
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.timelines.timeline import ClusterIdentity
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 
 SAMPLE = Path(__file__).parent / "samples" / "claim_with_cluster"
 CLAIMED_AT = datetime(2026, 12, 26, 15, 0, 2, tzinfo=UTC)

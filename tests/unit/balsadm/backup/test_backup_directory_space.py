@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.disk_space import RESERVE_BYTES
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.disk_space import RESERVE_BYTES
+from balsad.balsadm.base.problem import Problem
 
 
 def test_part_that_would_use_the_reserve_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -18,11 +18,11 @@ from balsad.balsadm.backup.packing import make_packer
 from balsad.balsadm.backup.retention import Keep
 from balsad.balsadm.backup.run import Progress
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.backup.timelines.resolver import Request, resolve
+from balsad.balsadm.backup.timelines.store import load_catalog
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.backup.verify import drill_backup, fetch
-from balsad.balsadm.problem import USAGE, Problem
-from balsad.balsadm.timelines.resolver import Request, resolve
-from balsad.balsadm.timelines.store import load_catalog
-from balsad.balsadm.timelines.timeline import ClusterIdentity
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.client import Client
 from balsad.server.env.real import real_env
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore

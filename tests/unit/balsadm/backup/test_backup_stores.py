@@ -13,7 +13,7 @@ from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.retention import Keep
 from balsad.balsadm.backup.targets import open_target
 from balsad.balsadm.backup.targets.objects import s3_options
-from balsad.balsadm.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.testing import Member
 from tests.kit.balsadm.backup_kit import Clock, back_up, fill
 from tests.kit.fakes.object_store import Habits, object_store

@@ -6,7 +6,7 @@ import pytest
 
 from balsad.balsadm.backup.targets import Item, is_versioned, open_target
 from balsad.balsadm.backup.targets.s3_listing import S3Listing
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
 from tests.kit.fakes.object_store import Habits, object_store
 
 

@@ -17,7 +17,7 @@ import pytest
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.targets import Item, open_target
 from balsad.balsadm.backup.targets.objects import azure_options, gcs_options, s3_options
-from balsad.balsadm.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.base.ports import HeldPort
 from balsad.testing import Member
 from tests.kit.balsadm.backup_kit import fill

@@ -10,15 +10,15 @@ from unittest.mock import Mock
 import pytest
 from cryptography import x509
 
-from balsad.balsadm.certs import pem
-from balsad.balsadm.certs.defects import file_defects, require_replaceable, require_startable
-from balsad.balsadm.certs.inventory import CertificateFile, Inventory, Role, Trust, Use, read_certificates
-from balsad.balsadm.certs.issuing import Issuer, find_issuer, signing_request
-from balsad.balsadm.certs.keys import KeyFile
-from balsad.balsadm.certs.planning import RenewOptions, installations, renewals
-from balsad.balsadm.inventory.machine import Machine
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.rolling.files import write_file
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.files import write_file
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.operations.certs.defects import file_defects, require_replaceable, require_startable
+from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use, read_certificates
+from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, signing_request
+from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.certs.planning import RenewOptions, installations, renewals
 from tests.kit.certs.pki import CLIENT, KEY_TYPES, SERVER, Pki, days_left, key_pem
 
 pytestmark = pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")

@@ -12,14 +12,14 @@ from types import SimpleNamespace
 import pyrage
 import pytest
 
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.outbox import QUEUED
+from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.packing import make_packer
 from balsad.balsadm.backup.targets import open_target
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.changes import events
-from balsad.balsadm.changes.outbox import QUEUED
-from balsad.balsadm.changes.store import ChangeStore
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.timelines.timeline import Reason
+from balsad.balsadm.backup.timelines.timeline import Reason
+from balsad.balsadm.base.problem import Problem
 from balsad.client import Client, delete_request, put_request
 from balsad.server.lease.lessor import decode_lease
 from balsad.server.offline.db_file import open_view

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.balsadm.changes.chain import (
+from balsad.balsadm.backup.changes.chain import (
     Base,
     Gap,
     NoChainError,
@@ -16,12 +16,12 @@ from balsad.balsadm.changes.chain import (
     gaps,
     reach,
 )
-from balsad.balsadm.changes.leadership import HEARTBEAT_S, SILENCE_S, TAKEOVER_S, TakeoverTimer
-from balsad.balsadm.changes.merging import BYTES_MAX, RUN, Merging
-from balsad.balsadm.changes.segment import Moment, Segment
-from balsad.balsadm.changes.store import ChangeStore
-from balsad.balsadm.changes.times import PATIENCE_MS, Reached, SteadyClock, reached_at
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, SILENCE_S, TAKEOVER_S, TakeoverTimer
+from balsad.balsadm.backup.changes.merging import BYTES_MAX, RUN, Merging
+from balsad.balsadm.backup.changes.segment import Moment, Segment
+from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.changes.times import PATIENCE_MS, Reached, SteadyClock, reached_at
+from balsad.balsadm.base.problem import Problem
 from tests.kit.fakes.shared_target import SharedTarget
 
 DAY_MS = 86_400_000

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.balsadm.changes.gathering import Response, SegmentBuilder, SkippedError, parse_response
-from balsad.balsadm.changes.segment import (
+from balsad.balsadm.backup.changes.gathering import Response, SegmentBuilder, SkippedError, parse_response
+from balsad.balsadm.backup.changes.segment import (
     FORMAT,
     Moment,
     Segment,
@@ -15,7 +15,7 @@ from balsad.balsadm.changes.segment import (
     moments,
     parse_name,
 )
-from balsad.balsadm.timelines.anchor import OVERLAP
+from balsad.balsadm.backup.timelines.anchor import OVERLAP
 from balsad.base.wire import uvarint
 from balsad.client.codec import encode
 from balsad.client.messages import Event, KeyValue, ResponseHeader, WatchResponse

@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.merging import RUN
+from balsad.balsadm.backup.changes.options import Options
+from balsad.balsadm.backup.changes.outbox import Outbox
+from balsad.balsadm.backup.changes.segment import HEAD, Segment
+from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.packing import make_packer
-from balsad.balsadm.changes import events
-from balsad.balsadm.changes.merging import RUN
-from balsad.balsadm.changes.options import Options
-from balsad.balsadm.changes.outbox import Outbox
-from balsad.balsadm.changes.segment import HEAD, Segment
-from balsad.balsadm.changes.store import ChangeStore
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
 from tests.kit.fakes.shared_target import SharedTarget
 
 DATA = HEAD + b"\xc2\x0c\x3c" + bytes(range(60))

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm import config as cluster_file
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli.tree import common_flags
-from balsad.balsadm.connection import Connection, connection_of
-from balsad.balsadm.inventory.servers import find_all, find_local, of_member
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.cluster.connection import Connection, connection_of
+from balsad.balsadm.config import cluster_file
+from balsad.balsadm.hosts.servers import find_all, find_local, of_member
 from balsad.ctl.flags import FlagSet
 from tests.kit.balsadm.balsadm_kit import balsadm
 

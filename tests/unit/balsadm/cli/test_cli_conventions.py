@@ -16,7 +16,7 @@ import balsad
 from balsad.balsadm.cli.help import flag_row, own_flags, path_of
 from balsad.balsadm.cli.schemas import RESULTS
 from balsad.balsadm.cli.tree import GROUPS, common_flags, make_root
-from balsad.balsadm.columns import width
+from balsad.balsadm.output.columns import width
 from balsad.balsadm.texts import Texts, en, language_of
 from balsad.balsadm.texts.en import TEXTS as ENGLISH
 from balsad.balsadm.texts.zh import TEXTS as CHINESE

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.cli.tree import make_root
-from balsad.balsadm.context import Context
-from balsad.balsadm.subcommand import CONNECTION, run_balsadm
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.subcommand import CONNECTION, run_balsadm
 from balsad.balsadm.texts import Texts
 from balsad.client import Client
 from balsad.ctl.console import Console

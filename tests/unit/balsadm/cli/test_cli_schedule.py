@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from balsad.balsadm.schedule import systemd as units
+from balsad.balsadm.backup.schedule import systemd as units
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 

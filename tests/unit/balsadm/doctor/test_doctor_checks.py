@@ -10,6 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.cluster.metrics import Metrics
+from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
 from balsad.balsadm.doctor.facts import (
     BackupFacts,
@@ -23,10 +26,7 @@ from balsad.balsadm.doctor.facts import (
     Unread,
 )
 from balsad.balsadm.doctor.machine import inspect_machine
-from balsad.balsadm.doctor.metrics import Metrics
-from balsad.balsadm.finding import Finding
 from balsad.balsadm.texts import LANGUAGES, Texts
-from balsad.balsadm.verdict import ClusterState, Health
 from tests.kit.certs.pki import Pki
 
 NOW = 1_800_000_000.0

@@ -3,11 +3,11 @@
 import time
 from contextlib import closing
 
-from balsad.balsadm.changes import events
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.doctor.health import gather, initial_facts
 from balsad.balsadm.guard.backups import Backups
 from balsad.balsadm.guard.history import Timings
-from balsad.balsadm.problem import Problem
 from tests.kit.balsadm.guard_process import guard_context
 
 

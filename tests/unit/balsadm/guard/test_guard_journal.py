@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard.action_log import ActionLog
 from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Journal, Reason, Result
-from balsad.balsadm.problem import Problem
 from tests.kit.fakes.shared_target import SharedTarget
 
 

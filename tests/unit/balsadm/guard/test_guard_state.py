@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.backup.targets import open_target
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard import state
 from balsad.balsadm.guard.action_log import ActionLog
 from balsad.balsadm.guard.alerts import Alert, AlertTracker, CheckResult
 from balsad.balsadm.guard.claims import Claim, ClaimStore
 from balsad.balsadm.guard.formats import body_of, object_of
 from balsad.balsadm.guard.state import AlertState, QueueState
-from balsad.balsadm.problem import Problem
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 SAMPLES = Path(__file__).with_name("samples")

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from balsad.balsadm.cluster.paging import PAGE_BYTES
 from balsad.balsadm.history import LiveState, differences
-from balsad.balsadm.paging import PAGE_BYTES
 from balsad.client import Client, put_request
 from balsad.client.errors import error_of
 from balsad.server.core.reads.long_ranges import RangeTooLargeError

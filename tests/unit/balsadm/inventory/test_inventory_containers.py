@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from balsad.balsadm.inventory.containers import containers_in
-from balsad.balsadm.inventory.servers import EtcdServer, find_all
+from balsad.balsadm.hosts.containers import containers_in
+from balsad.balsadm.hosts.servers import EtcdServer, find_all
 
 ID = "6f7aaad9a1c1" + "0" * 52
 FLAGS = ["--name=m1", "--data-dir=/etcd-data/here", "--initial-advertise-peer-urls=http://10.0.0.31:2380"]

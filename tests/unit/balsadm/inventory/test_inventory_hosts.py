@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost, find_any_data, find_host, noted_host, start_of
-from balsad.balsadm.inventory.machine import Machine
-from balsad.balsadm.inventory.servers import all_of_member, find_all
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.host import MemberHost, find_any_data, find_host, noted_host, start_of
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.servers import all_of_member, find_all
 from balsad.base.ports import HeldPort
 from tests.kit.programs.fake_etcd import running
 from tests.unit.balsadm.inventory.test_inventory_containers import ETCD, ID
@@ -41,7 +41,7 @@ def fake_ssh(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.skipif(os.geteuid() != 0, reason="makes a network of its own, which only root can")
 def test_only_own_addresses_count_as_local_even_if_any_can_be_bound() -> None:
     """As on hosts with keepalived: else each member's host would be taken for this one."""
-    look = "from balsad.balsadm.inventory.machine import ssh_to; print([ssh_to(f'192.0.2.{n}') for n in (1, 2, 3)])"
+    look = "from balsad.balsadm.hosts.machine import ssh_to; print([ssh_to(f'192.0.2.{n}') for n in (1, 2, 3)])"
     network = "ip link set lo up && ip addr add 192.0.2.1/32 dev lo && ip addr add 192.0.2.2/32 dev lo"
     any_address = "echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind"
     script = f'{network} && {any_address} || exit 9; exec {sys.executable} -c "{look}"'

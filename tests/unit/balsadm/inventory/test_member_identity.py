@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.inventory import hosts
-from balsad.balsadm.inventory.machine import Machine
-from balsad.balsadm.inventory.members import KnownMember, Membership
-from balsad.balsadm.inventory.servers import EtcdServer
-from balsad.balsadm.inventory.zombies import find_zombies
-from balsad.balsadm.members import MemberStatus
-from balsad.balsadm.problem import Problem
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.zombies import find_zombies
+from balsad.balsadm.hosts import host as hosts
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.servers import EtcdServer
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 from tests.kit.programs.fake_etcd import running
 

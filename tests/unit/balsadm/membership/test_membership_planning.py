@@ -9,21 +9,21 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.certs import pem
-from balsad.balsadm.certs.inventory import CertificateFile, Inventory, Role, Trust, Use
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.inventory.machine import Machine
-from balsad.balsadm.inventory.members import is_peer_url
-from balsad.balsadm.members import MemberStatus
-from balsad.balsadm.membership import program
-from balsad.balsadm.membership.addresses import parse_address, readdressed, require_free
-from balsad.balsadm.membership.certificates import NewUrls, issue, order_for_addresses
-from balsad.balsadm.membership.create import check_files, parse_hosts
-from balsad.balsadm.membership.installation import require_separate
-from balsad.balsadm.membership.remove import require_quorum_without
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.repair.journal import Journal
-from balsad.balsadm.verdict import Health
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.member_records import is_peer_url
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.membership import program
+from balsad.balsadm.operations.membership.addresses import parse_address, readdressed, require_free
+from balsad.balsadm.operations.membership.certificates import NewUrls, issue, order_for_addresses
+from balsad.balsadm.operations.membership.create import check_files, parse_hosts
+from balsad.balsadm.operations.membership.installation import require_separate
+from balsad.balsadm.operations.membership.remove import require_quorum_without
 from balsad.client.messages import Member
 from tests.kit.certs.pki import Pki, key_pem
 

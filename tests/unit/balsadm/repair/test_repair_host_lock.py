@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.repair.host_lock import HostLock
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.operations.engine.host_lock import HostLock
 
 DAY_S = 86400
 

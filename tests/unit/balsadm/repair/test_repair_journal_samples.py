@@ -9,10 +9,10 @@ from pkgutil import resolve_name
 
 import pytest
 
-from balsad.balsadm.membership.add import AddPlan
-from balsad.balsadm.repair.journal import END, FILE, PLAN, Journal
-from balsad.balsadm.repair.runner import KINDS
-from balsad.balsadm.repair.steps import facts_of, plan_of, set_timeout
+from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
+from balsad.balsadm.operations.engine.runner import KINDS
+from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
+from balsad.balsadm.operations.membership.add import AddPlan
 
 SAMPLES = sorted((Path(__file__).parent / "journals").glob("*.jsonl"))
 RESUMED = SAMPLES[0].with_stem("member-add-resumed")

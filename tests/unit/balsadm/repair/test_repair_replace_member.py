@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.members import MemberStatus
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.repair.replace_member import find_member, refuse_host_of_another
-from balsad.balsadm.verdict import Health
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.operations.recover.replace_member import find_member, refuse_host_of_another
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.repair.host_script import archive_name, script, write_script
-from balsad.balsadm.repair.new_data import pack
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.host_script import archive_name, script, write_script
+from balsad.balsadm.operations.recover.new_data import pack
 
 M1 = MemberHost(name="m1", peer_urls=("http://127.0.0.1:2380",))
 

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.repair.journal import Journal, unfinished
-from balsad.balsadm.repair.new_cluster import ClusterPlan
-from balsad.balsadm.repair.replace_member import MemberPlan
-from balsad.balsadm.repair.steps import Step, facts_of, perform, plan_of
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.operations.engine.journal import Journal, unfinished
+from balsad.balsadm.operations.engine.steps import Step, facts_of, perform, plan_of
+from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
+from balsad.balsadm.operations.recover.replace_member import MemberPlan
 
 RELEASED = {  # by 0.1.0
     "kind": "member",

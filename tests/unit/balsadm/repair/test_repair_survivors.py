@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import noted_host
-from balsad.balsadm.inventory.members import KnownMember, Membership
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.repair.hosts import HostWork
-from balsad.balsadm.repair.search import HostSearch, newest_log
-from balsad.balsadm.repair.survivors import Survivor, choose, survey
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import noted_host
+from balsad.balsadm.operations.recover.search import HostSearch, newest_log
+from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
 from balsad.base.ports import HeldPort
 from balsad.testing import Member
 from tests.kit.programs.fake_etcd import running

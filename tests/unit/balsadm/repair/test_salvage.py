@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import FileState
+from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage, salvage_all
 from balsad.balsadm.history.verifier import restore_single_member
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.repair.new_data import membership_in
-from balsad.balsadm.repair.salvage import BaseKind, Salvaged, salvage, salvage_all
+from balsad.balsadm.operations.recover.new_data import membership_in
 from balsad.server.embed import open_member
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.db_file import open_view

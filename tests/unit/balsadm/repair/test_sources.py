@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.snapshot_file import opened_snapshot
-from balsad.balsadm.problem import Problem
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.inventory.machine import Machine
-from balsad.balsadm.inventory.servers import EtcdServer
-from balsad.balsadm.problem import REFUSED, Problem
-from balsad.balsadm.rolling.files import FileChange, apply_change, undo_change
-from balsad.balsadm.rolling.installers import Installer, Task, recognize, refuse_owned
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.files import FileChange, apply_change, undo_change
+from balsad.balsadm.hosts.installers import Installer, Task, recognize, refuse_owned
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.servers import EtcdServer
 
 HERE = Machine("", "etcd01")
 

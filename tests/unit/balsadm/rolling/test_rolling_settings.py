@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.rolling.settings import MemberSettings
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.settings import MemberSettings
 from balsad.server.config.config_file import read_config
 
 UNIT = "/usr/lib/systemd/system/etcd.service"

@@ -16,11 +16,11 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.changes import events
-from balsad.balsadm.changes.store import ChangeStore
-from balsad.balsadm.timelines.store import load_catalog
-from balsad.balsadm.timelines.timeline import ClusterIdentity
+from balsad.balsadm.backup.timelines.store import load_catalog
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 from tests.kit.balsadm.following import archiving, keys_of

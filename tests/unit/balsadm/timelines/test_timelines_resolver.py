@@ -12,14 +12,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from balsad.balsadm.backup.archive import Backup
+from balsad.balsadm.backup.changes.chain import Gap
+from balsad.balsadm.backup.changes.events import BackupCause
+from balsad.balsadm.backup.changes.scheduler import backup_cause
+from balsad.balsadm.backup.changes.segment import Moment, Segment
 from balsad.balsadm.backup.manifest import FileFacts, Manifest, name_of_time
 from balsad.balsadm.backup.retention import Keep, kept
-from balsad.balsadm.changes.chain import Gap
-from balsad.balsadm.changes.events import BackupCause
-from balsad.balsadm.changes.scheduler import backup_cause
-from balsad.balsadm.changes.segment import Moment, Segment
-from balsad.balsadm.problem import REFUSED, Problem
-from balsad.balsadm.timelines.catalog import (
+from balsad.balsadm.backup.timelines.catalog import (
     BackupEntry,
     Catalog,
     ClusterHistory,
@@ -27,9 +26,10 @@ from balsad.balsadm.timelines.catalog import (
     StoredTimeline,
     assign_backups,
 )
-from balsad.balsadm.timelines.health import assess
-from balsad.balsadm.timelines.resolver import Refusal, Request, RestorePoint, resolve, restorable_ranges
-from balsad.balsadm.timelines.timeline import ClusterIdentity, Reason, Timeline
+from balsad.balsadm.backup.timelines.health import assess
+from balsad.balsadm.backup.timelines.resolver import Refusal, Request, RestorePoint, resolve, restorable_ranges
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline
+from balsad.balsadm.base.problem import REFUSED, Problem
 
 EPOCH_S = 1_766_000_000
 

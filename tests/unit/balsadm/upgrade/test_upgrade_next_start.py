@@ -9,13 +9,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.problem import Problem
-from balsad.balsadm.rolling import installed_program
-from balsad.balsadm.rolling.members import InspectedMember
-from balsad.balsadm.rolling.release import release_of_service
-from balsad.balsadm.rolling.settings import MemberSettings
-from balsad.balsadm.upgrade import next_start
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.release import release_of_service
+from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.operations.engine import installed_program
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+from balsad.balsadm.operations.upgrade import next_start
 from tests.kit.processes.servers import newest
 
 pytestmark = pytest.mark.slow

@@ -8,16 +8,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.problem import REFUSED, Problem
-from balsad.balsadm.repair.journal import END, Journal
-from balsad.balsadm.rolling.members import InspectedMember
-from balsad.balsadm.rolling.release import Release
-from balsad.balsadm.rolling.settings import MemberSettings
-from balsad.balsadm.upgrade import planner, rollback
-from balsad.balsadm.upgrade.plan import LAST_STEP, Action, Setup, UpgradePlan, plan_switch
-from balsad.balsadm.upgrade.records import Record
-from balsad.balsadm.upgrade.survey import SurveyedMember
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.release import Release
+from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.operations.engine.journal import END, Journal
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+from balsad.balsadm.operations.upgrade import planner, rollback
+from balsad.balsadm.operations.upgrade.plan import LAST_STEP, Action, Setup, UpgradePlan, plan_switch
+from balsad.balsadm.operations.upgrade.records import Record
+from balsad.balsadm.operations.upgrade.survey import SurveyedMember
 
 pytestmark = pytest.mark.slow
 OLD, NEW = "3.5.36", "3.6.17"

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from balsad.balsadm.inventory.members import KnownMember
-from balsad.balsadm.repair.journal import END, Journal
-from balsad.balsadm.rolling.files import FileChange
-from balsad.balsadm.rolling.release import Release, release_of_image
-from balsad.balsadm.upgrade.plan import LAST_STEP, Action, UpgradePlan
-from balsad.balsadm.upgrade.records import Record, upgrades_in_effect
-from balsad.balsadm.upgrade.stored_data import StoredState
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.files import FileChange
+from balsad.balsadm.hosts.release import Release, release_of_image
+from balsad.balsadm.operations.engine.journal import END, Journal
+from balsad.balsadm.operations.upgrade.plan import LAST_STEP, Action, UpgradePlan
+from balsad.balsadm.operations.upgrade.records import Record, upgrades_in_effect
+from balsad.balsadm.operations.upgrade.stored_data import StoredState
 
 
 def record(action: str, version: str, *, succeeded: bool = True, is_partial: bool = False) -> Record:

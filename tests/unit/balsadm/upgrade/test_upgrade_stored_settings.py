@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.inventory.servers import EtcdServer
-from balsad.balsadm.problem import REFUSED, Problem
-from balsad.balsadm.rolling.members import InspectedMember
-from balsad.balsadm.rolling.release import Release
-from balsad.balsadm.rolling.settings import MemberSettings
-from balsad.balsadm.upgrade import stored_settings
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.release import Release
+from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+from balsad.balsadm.operations.upgrade import stored_settings
 from tests.kit.processes.servers import newest
 
 pytestmark = pytest.mark.slow

@@ -7,11 +7,11 @@ import subprocess
 
 import pytest
 
-from balsad.balsadm.inventory.hosts import MemberHost
-from balsad.balsadm.rolling.release import Release
-from balsad.balsadm.rolling.settings import MemberSettings
-from balsad.balsadm.upgrade.plan import Setup, plan_switch
-from balsad.balsadm.upgrade.translation import changes_for, changes_to_reverse, find_unsupported
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.release import Release
+from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.operations.upgrade.plan import Setup, plan_switch
+from balsad.balsadm.operations.upgrade.translation import changes_for, changes_to_reverse, find_unsupported
 from balsad.server.config.flag_table import SETTINGS
 from tests.kit.processes.servers import clean_environment, newest
 

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from balsad.balsadm.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Problem
 
 _SCHEMES: Final = ("s3", "gs", "az", "sftp", "file")
 TEMPORARY_PREFIX: Final = ".aside-"

@@ -15,10 +15,10 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, is_listed
-from balsad.balsadm.disk_space import RESERVE_BYTES
-from balsad.balsadm.files import private_opener, sync_directory
-from balsad.balsadm.problem import Problem, os_errors_as, reason
-from balsad.balsadm.state_dir import STALE_S
+from balsad.balsadm.base.disk_space import RESERVE_BYTES
+from balsad.balsadm.base.files import private_opener, sync_directory
+from balsad.balsadm.base.problem import Problem, os_errors_as, reason
+from balsad.balsadm.base.state_dir import STALE_S
 from balsad.server.env.portable import sync
 
 # Some file systems have no hard links.

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.backup.targets import Item, Target
-from balsad.balsadm.problem import USAGE, Problem, extra_package, reason
+from balsad.balsadm.base.problem import USAGE, Problem, extra_package, reason
 
 T = TypeVar("T")
 Items = list[Item]

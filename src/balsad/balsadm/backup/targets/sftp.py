@@ -21,9 +21,9 @@ from typing import Any, Final, TypeVar
 from urllib.parse import unquote, urlsplit
 
 from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, is_listed
-from balsad.balsadm.files import PRIVATE_DIRECTORY, PRIVATE_FILE
-from balsad.balsadm.members import why_unreachable
-from balsad.balsadm.problem import USAGE, Problem, extra_package
+from balsad.balsadm.base.files import PRIVATE_DIRECTORY, PRIVATE_FILE
+from balsad.balsadm.base.problem import USAGE, Problem, extra_package
+from balsad.balsadm.cluster.members import why_unreachable
 
 T = TypeVar("T")
 Items = list[Item]

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.doctor.facts import Facts, MemberFacts
-from balsad.balsadm.finding import Finding
-from balsad.balsadm.shell import quote
-from balsad.balsadm.verdict import ClusterState, Health, quorum_of
 
 _RECOVER_QUORUM: Final = "balsadm recover quorum"
 _RECOVER_DATA: Final = "balsadm recover data"

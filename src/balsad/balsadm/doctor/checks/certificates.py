@@ -13,7 +13,7 @@ def ca_expiry(facts: Facts) -> Iterator[Finding]:
     """The CA file that balsadm connects with. Members do not present theirs."""
     if not facts.ca_file:
         return
-    from balsad.balsadm.certs import defects, pem  # slow to import, and only needed with TLS
+    from balsad.balsadm.operations.certs import defects, pem  # slow to import, and only needed with TLS
 
     path, text = facts.ca_file
     yield from defects.bundle_defects(path, pem.parse(text), datetime.fromtimestamp(facts.now, UTC))
@@ -23,8 +23,8 @@ def cert_usage(facts: Facts) -> Iterator[Finding]:
     incomplete = [certificate for certificate in facts.certificates if len(certificate.usages) < 2]
     if not incomplete:
         return
-    from balsad.balsadm.certs.defects import usage_defects
-    from balsad.balsadm.certs.inventory import Role
+    from balsad.balsadm.operations.certs.defects import usage_defects
+    from balsad.balsadm.operations.certs.inventory import Role
 
     findings: dict[str, Finding] = {}
     for certificate in incomplete:

@@ -8,10 +8,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.availability import url_test_command
 from balsad.balsadm.doctor.facts import Facts, Finding, MemberFacts, address, is_loopback, urls_of
-from balsad.balsadm.shell import quote
-from balsad.balsadm.verdict import Health
 
 T = TypeVar("T")
 _IN_SYNC: Final = 1000

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cluster.verdict import LAG_ENTRIES_MAX, Health
 from balsad.balsadm.doctor.facts import Facts, Finding, MemberFacts
-from balsad.balsadm.shell import quote
-from balsad.balsadm.verdict import LAG_ENTRIES_MAX, Health
 
 _RECOVER: Final = "balsadm recover space"
 _DAY_S: Final = 86400.0

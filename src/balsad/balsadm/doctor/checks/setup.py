@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from datetime import date
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.doctor.facts import CertificateFacts, Facts, Finding, is_loopback
-from balsad.balsadm.shell import quote
 
 if TYPE_CHECKING:
     from ipaddress import IPv4Address, IPv6Address

@@ -1,0 +1,523 @@
+"""The archiver: stores every change of a cluster in a target.
+
+    read the catalog -> win the election -> store queued segments -> prove continuity -> watch (watching.py)
+          ^                                                              | no              | a break, or replaced
+          '-------------------- start a new timeline <-------------------'-----------------'
+
+It runs in its own thread (`start`, `stop`) or in the caller's (`run`). Errors are reported as events and retried.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import shutil
+import socket
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Final
+
+from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.continuity import check_newer_backup, find_break, identify, read_anchor
+from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, TakeoverTimer
+from balsad.balsadm.backup.changes.member import StreamEndedError, choose_endpoint
+from balsad.balsadm.backup.changes.options import Options
+from balsad.balsadm.backup.changes.outbox import QUEUED, Outbox
+from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
+from balsad.balsadm.backup.changes.segment import SegmentError
+from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.changes.times import ClusterClock
+from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks
+from balsad.balsadm.backup.manifest import format_time
+from balsad.balsadm.backup.packing import AGE
+from balsad.balsadm.backup.timelines import store as timelines
+from balsad.balsadm.backup.timelines.anchor import Anchor, Break
+from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline
+from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.cluster.call_problem import problem_of_call
+from balsad.client.client import Client
+from balsad.client.loops import SmallLoop
+from balsad.errors import RequestError
+from balsad.server.offline.errors import OpsError
+from balsad.server.storage import StorageError
+
+_LOCK: Final = "lock"
+_TIMELINE_PAUSE_S_MAX: Final = 600.0
+_ERRORS: Final = (RequestError, Problem, OSError, SegmentError, OpsError, StorageError, StreamEndedError)
+
+
+@dataclass(frozen=True, slots=True)
+class ArchiverStatus:
+    works: bool = False
+    """Whether this archiver is the active one."""
+    revision: int = 0
+    """The last revision that the target has."""
+    stored_ms: int = 0
+    behind_s: float = 0.0
+    """The time since the cluster was last seen to have nothing that the target lacks."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Attempt:
+    """The connection and the view of the target for one pass through the archiver's loop."""
+
+    loop: SmallLoop
+    client: Client
+    member: Client
+    cluster: ClusterIdentity
+    catalog: Catalog
+    history: ClusterHistory
+
+
+class Archiver:
+    """`connect` creates a client on a loop; it is called again after each error, and may raise Problem."""
+
+    def __init__(
+        self,
+        connect: Callable[[SmallLoop], Client],
+        archive: Archive,
+        options: Options,
+        actions: BackupActions,
+        on_event: events.Listener,
+    ) -> None:
+        self.stored = 0
+        """The last revision that this archiver stored."""
+        self.is_standby = False
+        self.has_queued_segments = False
+        """Whether it left changes on the local disk that the target lacks."""
+        self.dropped_revision = 0
+        """The last revision that it received but could not write to the local disk; 0 once that is made up for."""
+        self._connect = connect
+        self._archive = archive
+        self._options = options
+        self._timings = options.timings
+        self._actions = actions
+        self._emit = on_event
+        self._clock = ClusterClock(options.clock_ms)
+        self._stop = threading.Event()
+        self._thread: threading.Thread | None = None
+        self._active: tuple[Outbox, Watcher] | None = None
+        self._runner = ""
+        self._own_runners = {""}
+        """Runners that this archiver need not wait for: itself, and the empty name of an ended turn."""
+        self._endpoints: tuple[str, ...] = ()
+        self._error_id = ""
+        self._timeline: Timeline | None = None
+        """The cluster's current timeline when the catalog was last read."""
+        self._break: Break | None = None
+        """Why the watch of `_timeline` ended."""
+        self._new_anchor: Anchor | None = None
+        """The anchor of `_timeline`, if this archiver has just started it."""
+        self._complete_ms = 0
+        """When the cluster was last seen in `_timeline` with no revision that the target lacks."""
+        self._timeline_started_s = -_TIMELINE_PAUSE_S_MAX
+        self._timeline_pause_s = 0.0
+        self._polls_users_by_http = False
+
+    # ---- for any thread
+
+    def start(self) -> None:
+        self._thread = threading.Thread(target=self.run, name="archiver", daemon=True)
+        self._thread.start()
+
+    def request_stop(self) -> None:
+        """Make `run` store the last changes and return."""
+        self._stop.set()
+
+    def stop(self) -> None:
+        """Stop an archiver that was started, and wait until it has stored the last changes."""
+        self._stop.set()
+        if self._thread is not None:
+            self._thread.join()
+
+    def wait_for_stop(self, timeout_s: float) -> bool:
+        return self._stop.wait(timeout_s)
+
+    def status(self) -> ArchiverStatus:
+        if (active := self._active) is None:
+            return ArchiverStatus()
+        outbox, watcher = active
+        behind_ms = self._clock.now_ms() - watcher.lag.complete_ms(outbox.stored)
+        return ArchiverStatus(True, outbox.stored, outbox.stored_ms, max(0.0, behind_ms / 1000))
+
+    def run(self) -> None:
+        """Archive until `stop` or `request_stop`."""
+        pause_s, lock = self._timings.retry_s, None
+        try:
+            while not self._stop.is_set():
+                try:
+                    lock = self._open_lock() if lock is None else lock
+                    self.is_standby = not _try_lock(lock)
+                    if self.is_standby:
+                        self._stop.wait(self._timings.election_poll_s)
+                        continue
+                    self._runner = self._runner or load_runner(lock)
+                    self._own_runners.add(self._runner)
+                    self._attempt()
+                    pause_s = self._timings.retry_s
+                except _ERRORS as error:
+                    if not self._error_id:
+                        pause_s = self._timings.retry_s
+                    self._report(error)
+                    self._stop.wait(pause_s)
+                    pause_s = min(self._timings.retry_s_max, 2 * pause_s)
+        finally:
+            if lock is not None:
+                os.close(lock)
+
+    def _open_lock(self) -> int:
+        os.makedirs(self._options.directory, mode=0o700, exist_ok=True)
+        return os.open(os.path.join(self._options.directory, _LOCK), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+
+    def _report(self, error: Exception) -> None:
+        if isinstance(error, Problem):
+            problem = error
+        elif isinstance(error, RequestError):
+            problem = problem_of_call(error, self._endpoints, self._options.user)
+        elif isinstance(error, StreamEndedError):
+            problem = Problem("watch-silent")
+        else:
+            why = reason(error) if isinstance(error, OSError) else str(error)
+            problem = Problem("spool", path=self._options.directory, reason=why)
+        if problem.id != self._error_id:
+            self._error_id = problem.id
+            self._emit(events.Interrupted(problem))
+
+    def _clear_error(self) -> None:
+        if self._error_id:
+            self._error_id = ""
+            self._emit(events.Resumed())
+
+    # ---- finding the timeline
+
+    def _attempt(self) -> None:
+        # Queued segments may be all that is left of the cluster: store them without waiting for it.
+        catalog = timelines.load_catalog(self._archive)
+        if self._timeline is not None and not catalog.timelines:
+            raise Problem("target-emptied", url=catalog.url)  # Do not fill the mount point of an unmounted disk.
+        if self._store_queued_segments(catalog):
+            return
+        loop = SmallLoop()
+        client = self._connect(loop)
+        self._endpoints = tuple(client.endpoints)
+        clients = [client]
+        try:
+            expected_id = self._options.expected_id()
+            known = self._history_in(catalog, ClusterIdentity(self._options.cluster, expected_id)).current
+            endpoint = loop.run(choose_endpoint(client, [known.timeline.cluster_id if known else "", expected_id]))
+            clients.append(member := client.only(endpoint))
+            cluster = loop.run(identify(member, self._options.cluster, self._endpoints, self._timings.request_s))
+            self._synchronize_clock()
+            self._archive_timeline(_Attempt(loop, client, member, cluster, catalog, self._history_in(catalog, cluster)))
+        finally:
+            self.is_standby = False
+            for opened in clients:
+                loop.run(opened.close())
+
+    def _history_in(self, catalog: Catalog, cluster: ClusterIdentity) -> ClusterHistory:
+        history = catalog.history_of(cluster)
+        if history.timelines or self._timeline is None:
+            return history
+        # A cluster without a name was restored under a new ID.
+        own_id = self._timeline.id
+        return next(
+            (
+                candidate
+                for candidate in catalog.clusters()
+                if any(own.timeline.id == own_id for own in candidate.timelines)
+            ),
+            history,
+        )
+
+    def _archive_timeline(self, attempt: _Attempt) -> None:
+        current = attempt.history.current
+        if current is None:
+            self._start_timeline(attempt, Break(Reason.FIRST))
+            return
+        if self._timeline is None or self._timeline.id != current.timeline.id:
+            self._adopt(attempt.history, current.timeline, is_new=self._timeline is not None)
+        store = timelines.open_for_writing(self._archive.target, current, self._options.identities)
+        if not self._win_election(attempt, store, current):
+            return
+        resume = timelines.segment_anchor(store, current) or timelines.backup_anchor(current)
+        if self._new_anchor is not None and not current.segments_end:
+            resume = self._new_anchor
+        newest = timelines.newest_anchor(store, current)
+        timeout_s = self._timings.request_s
+        self._break = self._break or attempt.loop.run(find_break(attempt.member, current, newest, resume, timeout_s))
+        if self._break is None:
+            timelines.record_name(self._archive.target, current, self._options.cluster)
+            self._break = self._watch(attempt, store, current, resume)
+        elif self._start_timeline(attempt, self._break):
+            store.end_turn()
+
+    def _adopt(self, history: ClusterHistory, timeline: Timeline, *, is_new: bool) -> None:
+        self._timeline, self._break, self._new_anchor = timeline, None, None
+        self._complete_ms = self.dropped_revision = 0
+        if is_new:
+            previous = next((stored.label for stored in history.timelines if stored.timeline.id == timeline.parent), "")
+            revisions = timeline.start_revision, timeline.parent_revision
+            self._emit(events.TimelineStarted(timeline.label, timeline.reason, previous, *revisions))
+
+    def _start_timeline(self, attempt: _Attempt, why: Break) -> bool:
+        # Two clusters under one name would otherwise start timelines and full backups without end.
+        elapsed_s = time.monotonic() - self._timeline_started_s
+        if elapsed_s < self._timeline_pause_s:
+            self._stop.wait(self._timeline_pause_s - elapsed_s)
+            return False
+        anchor, compacted = attempt.loop.run(read_anchor(attempt.member, self._timings.request_s))
+        planned = timelines.plan_timeline(
+            attempt.history, attempt.cluster, why, anchor, compacted, self._clock.now_ms()
+        )
+        planned = replace(planned, parent_complete_ms=self._complete_ms)
+        stored_anchor = anchor.for_target(is_encrypted=AGE in self._options.packer().steps)
+        timeline = timelines.create_timeline(self._archive.target, attempt.catalog, planned, stored_anchor)
+        if timeline is None:
+            return False
+        is_repeated = elapsed_s < 4 * self._timeline_pause_s
+        doubled_s = min(_TIMELINE_PAUSE_S_MAX, 2 * self._timeline_pause_s)
+        self._timeline_pause_s = doubled_s if is_repeated else self._timings.timeline_pause_s
+        self._timeline_started_s = time.monotonic()
+        self._adopt(attempt.history, timeline, is_new=True)
+        # After a restore, store the last revision as well. The first segment then overlaps the timeline's start, and
+        # the target shows that archiving has resumed even if the cluster is idle.
+        self._new_anchor = anchor.previous if timeline.has_diverged else anchor
+        return True
+
+    def _store_queued_segments(self, catalog: Catalog) -> bool:
+        """Store what earlier runs left in the outboxes. Returns whether the catalog has changed. Raises Problem."""
+        has_changed = False
+        for stored in catalog.timelines:
+            directory = self._outbox_directory(stored.timeline)
+            if stored.timeline.reason == Reason.LEGACY and stored.timeline.cluster == self._options.cluster:
+                self._adopt_legacy_outbox(stored.timeline, directory)
+            if not os.path.isdir(directory):
+                continue
+            if any(name.endswith(QUEUED) for name in os.listdir(directory)):
+                store = timelines.open_for_writing(self._archive.target, stored)
+                # While another archiver is active, it reads these revisions from the cluster itself.
+                is_own = store.turn().runner in self._own_runners
+                outbox = Outbox(directory, store, self._options, lambda _: None)
+                has_changed |= bool(outbox.open(stored.reached if is_own else -1))
+                outbox.close()
+                outbox.send()
+                if outbox.error is not None:
+                    raise outbox.error
+            if any(other.timeline.parent == stored.timeline.id for other in catalog.timelines):
+                shutil.rmtree(directory, ignore_errors=True)
+        self.has_queued_segments = False
+        return has_changed
+
+    def _adopt_legacy_outbox(self, timeline: Timeline, directory: str) -> None:
+        """Take over the segments that a release without timelines left queued, unless it is still running."""
+        legacy = Path(self._options.directory).with_name(f"changes-{timeline.cluster_id}")
+        with suppress(FileNotFoundError), open(legacy / _LOCK, "rb") as lock:
+            if _try_lock(lock.fileno()):
+                for path in legacy.glob(f"*{QUEUED}"):
+                    os.makedirs(directory, mode=0o700, exist_ok=True)
+                    path.rename(Path(directory, path.name))
+                self._own_runners.add(f"{socket.gethostname()}:{lock.read(32).decode(errors='replace')}")
+
+    def _outbox_directory(self, timeline: Timeline) -> str:
+        return os.path.join(self._options.directory, timeline.id)
+
+    def _synchronize_clock(self) -> None:
+        if self._options.member_http is not None:
+            offset_ms = self._options.member_http().clock_offset_ms(self._clock.local_ms)
+            if offset_ms is not None and self._clock.correct(offset_ms) and offset_ms:
+                self._emit(events.ClockSkew(round(-offset_ms / 1000)))
+
+    # ---- the election
+
+    def _win_election(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
+        """Returns False if the archiver must stop, or must read the catalog again first."""
+        turn = store.turn()
+        if turn.runner not in self._own_runners:
+            self.is_standby, self._break, self._new_anchor = True, None, None
+            self.dropped_revision = 0
+            self._clear_error()
+            self._emit(events.Standby(turn.runner.partition(":")[0]))
+            if not self._wait_for_takeover(attempt, store, current):
+                return False
+            turn = store.turn()
+        at = format_time(datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC))
+        has_won = store.take_turn(turn.number + 1, self._runner, at)
+        # The previous archiver may have stored more since the catalog was read.
+        is_stale = (
+            self.is_standby or max((segment.last for segment in store.segments()), default=0) > current.segments_end
+        )
+        return has_won and not is_stale
+
+    def _wait_for_takeover(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
+        timer = TakeoverTimer(self._timings.takeover_s + self._timings.election_poll_s / 2)
+        while not self._stop.wait(self._timings.election_poll_s):
+            if timelines.has_newer_timeline(self._archive.target, attempt.catalog):
+                return False
+            turn = store.turn()
+            if turn.runner in self._own_runners:
+                return True
+            header = attempt.loop.run(attempt.member.maintenance.status(timeout=self._timings.request_s)).header
+            revision = header.revision if f"{header.cluster_id:x}" == current.timeline.cluster_id else -1
+            if timer.should_take_over(time.monotonic(), revision, turn.stored, turn.heartbeat):
+                return True
+        return False
+
+    # ---- the active archiver
+
+    def _watch(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline, anchor: Anchor) -> Break | None:
+        """Extend the current timeline until a break, until it is superseded, or until the archiver must stop."""
+        timeline, options = current.timeline, self._options
+        scheduler = Scheduler(self._archive, timeline.id, options, self._actions, self._clock.now_ms, self._emit)
+        is_done, is_superseded, is_replaced = threading.Event(), threading.Event(), threading.Event()
+
+        def emit(event: events.Event) -> None:
+            if isinstance(event, events.SegmentLost):
+                scheduler.wake()
+            self._emit(event)
+
+        outbox = Outbox(self._outbox_directory(timeline), store, options, emit)
+        outbox.open(-1)
+        outbox.stored, outbox.stored_ms = anchor.revision, _anchor_time_ms(current, anchor)
+        store.announce_start(anchor.revision + 1)
+        hooks = self._hooks(timeline, anchor, scheduler, lambda: is_superseded.is_set() or is_replaced.is_set())
+        is_new, self._new_anchor = self._new_anchor is not None, None
+        watcher = Watcher(
+            attempt.client, timeline, outbox, options, hooks, anchor=anchor, anchor_ms=outbox.stored_ms, is_new=is_new
+        )
+        sender = threading.Thread(target=outbox.send, args=(is_replaced.set,), name="outbox", daemon=True)
+        monitor_args = attempt, store, scheduler, is_done, is_superseded, is_replaced
+        sender.start()
+        threading.Thread(target=self._monitor, args=monitor_args, name="archiver-monitor", daemon=True).start()
+        self._active = outbox, watcher
+        attempt.loop.before_wait = lambda: time.sleep(self._timings.read_pause_s)
+        try:
+            timeline_break = attempt.loop.run(watcher.run())
+        finally:
+            is_done.set()
+            attempt.loop.before_wait = None
+            scheduler.stop()
+            outbox.wait_until_empty(0 if is_replaced.is_set() else self._timings.drain_s)
+            outbox.close()
+            sender.join()
+            self._active = None
+            self._complete_ms = max(self._complete_ms, watcher.lag.complete_ms(outbox.stored))
+            self.stored, self.has_queued_segments = outbox.stored, outbox.queued_bytes > 0
+        if is_replaced.is_set():
+            self._emit(events.Replaced())
+            return None
+        outbox.finish()
+        if timeline_break is None:
+            store.end_turn()
+        return timeline_break
+
+    def _hooks(
+        self, timeline: Timeline, anchor: Anchor, scheduler: Scheduler, is_over: Callable[[], bool]
+    ) -> WatchHooks:
+        pending = [events.Archiving(timeline.label, anchor.revision + 1)]
+
+        def resume_at(revision: int) -> None:
+            # After a failure of the local disk, a new connection alone does not show that archiving works again.
+            if revision >= self.dropped_revision:
+                self.dropped_revision = 0
+                self._clear_error()
+                if pending:
+                    self._emit(pending.pop())
+
+        def on_connected() -> None:
+            resume_at(anchor.revision)
+            scheduler.start()
+
+        def on_queued(revision: int) -> None:
+            if self.dropped_revision:
+                resume_at(revision)
+
+        def on_dropped(revision: int) -> None:
+            self.dropped_revision = revision
+
+        def on_auth_revision(auth_revision: int | None) -> None:
+            self._polls_users_by_http = auth_revision is None
+            if auth_revision is not None:
+                scheduler.set_auth_revision(auth_revision)
+
+        return WatchHooks(
+            should_stop=lambda: self._stop.is_set() or is_over(),
+            now_ms=self._clock.now_ms,
+            emit=self._emit,
+            on_connected=on_connected,
+            on_queued=on_queued,
+            on_dropped=on_dropped,
+            on_error=self._report,
+            on_auth_revision=on_auth_revision,
+            check_backups=lambda member, known: check_newer_backup(
+                member, self._archive, timeline.id, known, self._timings.request_s
+            ),
+        )
+
+    def _monitor(
+        self,
+        attempt: _Attempt,
+        store: ChangeStore,
+        scheduler: Scheduler,
+        is_done: threading.Event,
+        is_superseded: threading.Event,
+        is_replaced: threading.Event,
+    ) -> None:
+        """In a thread: the blocking checks of the active archiver."""
+        catalog, own = attempt.catalog, attempt.history.timelines[-1].timeline.id
+        heartbeats, users_s, pause_s = 0, 0.0, 0.0
+        heartbeat_s = time.monotonic() + self._timings.election_poll_s  # after the first measurement of the lag
+        clock_s = time.monotonic() + self._timings.clock_check_s
+        while not is_done.wait(pause_s):
+            pause_s, now_s = self._timings.election_poll_s, time.monotonic()
+            with suppress(Problem):  # The outbox reports a failing target.
+                if store.is_replaced():
+                    is_replaced.set()
+                if timelines.has_newer_timeline(self._archive.target, catalog):
+                    catalog = timelines.load_catalog(self._archive)
+                    current = catalog.history_of(attempt.cluster).current
+                    if current is not None and current.timeline.id != own:
+                        is_superseded.set()
+                if now_s >= heartbeat_s and (active := self._active) is not None:
+                    outbox, watcher = active
+                    heartbeats += 1
+                    is_repeatable = store.send_heartbeat(heartbeats, watcher.lag.complete_ms(outbox.stored))
+                    heartbeat_s = now_s + HEARTBEAT_S if is_repeatable else float("inf")
+            with suppress(Problem):  # The cluster file is being edited.
+                if now_s >= clock_s:
+                    clock_s = now_s + self._timings.clock_check_s
+                    self._synchronize_clock()
+                if self._polls_users_by_http and self._options.member_http is not None and now_s >= users_s:
+                    users_s = now_s + self._timings.users_poll_s
+                    if auth_revision := self._options.member_http().auth_revision():
+                        scheduler.set_auth_revision(auth_revision)
+
+
+def _anchor_time_ms(stored: StoredTimeline, anchor: Anchor) -> int:
+    """When the revision of an anchor was stored."""
+    times = [segment.time_ms for segment in stored.segments if segment.last <= anchor.revision]
+    times += [base.time_ms for base in stored.bases if base.revision <= anchor.revision]
+    return max([stored.timeline.started_ms, *times])
+
+
+def load_runner(lock: int) -> str:
+    """The owner of a local directory: the host name and a random number, because containers may share a host name."""
+    number = os.pread(lock, 32, 0).decode(errors="replace")
+    if not number:
+        number = os.urandom(8).hex()
+        os.pwrite(lock, number.encode(), 0)
+    return f"{socket.gethostname()}:{number}"
+
+
+def _try_lock(lock: int) -> bool:
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

@@ -1,0 +1,187 @@
+"""The events that an archiver reports. Each has the text `follow.ID`; the listener may be called from any thread."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import ClassVar
+
+from balsad.balsadm.backup.timelines.timeline import DIVERGED
+from balsad.balsadm.base.problem import Problem
+
+
+@dataclass(frozen=True)
+class Event:
+    ID: ClassVar[str]
+
+
+Listener = Callable[[Event], None]
+
+
+@dataclass(frozen=True)
+class Failure(Event):
+    """An error that the archiver retries. The same error is reported only once in a row."""
+
+    problem: Problem
+
+
+# ---- the watch
+
+
+@dataclass(frozen=True)
+class Archiving(Event):
+    """This archiver is active and has proved continuity."""
+
+    ID = "archiving"
+    timeline: str
+    revision: int
+    """The first revision that it stores."""
+
+
+@dataclass(frozen=True)
+class Standby(Event):
+    ID = "standby"
+    host: str
+    """The host of the active archiver."""
+
+
+@dataclass(frozen=True)
+class Replaced(Event):
+    ID = "replaced"
+
+
+@dataclass(frozen=True)
+class TimelineStarted(Event):
+    """Also reported when another process, such as `backup run`, started the timeline."""
+
+    ID = "timeline-started"
+    timeline: str
+    reason: str
+    """A `Reason`."""
+    previous: str
+    """The label of the parent timeline; empty for the first one."""
+    revision: int
+    previous_revision: int
+
+    @property
+    def is_alert(self) -> bool:
+        """Whether the cluster's history provably changed, as after a restore or a data loss."""
+        return self.reason in DIVERGED
+
+
+@dataclass(frozen=True)
+class Interrupted(Failure):
+    """No changes are being read."""
+
+    ID = "interrupted"
+
+
+@dataclass(frozen=True)
+class Resumed(Event):
+    ID = "resumed"
+
+
+@dataclass(frozen=True)
+class CatchingUp(Event):
+    ID = "catching-up"
+    first: int
+
+
+@dataclass(frozen=True)
+class ClockSkew(Event):
+    """This host's clock differs from the members' clocks, whose time is stored instead."""
+
+    ID = "clock-skew"
+    seconds: int
+    """Positive if this host is ahead."""
+
+
+# ---- the outbox and the target
+
+
+@dataclass(frozen=True)
+class TargetUnavailable(Failure):
+    """Segments are queued on the local disk."""
+
+    ID = "target-unavailable"
+
+    @property
+    def is_full(self) -> bool:
+        return self.problem.id == "target-full"
+
+
+@dataclass(frozen=True)
+class TargetRecovered(Event):
+    ID = "target-recovered"
+
+
+@dataclass(frozen=True)
+class OutboxFull(Event):
+    ID = "outbox-full"
+    path: str
+
+
+@dataclass(frozen=True)
+class SegmentLost(Event):
+    """A queued segment was removed from the local disk."""
+
+    ID = "segment-lost"
+    first: int
+    last: int
+
+
+@dataclass(frozen=True)
+class DeleteRefused(Failure):
+    """The target refused to delete merged or expired segments. No data is at risk."""
+
+    ID = "delete-refused"
+
+
+# ---- full backups
+
+
+class BackupCause(StrEnum):
+    FIRST = "first"
+    GAP = "gap"
+    USERS = "users"
+    SCHEDULE = "schedule"
+
+
+@dataclass(frozen=True)
+class BackupStarted(Event):
+    ID = "backup-started"
+    cause: BackupCause
+
+
+@dataclass(frozen=True)
+class BackupFinished(Event):
+    ID = "backup-finished"
+    name: str
+    revision: int
+
+
+@dataclass(frozen=True)
+class BackupFailed(Failure):
+    ID = "backup-failed"
+
+
+@dataclass(frozen=True)
+class BackupNotDue(Event):
+    """After `BackupFailed`, no full backup is missing: none was due, or another process has taken it."""
+
+    ID = "backup-not-due"
+
+
+@dataclass(frozen=True)
+class Verified(Event):
+    """The previous full backup and the segments after it reproduce this full backup."""
+
+    ID = "verified"
+    name: str
+
+
+@dataclass(frozen=True)
+class VerificationFailed(Failure):
+    ID = "verification-failed"
+    name: str

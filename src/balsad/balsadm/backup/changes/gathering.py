@@ -1,0 +1,158 @@
+"""Converts the responses of a watch on all keys into segments. It has no clock, socket or file.
+
+The events are not decoded: their bytes are copied into the segment after a check of revision and lease. The watch does
+not ask for fragments, so each response holds whole revisions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.backup.changes.lag import LagTracker
+from balsad.balsadm.backup.changes.segment import (
+    EVENT,
+    HEAD,
+    Moment,
+    Segment,
+    SegmentError,
+    encode_lease_ttl,
+    read_change,
+)
+from balsad.balsadm.backup.changes.times import TIME_TOLERANCE_MS
+from balsad.balsadm.backup.timelines.anchor import OVERLAP, Anchor, digest_revisions, make_anchor, overlap_start
+from balsad.base.wire import read_uvarint
+
+MOMENT_MS: Final = 100
+"""The resolution of stored times."""
+LEASES_MAX: Final = 200_000
+"""How many lease IDs are remembered; the TTL of a forgotten one is requested again."""
+_HEADER, _CANCELED, _COMPACTED, _REASON = 0x0A, 0x20, 0x28, 0x32
+
+
+@dataclass(frozen=True, slots=True)
+class Response:
+    """The parts of a WatchResponse that the archiver needs."""
+
+    events: bytes = b""
+    """The encoded `events` field."""
+    is_canceled: bool = False
+    compacted: int = 0
+    reason: str = ""
+
+
+def parse_response(data: bytes) -> Response:
+    """The events are the last field of a response."""
+    at, is_canceled, compacted, reason = 0, False, 0, ""
+    while at < len(data):
+        tag = data[at]
+        if tag == EVENT:
+            return Response(data[at:])
+        number, at = read_uvarint(data, at + 1)
+        if tag == _REASON:
+            reason = data[at : at + number].decode(errors="replace")
+        elif tag == _CANCELED:
+            is_canceled = bool(number)
+        elif tag == _COMPACTED:
+            compacted = number
+        if tag in (_HEADER, _REASON):
+            at += number
+    return Response(b"", is_canceled, compacted, reason)
+
+
+class SkippedError(Exception):
+    """The server omitted revisions."""
+
+    def __init__(self, expected: int, found: int) -> None:
+        super().__init__(f"expected revision {expected}, found {found}")
+        self.expected = expected
+        self.found = found
+
+
+class SegmentBuilder:
+    """Collects the changes from `next_revision` on. `time_ms` is when the revision before it was seen, or 0."""
+
+    def __init__(self, next_revision: int, time_ms: int = 0) -> None:
+        self.next_revision = next_revision
+        self.size = 0
+        """Bytes that are not in a segment yet."""
+        self.new_leases: list[int] = []
+        """Leases seen for the first time. The caller requests their TTLs and empties the list."""
+        self.lag = LagTracker(time_ms)
+        """The caller adds the cluster's revision at known times. The arrival of an event proves nothing about lag."""
+        self._first = next_revision
+        self._events: list[bytes] = []
+        self._moments: list[Moment] = []
+        self._backlog_end = 0
+        self._known_leases: dict[int, None] = {}
+        self._digests: dict[int, str] = {}
+
+    def restart(self, cluster_revision: int, digests: Mapping[int, str]) -> None:
+        """A new stream begins. The times of revisions up to `cluster_revision` are known only as a range.
+
+        `digests` are those of the overlap, which has proved continuity.
+        """
+        self._backlog_end = cluster_revision
+        self._digests.update(digests)
+
+    def add(self, events: bytes, now_ms: int) -> None:
+        """Add the events of a response, except those of the overlap. Raises SkippedError, SegmentError."""
+        at, end, begin = 0, len(events), 0
+        known = self._known_leases
+        last = self.next_revision - 1
+        while at < end:
+            if events[at] != EVENT:
+                raise SegmentError(f"offset {at}: expected an event, found field {events[at] >> 3}")
+            size, start = read_uvarint(events, at + 1)
+            at = start + size
+            change = read_change(events, start, at)
+            if change.revision < self.next_revision:
+                begin = at
+                continue
+            if change.revision not in (last, last + 1):
+                raise SkippedError(last + 1, change.revision)
+            last = change.revision
+            if change.lease and change.lease not in known:
+                if len(known) >= LEASES_MAX:
+                    del known[next(iter(known))]
+                known[change.lease] = None
+                self.new_leases.append(change.lease)
+        if begin < end:
+            self._events.append(events[begin:])
+            self.size += end - begin
+            self._add_moment(last, now_ms)
+            self.next_revision = last + 1
+
+    def _add_moment(self, revision: int, now_ms: int) -> None:
+        moments = self._moments
+        complete_ms = self.lag.complete_ms(self.next_revision - 1)
+        if self.next_revision <= self._backlog_end or now_ms - complete_ms > TIME_TOLERANCE_MS:
+            moments.append(Moment(revision, now_ms, complete_ms or 1))
+        elif moments and not moments[-1].since_ms and 0 <= now_ms - moments[-1].time_ms < MOMENT_MS:
+            moments[-1] = Moment(revision, moments[-1].time_ms)
+        else:
+            moments.append(Moment(revision, now_ms))
+
+    def anchor(self, term: int = 0) -> Anchor:
+        """The anchor of the last revision that was added."""
+        last = self.next_revision - 1
+        first = overlap_start(last)
+        # Each response holds at least one revision.
+        digests = self._digests | digest_revisions(self._events[-OVERLAP:], first, last)
+        self._digests = {revision: digest for revision, digest in digests.items() if revision >= first}
+        return make_anchor(last, self._digests, term)
+
+    def cut(self, ttls: Mapping[int, int], term: int = 0) -> tuple[Segment, bytes, Anchor] | None:
+        """A segment of all collected revisions, with the TTLs of new leases; None if there are no revisions."""
+        if not self._moments:
+            return None
+        leases = [encode_lease_ttl(lease, ttl) for lease, ttl in ttls.items()]
+        data = b"".join([HEAD, *(moment.encode() for moment in self._moments), *leases, *self._events])
+        segment = Segment(self._first, self.next_revision - 1, self._moments[-1].time_ms)
+        anchor = self.anchor(term)
+        self.size = 0
+        self._events.clear()
+        self._moments.clear()
+        self._first = self.next_revision
+        return segment, data, anchor

@@ -1,0 +1,78 @@
+"""History of a key from stored changes: its values and deletions with their times."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from balsad.balsadm.backup.changes.segment import Moment, Segment, SegmentError, moments, whole_changes
+from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.changes.times import time_of_revision
+from balsad.balsadm.history import Version
+from balsad.base.wire import uvarint
+from balsad.client.codec import decode
+from balsad.client.messages import KeyValue
+
+
+@dataclass(slots=True)
+class Found:
+    """Versions, newest first. `ended_ms` is set if the search ended early, at that time."""
+
+    versions: list[Version] = field(default_factory=list)
+    ended_ms: int = 0
+
+
+class History:
+    """Searches the segments of a cluster. Times that were read are cached."""
+
+    def __init__(self, store: ChangeStore, segments: Sequence[Segment]) -> None:
+        self._store = store
+        self._segments = sorted(segments, key=lambda segment: segment.last, reverse=True)
+        self._moments: dict[Segment, list[Moment]] = {}
+
+    def versions(self, key: bytes, before: int, limit: int, is_late: Callable[[], bool]) -> Found:
+        """The newest `limit` versions of a key below a revision. Raises Problem."""
+        result = Found()
+        needle = b"\x0a" + uvarint(len(key)) + key
+        wanted = [segment for segment in self._segments if segment.first < before]
+        for segment, data in self._store.read_all(wanted):
+            if needle in data:
+                try:
+                    within = _versions(segment, data, key, before)
+                    self._moments[segment] = moments(data)
+                except SegmentError as error:
+                    raise self._store.damaged(segment, error) from error
+                if within:
+                    result.versions += within
+                    before = within[-1].revision
+            if len(result.versions) >= limit:
+                break
+            if is_late():
+                result.ended_ms = segment.time_ms
+                break
+        del result.versions[limit:]
+        return result
+
+    def times(self, revisions: Iterable[int]) -> dict[int, int]:
+        """The times of revisions in milliseconds, without those that are unknown. Raises Problem."""
+        times_ms = {}
+        for revision in revisions:
+            holder = next((segment for segment in self._segments if segment.first <= revision <= segment.last), None)
+            if holder is None:
+                continue
+            if holder not in self._moments:
+                self._moments[holder] = self._store.moments(holder)
+            moment = time_of_revision(self._moments[holder], revision)
+            if moment is not None and not moment.since_ms:
+                times_ms[revision] = moment.time_ms
+        return times_ms
+
+
+def _versions(segment: Segment, data: bytes, key: bytes, before: int) -> list[Version]:
+    """The versions of a key in a segment, newest first."""
+    versions = []
+    for change in whole_changes(segment, data):
+        if change.revision < before and data[change.key_start : change.key_end] == key:
+            kv = None if change.is_deletion else decode(KeyValue, data[change.start : change.end])
+            versions.append(Version(change.revision, kv))
+    return versions[::-1]

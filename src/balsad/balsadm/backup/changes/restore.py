@@ -1,0 +1,187 @@
+"""Restore to any revision: the db file of a full backup, and the changes after it applied as the rows that etcd writes.
+
+    row name    revision (8 bytes, big endian)  "_"  place within the revision (8 bytes)  "t" for a deletion
+    row value   the KeyValue of the event as it came; of a deletion only its key field
+
+The result is the db of that revision, with byte-identical keys: `HashKV` matches the cluster's.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import islice, takewhile
+from typing import Any, Final
+
+from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.changes.catching_up import PUT_BYTES, rows_after
+from balsad.balsadm.backup.changes.chain import Base, Chain
+from balsad.balsadm.backup.changes.segment import Change, SegmentError, lease_ttls, whole_changes
+from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.timelines.anchor import overlap_start
+from balsad.balsadm.backup.verify import fetch
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import Problem, reason
+from balsad.client.codec import decode
+from balsad.client.messages import KeyValue
+from balsad.server.env.real import UnsyncedDisk
+from balsad.server.lease.lessor import Lease, encode_lease, lease_key
+from balsad.server.offline.db_file import compacted_revision
+from balsad.server.storage import Backend, StorageError, schema
+
+UNKNOWN_TTL_S: Final = 60
+"""For a lease that ended before the archiver could request its TTL."""
+_ROWS_AT_ONCE: Final = 50_000
+_BYTES_AT_ONCE: Final = 64 << 20
+_SECTOR_BYTES: Final = 512
+
+
+class OtherHistoryError(Exception):
+    """A full backup and a segment of one timeline have different changes under the same revision.
+
+    This takes a restore that neither writer saw: one of them was still storing data from before it.
+    """
+
+
+@dataclass(slots=True)
+class Built:
+    """A db file that was built."""
+
+    revision: int
+    rows: int = 0
+    """Changes after the full backup."""
+    leases: dict[int, int] = field(default_factory=dict)
+    """Leases that the full backup does not have, with their TTL."""
+    unknown_ttls: int = 0
+    """How many of them got UNKNOWN_TTL_S."""
+
+
+def build(
+    archive: Archive,
+    store: ChangeStore,
+    chain: Chain,
+    identities: Sequence[Any],
+    path: str,
+    progress: Callable[[int], object] = int,
+) -> Built:
+    """Write the db file of a chain's revision to `path`. Raises Problem, OtherHistoryError."""
+    backup = archive.find(chain.base.name)
+    # The segments are compressed, so this is a lower bound.
+    require_space(os.path.dirname(path), backup.manifest.file.size + sum(segment.size for segment in chain.segments))
+    fetch(archive, backup, identities, path, progress)
+    if not chain.segments and chain.revision == chain.base.revision:
+        return Built(chain.revision)
+    try:
+        os.truncate(path, os.path.getsize(path) // _SECTOR_BYTES * _SECTOR_BYTES)
+        backend = Backend.open(UnsyncedDisk(), path, sync=False)
+        try:
+            if chain.revision < chain.base.revision:
+                return _cut_off(backend, chain.revision)
+            _check_same_history(backend, store, chain)
+            return _add(backend, store, chain)
+        finally:
+            backend.close()
+    except (StorageError, OSError) as error:
+        why = reason(error) if isinstance(error, OSError) else str(error)
+        raise Problem("system", path=path, reason=why) from error
+
+
+def _check_same_history(backend: Backend, store: ChangeStore, chain: Chain) -> None:
+    """Compare the last revisions of the full backup with the segment that has them. Raises OtherHistoryError."""
+    base, segment = chain.base, chain.joint
+    if segment is None:
+        return
+    first, revision, place = overlap_start(base.revision), 0, 0
+    try:
+        data = store.read(segment)
+        for change in takewhile(lambda change: change.revision <= base.revision, whole_changes(segment, data)):
+            place = place + 1 if change.revision == revision else 0
+            revision = change.revision
+            if revision >= first and not _has_change(backend, base, data, change, place):
+                raise OtherHistoryError
+    except SegmentError as error:
+        raise store.damaged(segment, error) from error
+
+
+def _has_change(backend: Backend, base: Base, data: bytes, change: Change, place: int) -> bool:
+    name = schema.encode_revision(change.revision, place)
+    put, deletion = backend.get(schema.KEY, name), backend.get(schema.KEY, name + b"t")
+    if put is None and deletion is None:
+        # Of the compaction revision itself, only deletes are removed.
+        return change.revision < base.compacted or (change.revision == base.compacted and change.is_deletion)
+    if change.is_deletion:
+        return deletion == data[change.start : change.key_end]
+    return put == data[change.start : change.end]
+
+
+def _add(backend: Backend, store: ChangeStore, chain: Chain) -> Built:
+    """Add the changes of the segments, up to the chain's revision."""
+    built = Built(chain.revision)
+    ttls: dict[int, int] = {}
+    leased: dict[bytes, int] = {}
+    last = chain.base.revision
+    rows = backend.pending_of(schema.KEY)
+    size = 0
+    for segment, data in store.read_all(chain.segments):
+        revision, place, begin = 0, 0, last
+        try:
+            ttls.update(lease_ttls(data))
+            for change in whole_changes(segment, data):
+                if change.revision <= begin:
+                    continue
+                if change.revision > chain.revision:
+                    break
+                place = place + 1 if change.revision == revision else 0
+                revision = change.revision
+                key = data[change.key_start : change.key_end]
+                name = schema.encode_revision(revision, place)
+                if change.is_deletion:
+                    rows[name + b"t"] = data[change.start : change.key_end]
+                else:
+                    rows[name] = data[change.start : change.end]
+                if change.lease:
+                    leased[key] = change.lease
+                elif leased:
+                    leased.pop(key, None)
+                built.rows += 1
+                size += change.end - change.start
+                if size > _BYTES_AT_ONCE or len(rows) >= _ROWS_AT_ONCE:
+                    backend.commit()
+                    rows, size = backend.pending_of(schema.KEY), 0
+        except SegmentError as error:
+            raise store.damaged(segment, error) from error
+        last = segment.last
+    _add_leases(backend, built, leased, ttls)
+    return built
+
+
+def _cut_off(backend: Backend, revision: int) -> Built:
+    """Remove the rows after a revision: the db is then as it was at that revision, unless compacted since."""
+    if compacted_revision(backend.database.view) > revision:
+        raise Problem("no-chain", revision=revision)
+    # The view is fetched again after each commit, which may reuse its pages.
+    while names := [name for name, _ in islice(rows_after(backend.database.view, revision), _ROWS_AT_ONCE)]:
+        for name in names:
+            backend.delete(schema.KEY, name)
+        backend.commit()
+    # Leases that ended before the full backup was made still had keys at that revision.
+    leased: dict[bytes, int] = {}
+    for name, value in rows_after(backend.database.view, 0):
+        kv = decode(KeyValue, value)
+        if kv.lease and len(name) == PUT_BYTES:
+            leased[kv.key] = kv.lease
+        else:
+            leased.pop(kv.key, None)
+    built = Built(revision)
+    _add_leases(backend, built, leased, {})
+    return built
+
+
+def _add_leases(backend: Backend, built: Built, leased: Mapping[bytes, int], ttls: Mapping[int, int]) -> None:
+    """Add the leases of the keys, which would never expire without them."""
+    for lease in set(leased.values()):
+        if backend.get(schema.LEASE, lease_key(lease)) is None:
+            built.unknown_ttls += lease not in ttls
+            built.leases[lease] = ttls.get(lease, 0) or UNKNOWN_TTL_S
+            backend.put(schema.LEASE, lease_key(lease), encode_lease(Lease(lease, built.leases[lease])))

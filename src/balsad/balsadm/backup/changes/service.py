@@ -1,0 +1,165 @@
+"""Builds an archiver from a command's flags and the cluster file, for `backup follow` and the guard."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from contextlib import closing, suppress
+from dataclasses import dataclass, fields
+from typing import Final
+
+from balsad.balsadm.backup import settings
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.archiver import Archiver
+from balsad.balsadm.backup.changes.options import Options, Timings
+from balsad.balsadm.backup.changes.scheduler import BackupActions
+from balsad.balsadm.backup.member_http import MemberHttp
+from balsad.balsadm.backup.metrics import write_metrics
+from balsad.balsadm.backup.packing import AGE, Packer, make_packer
+from balsad.balsadm.backup.target_setup import check_new_target, spool_of
+from balsad.balsadm.backup.timelines.timeline import Reason
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cluster.connection import Connection, connection_of, make_client, page_tls
+from balsad.balsadm.config import cluster_file as config
+from balsad.balsadm.invocation.context import Context, SilentContext
+from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
+
+FULL_BACKUP_INTERVAL: Final = "24h"
+_SEGMENT_SHARE: Final = 0.7
+"""A segment is cut after this share of the permitted lag; the rest is for the upload."""
+_BACKUP_FLAGS: Final = (
+    *(*CONNECTION, "recipient", "metrics-file"),
+    *("keep-hourly", "keep-daily", "keep-weekly", "keep-monthly", "keep-within"),
+)
+_METRICS_S: Final = 15.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Settings:
+    connection: Connection
+    packer: Packer
+    cluster_id: str
+
+
+class _LiveSettings:
+    """The settings that apply without a restart. The cluster file is read again when it has changed."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._connection = context.session.connection
+        self._cached: tuple[object, _Settings] | None = None
+
+    def get(self) -> _Settings:
+        """Raises Problem while the file is invalid: segments then wait, instead of being stored unencrypted."""
+        version, cached = self._file_version(), self._cached
+        if cached is None or cached[0] != version:
+            cached = self._cached = version, self._read()
+        return cached[1]
+
+    def _file_version(self) -> object:
+        cluster = self._connection.cluster
+        try:
+            stat = os.stat(cluster.path) if cluster is not None else None
+        except OSError:
+            return None
+        return stat and (stat.st_ino, stat.st_mtime_ns, stat.st_size)
+
+    def _read(self) -> _Settings:
+        connection = self._connection
+        if connection.cluster is not None:
+            current = connection_of(self._context.flags, os.environ, config.load(os.environ))
+            # A changed default cluster must not redirect a running archiver.
+            connection = current if current.name == connection.name else connection
+        with closing(SilentContext(self._context)) as silent:
+            silent.session.connection = connection
+            return _Settings(connection, make_packer(settings.recipients_of(silent)), silent.session.noted_id)
+
+
+def make_archiver(context: Context, on_event: events.Listener) -> Archiver:
+    """The archiver of the selected cluster. Raises Problem for invalid settings or an unavailable target."""
+    archive = settings.archive_of(context)
+    spool = spool_of(context, archive)
+    live = _LiveSettings(context)
+    identities = settings.identities_of(context)
+    options = Options(
+        directory=f"{spool.directory}-changes",
+        packer=lambda: live.get().packer,
+        cluster=context.session.connection.name,
+        expected_id=lambda: live.get().cluster_id,
+        user=context.session.connection.user_name,
+        identities=identities,
+        keep_s=settings.keep_changes(context),
+        every_s=parse_duration(context.flag("every") or FULL_BACKUP_INTERVAL),
+        timings=Timings(segment_s=_SEGMENT_SHARE * settings.max_lag_s(context, archive.target.url)),
+        member_http=lambda: MemberHttp(live.get().connection.endpoints, page_tls(live.get().connection)),
+    )
+    can_read = AGE not in live.get().packer.steps or bool(identities)
+    context.session.cluster_id()  # Report wrong credentials now, instead of retrying them forever.
+    check_new_target(context, archive, spool)
+    archive.target.check(was_used=spool.was_used)
+
+    def verify_chain(name: str) -> None:
+        run_backup(context, "verify", CONNECTION, "--changes", name)
+
+    def listen(event: events.Event) -> None:
+        if isinstance(event, events.Standby):
+            # Another host writes there: if the directory is missing at the next start, its disk is not mounted.
+            with suppress(Problem), spool:
+                spool.mark_used()
+        elif isinstance(event, events.Failure) and event.problem.id == "target-full":
+            spool.set_target_full(is_full=True)
+        elif isinstance(event, events.TargetRecovered | events.Resumed):
+            spool.set_target_full(is_full=False)
+        on_event(event)
+
+    actions = BackupActions(lambda: run_backup(context, "run", _BACKUP_FLAGS), verify_chain if can_read else None)
+    console = context.output.console
+    return Archiver(lambda loop: make_client(live.get().connection, loop, console), archive, options, actions, listen)
+
+
+def describe(context: Context, event: events.Event) -> str:
+    """An event as a sentence in the command's language."""
+    values = {field.name: getattr(event, field.name) for field in fields(event) if field.name != "problem"}
+    text_id = f"follow.{event.ID}"
+    if isinstance(event, events.Failure):
+        values["reason"] = context.text(f"problem.{event.problem.id}", **event.problem.facts)
+    elif isinstance(event, events.BackupStarted):
+        values["cause"] = context.text(f"follow.cause-{event.cause}")
+    elif isinstance(event, events.TimelineStarted):
+        values["reason"] = describe_reason(context, event.reason)
+        if event.is_alert:
+            text_id = "follow.timeline-diverged"
+    return context.text(text_id, **values)
+
+
+def describe_reason(context: Context, reason: str) -> str:
+    """Why a timeline was started."""
+    return context.text(f"timeline.reason-{reason}") if reason in set(Reason) else reason
+
+
+def log_event(context: Context, event: events.Event) -> None:
+    context.output.log(f"{time.strftime('%H:%M:%S')} {describe(context, event)}")
+
+
+def export_metrics(context: Context, archiver: Archiver) -> None:
+    """Write the lag to the metrics file, if there is one, in a thread that ends with the archiver."""
+    path, cluster = settings.setting(context, "metrics-file"), context.session.connection.title
+
+    def write() -> None:
+        reported = ""
+        while not archiver.wait_for_stop(_METRICS_S if archiver.status().works else 1.0):
+            status = archiver.status()
+            try:
+                # While no archiver is active, the last value ages, and the alert on it fires.
+                if status.works:
+                    write_metrics(path, cluster, {"changes_stored_timestamp_seconds": time.time() - status.behind_s})
+                reported = ""
+            except Problem as problem:
+                if str(problem) != reported:  # A disk may be full for hours.
+                    context.output.note(f"problem.{problem.id}", **problem.facts)
+                reported = str(problem)
+
+    if path:
+        threading.Thread(target=write, name="archiver-metrics", daemon=True).start()

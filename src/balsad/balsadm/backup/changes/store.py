@@ -1,0 +1,231 @@
+"""The segment directory of one timeline in a target.
+
+changes/DIRECTORY/FIRST-LAST-TIME      a segment
+changes/DIRECTORY/marks/REVISION       the high-water mark: the anchor of the last stored revision
+changes/DIRECTORY/followers/NUMBER...  the election of the active archiver; see leadership.py
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from typing import Any, Final
+
+from balsad.balsadm.backup.ahead import in_order
+from balsad.balsadm.backup.changes.segment import FOLDER, Moment, Segment, SegmentError, moments, parse_name
+from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
+from balsad.balsadm.backup.packing import AGE, GZIP, ZSTD, UnreadableError, unpack
+from balsad.balsadm.backup.targets import Target
+from balsad.balsadm.backup.timelines.anchor import Anchor
+from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.base.problem import USAGE, Problem
+
+MARKS: Final = "marks/"
+_MARK_FORMAT: Final = 1
+_MAGIC: Final = ((b"age-encryption.org/v1", AGE), (b"\x28\xb5\x2f\xfd", ZSTD), (b"\x1f\x8b", GZIP))
+_ELECTION: Final = "followers/"
+_ENDED: Final = "-ended"
+_FROM: Final = "-from-"
+_HEARTBEAT: Final = "-beat-"
+_ELECTIONS_KEPT: Final = 20
+
+
+class SegmentGoneError(Problem):
+    """A segment was merged or removed after it was listed."""
+
+
+class SegmentDamagedError(Problem):
+    segment: Segment
+
+
+class ReplacedError(Exception):
+    """Another archiver has taken over: this one must not write any more."""
+
+
+@dataclass(frozen=True, slots=True)
+class Election:
+    """The most recently elected archiver."""
+
+    number: int
+    runner: str
+    """Empty if it has ended."""
+    stored: int
+    """The revision up to which it has nothing left to store."""
+    heartbeat: int = 0
+    """The number of its last heartbeat; 0 if it sends none."""
+
+
+class ChangeStore:
+    """All methods raise Problem if the target fails.
+
+    `entry` names a file outside the directory. It is created with the first mark, and reveals the directory's loss.
+    """
+
+    def __init__(self, target: Target, directory: str, identities: Sequence[Any] = (), *, entry: str = "") -> None:
+        self._unwritten_entry = entry
+        self.target = target
+        self.prefix = f"{FOLDER}{directory}/"
+        self._identities = identities
+        self._runners: dict[int, str] = {}
+        self._own_election = 0
+
+    # ---- segments
+
+    def segments(self) -> list[Segment]:
+        """All segments, ordered by their first revision."""
+        items = self.target.list(self.prefix)
+        return sorted(filter(None, (parse_name(item.name.removeprefix(self.prefix), item.size) for item in items)))
+
+    def put(self, segment: Segment, packed: bytes) -> None:
+        """Store a segment; an existing one of that name is from an earlier attempt. Raises ReplacedError."""
+        if self._own_election:
+            # The mount point of an unmounted disk accepts writes, but lacks this archiver's election file.
+            if self.target.get(self._election_name(self._own_election)) is None:
+                raise Problem("target-emptied", url=self.target.url)
+            if self.is_replaced():
+                raise ReplacedError
+        self.target.put_new(self.prefix + segment.name, packed)
+
+    def remove(self, segments: Iterable[Segment]) -> None:
+        if names := [self.prefix + segment.name for segment in segments]:
+            self.target.delete(names)
+
+    def read(self, segment: Segment) -> bytes:
+        """The unpacked contents of a segment."""
+        name = self.prefix + segment.name
+        data = self.target.get(name)
+        if data is None:
+            raise SegmentGoneError("segment-gone", part=name, url=self.target.url)
+        return self.unpacked(segment, data)
+
+    def unpacked(self, segment: Segment, data: bytes) -> bytes:
+        try:
+            while step := next((step for magic, step in _MAGIC if data.startswith(magic)), ""):
+                if step == AGE and not self._identities:
+                    raise Problem("changes-encrypted", code=USAGE, name=self.prefix + segment.name)
+                data = unpack(data, [step], self._identities)
+        except UnreadableError as error:
+            raise self.damaged(segment, error) from error
+        return data
+
+    def read_all(self, segments: Iterable[Segment]) -> Iterator[tuple[Segment, bytes]]:
+        """Read segments in order, prefetching a few."""
+        return in_order(lambda segment: (segment, self.read(segment)), segments)
+
+    def moments(self, segment: Segment) -> list[Moment]:
+        try:
+            recorded = moments(self.read(segment))
+        except SegmentError as error:
+            raise self.damaged(segment, error) from error
+        if not recorded or recorded[-1].revision != segment.last:
+            raise self.damaged(segment, SegmentError("the times of its last revisions are missing"))
+        return recorded
+
+    def damaged(self, segment: Segment, error: Exception) -> SegmentDamagedError:
+        fields: dict[str, Any] = {"url": self.target.url, "reason": str(error), "last": segment.first - 1}
+        problem = SegmentDamagedError("segment-broken", part=self.prefix + segment.name, **fields)
+        problem.segment = segment
+        return problem
+
+    # ---- the high-water mark
+
+    def put_mark(self, anchor: Anchor) -> None:
+        self.target.put_new(self._mark_name(anchor.revision), encode_checksummed(asdict(anchor), _MARK_FORMAT))
+        if self._unwritten_entry:
+            self.target.put_new(self._unwritten_entry, b"")
+            self._unwritten_entry = ""
+
+    def read_mark(self, revision: int) -> Anchor | None:
+        """None if the mark is missing or damaged."""
+        try:
+            return of_plain(Anchor, decode_checksummed(self.target.get(self._mark_name(revision)) or b"", _MARK_FORMAT))
+        except ValueError:
+            return None
+
+    def remove_old_marks(self) -> None:
+        """Keep two marks: a reader may have listed the one before the last."""
+        if names := sorted(item.name for item in self.target.list(self.prefix + MARKS))[:-2]:
+            self.target.delete(names)
+
+    def _mark_name(self, revision: int) -> str:
+        return f"{self.prefix}{MARKS}{revision:019}"
+
+    # ---- the election
+
+    def turn(self) -> Election:
+        """The active archiver and its progress, from one listing."""
+        names = [item.name.removeprefix(self.prefix) for item in self.target.list(self.prefix)]
+        stored = max((segment.last for segment in map(parse_name, names) if segment is not None), default=0)
+        files = [name.removeprefix(_ELECTION) for name in names if name.startswith(_ELECTION)]
+        number = max((int(name[:8]) for name in files if name[:8].isdecimal()), default=0)
+        own = [name for name in files if name.startswith(f"{number:08}")]
+        has_ended = not number or any(name.endswith(_ENDED) for name in own)
+        heartbeats = _numbers_after(_HEARTBEAT, own)
+        # A target that refuses deletes has several, and the archiver has stopped sending them.
+        heartbeat = heartbeats[0] if len(heartbeats) == 1 else 0
+        stored = max([stored, *(first - 1 for first in _numbers_after(_FROM, own))])
+        return Election(number, "" if has_ended else self._runner(number), stored, heartbeat)
+
+    def take_turn(self, number: int, runner: str, at: str) -> bool:
+        """Become the active archiver. Returns False if another archiver took this number."""
+        if not self.target.put_new(self._election_name(number), json.dumps({"runner": runner, "at": at}).encode()):
+            return False
+        self._own_election = number
+        if number > _ELECTIONS_KEPT:
+            with suppress(Problem):  # Some targets refuse all deletes.
+                self.target.delete(
+                    [item.name for item in self.target.list(self._election_name(number - _ELECTIONS_KEPT))]
+                )
+        return True
+
+    def announce_start(self, revision: int) -> None:
+        """Record the first revision that this archiver will store, for the standbys."""
+        self.target.put_new(f"{self._election_name(self._own_election)}{_FROM}{revision}", b"")
+
+    def send_heartbeat(self, count: int, complete_ms: int = 0) -> bool:
+        """Replace the last heartbeat. Returns False if the target refuses to delete it.
+
+        `complete_ms` is when the cluster was last seen with no revision that the target lacks.
+        """
+        name = f"{self._election_name(self._own_election)}{_HEARTBEAT}"
+        self.target.put_new(f"{name}{count}", json.dumps({"complete_ms": complete_ms}).encode())
+        try:
+            self.target.delete([f"{name}{count - 1}"])
+        except Problem:
+            return False
+        return True
+
+    def complete_ms(self) -> int:
+        """The newest time that a heartbeat reports as completely stored; 0 if no heartbeat has one."""
+        times = [0]
+        for item in self.target.list(self.prefix + _ELECTION):
+            if _HEARTBEAT in item.name and item.size:
+                with suppress(ValueError, KeyError, TypeError):
+                    times.append(int(json.loads(self.target.get(item.name) or b"")["complete_ms"]))
+        return max(times)
+
+    def is_replaced(self) -> bool:
+        return self.target.get(self._election_name(self._own_election + 1)) is not None
+
+    def end_turn(self) -> None:
+        """Let a standby take over without waiting."""
+        self.target.put_new(self._election_name(self._own_election) + _ENDED, b"")
+
+    def _runner(self, number: int) -> str:
+        if number not in self._runners:
+            try:
+                fields = json.loads(self.target.get(self._election_name(number)) or b"{}")
+                self._runners[number] = str(fields.get("runner", ""))
+            except (ValueError, AttributeError):
+                return ""
+        return self._runners[number]
+
+    def _election_name(self, number: int) -> str:
+        return f"{self.prefix}{_ELECTION}{number:08}"
+
+
+def _numbers_after(separator: str, names: Iterable[str]) -> list[int]:
+    suffixes = (name.partition(separator)[2] for name in names)
+    return [int(suffix) for suffix in suffixes if suffix.isdecimal()]

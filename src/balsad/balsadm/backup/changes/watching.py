@@ -1,0 +1,327 @@
+"""The watch of an active archiver: it extends one timeline for as long as the cluster proves continuity.
+
+    choose a member -> compare ID, revision and term -> far behind? read a snapshot -> watch, overlapping the anchor
+       ^                                                                                       |
+       '---------------- the stream broke, or the member delivers nothing ---------------------'
+
+A failed comparison or a compaction ends the watch with a `Break`.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.catching_up import events_after, lease_ttls_of, snapshot_digests
+from balsad.balsadm.backup.changes.gathering import SegmentBuilder, SkippedError
+from balsad.balsadm.backup.changes.lag import LagTracker
+from balsad.balsadm.backup.changes.leases import LeaseLookup
+from balsad.balsadm.backup.changes.member import (
+    CompactedError,
+    StreamEndedError,
+    choose_endpoint,
+    open_overlap,
+    read_events,
+    read_position,
+)
+from balsad.balsadm.backup.changes.options import Options
+from balsad.balsadm.backup.changes.outbox import Outbox
+from balsad.balsadm.backup.timelines.anchor import Anchor, Break, check_events, check_position
+from balsad.balsadm.backup.timelines.timeline import Reason, Timeline
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.members import single_endpoint
+from balsad.client.channel import RpcStream
+from balsad.client.client import Client
+from balsad.client.loops import sleep
+from balsad.errors import Code, NoLeaderError, RequestError
+from balsad.server.offline.db_file import compacted_revision, open_view
+
+_SEGMENT_BYTES_MAX: Final = 8 << 20
+_RECONNECT_S: Final = 0.2
+_TRANSIENT: Final = (Code.UNAVAILABLE, Code.INTERNAL, Code.CANCELED, Code.DEADLINE_EXCEEDED, Code.UNKNOWN)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WatchHooks:
+    should_stop: Callable[[], bool]
+    now_ms: Callable[[], int]
+    emit: events.Listener
+    on_connected: Callable[[], None]
+    """A stream has proved continuity."""
+    on_queued: Callable[[int], None]
+    """The changes up to this revision are in the outbox."""
+    on_dropped: Callable[[int], None]
+    """The changes up to this revision were received, but could not be written to the outbox."""
+    on_error: Callable[[Exception], None]
+    on_auth_revision: Callable[[int | None], None]
+    """None: the server has no AuthStatus."""
+    check_backups: Callable[[Client, Anchor], Coroutine[Any, Any, Break | None]]
+    """Compares a member with a full backup that is newer than the anchor."""
+
+
+class Watcher:
+    """Extends a timeline from `anchor` on. `is_new`: the anchor was read from the cluster a moment ago."""
+
+    def __init__(
+        self,
+        client: Client,
+        timeline: Timeline,
+        outbox: Outbox,
+        options: Options,
+        hooks: WatchHooks,
+        *,
+        anchor: Anchor,
+        anchor_ms: int,
+        is_new: bool,
+    ) -> None:
+        self.lag = LagTracker(anchor_ms)
+        self._client = client
+        self._loop = client.loop
+        self._timeline = timeline
+        self._outbox = outbox
+        self._options = options
+        self._timings = options.timings
+        self._hooks = hooks
+        self._anchor = anchor
+        self._is_new = is_new
+        self._term = anchor.term
+        self._builder = SegmentBuilder(anchor.revision + 1, anchor_ms)
+        self._leases = LeaseLookup(self._timings.request_s)
+        self._endpoint = ""
+        self._progress_s = self._loop.time()
+        self._silence_s = self._timings.silence_s
+        self._is_cutting = False
+        self._failure: Exception | None = None
+
+    async def run(self) -> Break | None:
+        """Returns None when it is stopped. Raises Problem, RequestError, OSError."""
+        while not self._hooks.should_stop():
+            try:
+                if timeline_break := await self._watch_one_member():
+                    return timeline_break
+            except (RequestError, StreamEndedError, Problem) as error:
+                if self._failure is not None:
+                    raise self._failure from None
+                if not _is_transient(error):
+                    raise
+                if self._loop.time() - self._progress_s > 2 * self._silence_s and not self._hooks.should_stop():
+                    failure = Problem("watch-silent") if isinstance(error, StreamEndedError) else error
+                    if not self._outbox.queued_bytes:
+                        raise failure from None  # Start over: the endpoints or the timeline may have changed.
+                    self._hooks.on_error(failure)
+                await sleep(self._loop, _RECONNECT_S)
+        return None
+
+    async def _watch_one_member(self) -> Break | None:
+        cluster_ids = self._timeline.cluster_id, self._options.expected_id()
+        is_reconnecting = bool(self._endpoint)
+        self._endpoint = await choose_endpoint(self._client, cluster_ids, avoid=self._endpoint)
+        async with single_endpoint(self._client, self._endpoint) as member:
+            position = await read_position(member, self._timings.request_s)
+            if f"{position.cluster_id:x}" != self._timeline.cluster_id:
+                return Break(Reason.CLUSTER_ID)
+            anchor = self._anchor
+            if timeline_break := check_position(anchor, position.revision, position.raft_term):
+                return timeline_break
+            if position.raft_term < self._term:
+                return Break(Reason.TERM)
+            # A full backup may have revisions that the last stream missed, and that a restore has discarded since.
+            # A failing target is not asked: waiting for it would keep new changes out of the outbox.
+            can_check = is_reconnecting and self._outbox.error is None
+            if can_check and (timeline_break := await self._hooks.check_backups(member, anchor)):
+                return timeline_break
+            self._term = position.raft_term
+            try:
+                if position.revision - anchor.revision > self._options.catch_up_revisions:
+                    if timeline_break := await self._catch_up(member):
+                        return timeline_break
+                    position = await read_position(member, self._timings.request_s)
+                return await self._watch(member, position.revision)
+            except CompactedError:
+                return Break(Reason.COMPACTED)
+            except SkippedError:
+                return Break(Reason.UNVERIFIED)
+            finally:
+                if self._failure is None:  # Otherwise a segment was lost, and the next one would follow a gap.
+                    await self._leases.wait(member)
+                    self._cut()
+
+    async def _watch(self, member: Client, cluster_revision: int) -> Break | None:
+        anchor = self._anchor
+        overlap = await open_overlap(member, anchor.first, anchor.revision)
+        tasks = []
+        try:
+            stream = overlap.stream
+            if stream is None:
+                return Break(Reason.COMPACTED)
+            if overlap.cluster_id != self._timeline.cluster_id:
+                return Break(Reason.CLUSTER_ID)
+            # A timeline that starts at the compaction revision has no events to compare.
+            if not (self._is_new and anchor.first > anchor.revision) and (timeline_break := overlap.check(anchor)):
+                return timeline_break
+            self._is_new = False
+            self._progress_s = self._loop.time()
+            self._builder.restart(cluster_revision, _complete(overlap.digests, overlap.compacted) | anchor.by_revision)
+            self._hooks.on_connected()
+            for interval_s, work in (
+                (self._timings.segment_s, self._store_segment),
+                (self._timings.revision_poll_s, self._poll_revision),
+                (self._timings.users_poll_s, self._poll_users),
+            ):
+                tasks.append(self._loop.create_task(self._repeat(interval_s, work, member, stream)))
+            await self._read(member, stream, overlap.rest)
+            return None
+        finally:
+            for task in tasks:
+                task.cancel()
+            overlap.close()
+
+    async def _read(self, member: Client, stream: RpcStream, data: bytes) -> None:
+        builder = self._builder
+        while True:
+            if data:
+                # Do not let new leases keep a segment waiting indefinitely.
+                while self._is_cutting:
+                    await sleep(self._loop, 0.005)
+                builder.add(data, self._hooks.now_ms())
+                self._progress_s, self._silence_s = self._loop.time(), self._timings.silence_s
+                if builder.new_leases:
+                    self._leases.request(member, builder.new_leases)
+                    builder.new_leases.clear()
+                if builder.size > _SEGMENT_BYTES_MAX:
+                    await self._store_segment(member)
+            if self._outbox.is_full:
+                stream.cancel()
+                await self._wait_for_outbox()
+                return
+            data = await read_events(stream)
+
+    async def _wait_for_outbox(self) -> None:
+        """Stop reading while the target is unavailable for long; the cluster keeps the changes until it compacts."""
+        if self._outbox.is_full:
+            self._hooks.emit(events.OutboxFull(self._outbox.directory))
+        while self._outbox.is_full and not self._hooks.should_stop():
+            await sleep(self._loop, self._timings.segment_s)
+            self._progress_s = self._loop.time()
+
+    # ---- catching up
+
+    async def _catch_up(self, member: Client) -> Break | None:
+        """Read the missing changes from a snapshot, which also has the leases."""
+        path = os.path.join(self._outbox.directory, "snapshot~")
+        size = (await member.maintenance.status(timeout=self._timings.request_s)).dbSize
+        require_space(self._outbox.directory, size)
+        self._hooks.emit(events.CatchingUp(self._builder.next_revision))
+        try:
+            with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as file:
+                async for response in member.maintenance.snapshot():
+                    if self._hooks.should_stop():
+                        raise StreamEndedError
+                    file.write(response.blob)
+            return await self._add_snapshot(path)
+        finally:
+            with suppress(FileNotFoundError):
+                os.unlink(path)
+
+    async def _add_snapshot(self, path: str) -> Break | None:
+        anchor, builder = self._anchor, self._builder
+        with open_view(path) as view:
+            compacted = compacted_revision(view)
+            if compacted > anchor.revision:
+                return Break(Reason.COMPACTED)
+            digests = snapshot_digests(view, anchor.first, anchor.revision)
+            if timeline_break := check_events(anchor, digests, compacted):
+                return timeline_break
+            builder.restart(1 << 62, _complete(digests, compacted))
+            for data in events_after(view, anchor.revision):
+                builder.add(data, self._hooks.now_ms())
+                self._leases.ttls.update(lease_ttls_of(view, builder.new_leases))
+                builder.new_leases.clear()
+                self._cut()
+                await self._wait_for_outbox()
+                if self._hooks.should_stop():
+                    raise StreamEndedError
+        self._progress_s = self._loop.time()
+        return None
+
+    # ---- periodic tasks beside a stream
+
+    async def _repeat(
+        self, interval_s: float, work: Callable[[Client], Coroutine[Any, Any, None]], member: Client, stream: RpcStream
+    ) -> None:
+        try:
+            while not self._hooks.should_stop():
+                await work(member)
+                await sleep(self._loop, interval_s)
+        except StreamEndedError:
+            pass
+        except (Problem, OSError) as error:
+            self._failure = error
+        stream.cancel()
+
+    async def _store_segment(self, member: Client) -> None:
+        """A segment carries the TTLs of its new leases, so that a restore to any of its revisions has them."""
+        self._is_cutting = True
+        try:
+            await self._leases.wait(member)
+        finally:
+            self._is_cutting = False
+        self._cut()
+
+    def _cut(self) -> None:
+        done = self._builder.cut(self._leases.ttls, self._term)
+        if done is not None:
+            self._leases.ttls.clear()
+            try:
+                self._outbox.put(*done)
+            except Problem as problem:
+                self._failure = problem
+                self._hooks.on_dropped(done[0].last)
+                raise
+            self._anchor = done[2]
+            self._hooks.on_queued(done[0].last)
+
+    async def _poll_revision(self, member: Client) -> None:
+        """Measure the lag. Raises StreamEndedError if the member has stopped delivering events."""
+        now_ms = self._hooks.now_ms()
+        with suppress(RequestError):
+            position = await read_position(member, self._timings.request_s)
+            if f"{position.cluster_id:x}" != self._timeline.cluster_id or position.raft_term < self._term:
+                raise StreamEndedError
+            self._term = position.raft_term
+            self.lag.observe(now_ms, position.revision)
+            self._builder.lag.observe(now_ms, position.revision)
+            if position.revision < self._builder.next_revision:
+                self._progress_s = self._loop.time()
+        if self._loop.time() - self._progress_s > self._silence_s:
+            # A very large response may need longer than this on every member.
+            self._silence_s = min(2 * self._silence_s, 16 * self._timings.silence_s)
+            raise StreamEndedError
+
+    async def _poll_users(self, member: Client) -> None:
+        """Changes of users and roles produce no events, so they need a full backup."""
+        try:
+            self._hooks.on_auth_revision((await member.auth.status(timeout=self._timings.request_s)).authRevision)
+        except RequestError as error:
+            if _status_code(error) == Code.UNIMPLEMENTED:
+                self._hooks.on_auth_revision(None)
+
+
+def _complete(digests: dict[int, str], compacted: int) -> dict[int, str]:
+    return {revision: digest for revision, digest in digests.items() if revision > compacted}
+
+
+def _status_code(error: RequestError) -> object:
+    return getattr(error, "status", error.code)
+
+
+def _is_transient(error: Exception) -> bool:
+    """Whether a new stream may succeed."""
+    if isinstance(error, RequestError):
+        return isinstance(error, NoLeaderError) or _status_code(error) in _TRANSIENT
+    return not isinstance(error, Problem) or error.id in ("no-voting-member", "followed-another")

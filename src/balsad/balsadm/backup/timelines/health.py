@@ -1,0 +1,241 @@
+"""Backup health as plain values, for `status`, `doctor`, `backup list`, the guard and the web UI."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import Final
+
+from balsad.balsadm.backup import settings
+from balsad.balsadm.backup.archive import Archive, Backup
+from balsad.balsadm.backup.changes.chain import Span, followed
+from balsad.balsadm.backup.retention import expired_backups
+from balsad.balsadm.backup.target_setup import is_target_full
+from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.resolver import Refusal, Request, furthest, resolve, restorable_ranges
+from balsad.balsadm.backup.timelines.selection import load_history
+from balsad.balsadm.backup.timelines.timeline import Reason
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.texts import Note
+
+LAG_WARNING_S: Final = 60.0
+NEW_TIMELINE_S: Final = 86400.0
+"""How long an unexpected new timeline is reported."""
+FIRST_BACKUP_S: Final = 900.0
+"""How long a new timeline may be without a full backup before that is reported."""
+_RECHECK_S: Final = 1.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TimelineSummary:
+    label: str
+    """The value for `--timeline`."""
+    id: str
+    cluster: str
+    cluster_id: str
+    reason: str
+    """A `Reason`; the text `timeline.reason-REASON` describes it."""
+    started_ms: int
+    is_current: bool
+    backups: int
+    ranges: tuple[Span, ...]
+    """The revisions that can be restored."""
+    reached: int
+    """The highest revision that was ever stored."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackupHealth:
+    cluster: str
+    target: str
+    revision: int = 0
+    """The cluster's revision; 0 if it is unknown."""
+    backups: tuple[Backup, ...] = ()
+    """Newest first."""
+    last_verified: Backup | None = None
+    timelines: tuple[TimelineSummary, ...] = ()
+    """Oldest first."""
+    latest_revision: int = 0
+    """The revision that `restore latest` yields; 0 if it refuses."""
+    latest_refusal: Problem | None = None
+    is_continuous: bool = False
+    """Whether the current timeline, or the one before it, has change segments."""
+    continuous_range: Span | None = None
+    """The newest range of the current timeline in which any time can be restored."""
+    lag_revisions: int = 0
+    """Revisions of the cluster that are not stored."""
+    lag_s: float = 0.0
+    """An upper bound for the age of the oldest of them."""
+    stored_ms: int = 0
+    failed_verifications: tuple[str, ...] = ()
+    """Backups that failed verification since the last one that passed."""
+    new_timeline: TimelineSummary | None = None
+    is_target_full: bool = False
+    is_cluster_behind: bool = False
+    """The cluster's revision is lower than a stored one: it lost data or was restored."""
+    expiring: frozenset[str] = frozenset()
+    """Backups that retention will remove."""
+    findings: tuple[Finding, ...] = ()
+
+
+def backup_health(context: Context, revision: int, archive: Archive | None = None) -> BackupHealth:
+    """`revision` is the cluster's current revision, or 0 if that is unknown. Raises Problem if the target fails."""
+    archive = archive or settings.archive_of(context, patient=False)
+    is_full = is_target_full(context, archive)
+    history = load_history(context, archive)
+    health = assess(history, revision, time.time(), is_target_full=is_full)
+    if health.is_continuous and health.lag_s > LAG_WARNING_S:
+        # After an idle period, the first write looks old until the archiver has stored it.
+        time.sleep(max(_RECHECK_S, min(settings.max_lag_s(context, archive.target.url), 5.0)))
+        history = load_history(context, archive)
+        health = assess(history, revision, time.time(), is_target_full=is_full)
+    expiring = expired_backups(history, settings.keep_of(context), datetime.now(UTC))
+    return replace(health, expiring=frozenset(backup.name for backup in expiring))
+
+
+def stored_revision(context: Context) -> int:
+    """The highest revision of the current timeline that can be restored; 0 if there is none. Raises Problem."""
+    current = load_history(context, settings.archive_of(context, patient=False)).current
+    point = furthest(current) if current else None
+    return point.revision if point else 0
+
+
+def summarize(history: ClusterHistory, stored: StoredTimeline) -> TimelineSummary:
+    timeline = stored.timeline
+    return TimelineSummary(
+        label=timeline.label,
+        id=timeline.id,
+        cluster=history.name,
+        cluster_id=timeline.cluster_id,
+        reason=timeline.reason,
+        started_ms=timeline.started_ms,
+        is_current=stored is history.current,
+        backups=len(stored.backups),
+        ranges=tuple(restorable_ranges(stored)),
+        reached=stored.reached,
+    )
+
+
+def assess(history: ClusterHistory, revision: int, now: float, *, is_target_full: bool = False) -> BackupHealth:
+    """The health of a cluster's backups at the time `now`. It performs no I/O."""
+    health = BackupHealth(cluster=history.name, target=history.url, revision=revision, is_target_full=is_target_full)
+    current = history.current
+    if current is None:
+        return replace(health, findings=tuple(_findings(history, health, now)))
+    try:
+        latest_revision, refusal = resolve(history, Request()).revision, None
+    except Refusal as error:
+        latest_revision, refusal = 0, error
+    summaries = tuple(summarize(history, stored) for stored in history.timelines)
+    recent = [stored for stored in history.timelines if now - stored.timeline.started_ms / 1000 < NEW_TIMELINE_S]
+    diverged = [summarize(history, stored) for stored in recent if stored.timeline.has_diverged]
+    point = furthest(current)
+    stored_ms = point.time_ms if point else current.timeline.started_ms
+    lag_revisions = max(0, revision - (point.revision if point else current.timeline.start_revision))
+    is_reset = current.timeline.reason == Reason.RESET and revision < current.timeline.parent_revision
+    segments = current.usable_segments
+    health = replace(
+        health,
+        backups=tuple(history.backups),
+        last_verified=next(
+            (backup for backup in history.backups if backup.state == "proven" and backup.is_usable), None
+        ),
+        timelines=summaries,
+        latest_revision=latest_revision,
+        latest_refusal=refusal,
+        is_continuous=any(stored.segments for stored in history.timelines[-2:]),
+        continuous_range=followed(current.bases, segments) if segments else None,
+        lag_revisions=lag_revisions,
+        lag_s=max(0.0, now - stored_ms / 1000) if lag_revisions else 0.0,
+        stored_ms=stored_ms,
+        failed_verifications=tuple(_failed_verifications(current)),
+        new_timeline=diverged[-1] if diverged else None,
+        is_cluster_behind=revision > 0 and (is_reset or revision < _settled_revision(current, now)),
+    )
+    return replace(health, findings=tuple(_findings(history, health, now)))
+
+
+def _settled_revision(stored: StoredTimeline, now: float) -> int:
+    """The last stored revision, less the newest segments: the caller read the cluster's revision before the listing."""
+    old_ms = (now - LAG_WARNING_S) * 1000
+    revisions = [segment.last for segment in stored.segments if segment.time_ms < old_ms]
+    return max([0, *revisions, *(base.revision for base in stored.bases)])
+
+
+def _failed_verifications(stored: StoredTimeline) -> Iterator[str]:
+    for backup in stored.backups:
+        if backup.state == "failed" or not backup.is_complete or backup.name in stored.distrusted:
+            yield backup.name
+        elif backup.state == "proven":
+            return
+
+
+def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iterator[Finding]:
+    def finding(finding_id: str, severity: str, remedy: str, **facts: object) -> Finding:
+        return Finding(id=finding_id, about=health.cluster, severity=severity, remedy=remedy, facts=facts)
+
+    if health.is_target_full:
+        yield finding("backup-target-full", "error", "balsadm backup prune", url=health.target)
+    current = history.current
+    if current is None:
+        return
+    if health.is_cluster_behind:
+        remedy, saved = "balsadm restore latest", current.reached
+        if current.timeline.reason == Reason.RESET and health.revision >= saved and len(history.timelines) > 1:
+            remedy, saved = f"{remedy} --timeline {history.timelines[-2].label}", current.timeline.parent_revision
+        yield finding("data-lost", "error", remedy, revision=health.revision, saved=saved)
+    refusal = health.latest_refusal
+    is_starting = now - current.timeline.started_ms / 1000 < FIRST_BACKUP_S
+    if refusal is not None and not (refusal.id == "timeline-without-backup" and is_starting):
+        severity, remedy = ("warning", "list") if refusal.id == "timeline-reset" else ("error", "run")
+        fields = {"cause": refusal.id, "last": current.reached}
+        yield finding("latest-not-restorable", severity, f"balsadm backup {remedy}", **fields)
+    for name in health.failed_verifications[:1]:
+        yield finding("backup-verification-failed", "error", f"balsadm backup show {name}", name=name)
+    if health.is_continuous and health.lag_s > LAG_WARNING_S:
+        since = format_local_time(health.stored_ms / 1000)
+        yield finding("changes-behind", "warning", "balsadm backup follow", count=health.lag_revisions, since=since)
+    if (new := health.new_timeline) is not None:
+        fields = {"timeline": new.label, "cause": new.reason, "time": format_local_time(new.started_ms / 1000)}
+        yield finding("timeline-started", "info", "balsadm backup list", **fields)
+
+
+def range_note(health: BackupHealth) -> Note | None:
+    """The sentence that says which times can be restored; None without continuous backup."""
+    span = health.continuous_range
+    if span is None:
+        return None
+    fields = {"first": format_local_time(span.first_ms / 1000), "last": format_local_time(span.last_ms / 1000)}
+    is_current = health.revision and not health.is_cluster_behind and span.last == health.latest_revision
+    if not is_current or health.lag_s > LAG_WARNING_S:
+        return Note("changes.span", fields)
+    if health.lag_revisions:
+        return Note("changes.span-behind", {**fields, "behind": f"{health.lag_s:.1f}"})
+    return Note("changes.span-now", fields)
+
+
+def range_fields(health: BackupHealth) -> dict[str, object] | None:
+    """An element of `changes` in the JSON output of `status` and `backup list`; None without continuous backup."""
+    if health.continuous_range is None:
+        return None
+    span = health.timelines[-1].ranges[-1]
+    fields: dict[str, object] = {"cluster": health.cluster, "first": span.first, "last": span.last}
+    for name, time_ms in (("from", span.first_ms), ("to", span.last_ms)):
+        fields[name] = datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds")[:-6] + "Z"
+    return {**fields, "behind_s": round(health.lag_s, 1)} if health.revision else fields
+
+
+def cluster_revision(context: Context) -> int:
+    """The revision of the cluster in the cluster file; 0 if there is none, or if it does not respond."""
+    session = context.session
+    if session.connection.cluster is None:
+        return 0
+    try:
+        return session.call(session.client.maintenance.status(timeout=session.timeout_s)).header.revision
+    except Problem:
+        return 0

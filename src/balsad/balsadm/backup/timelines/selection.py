@@ -1,0 +1,68 @@
+"""The timelines of the cluster that a command selects."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from balsad.balsadm.backup.archive import LATEST, Archive, Backup
+from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
+from balsad.balsadm.backup.timelines.store import load_catalog
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.invocation.context import Context
+
+
+def select_history(context: Context, catalog: Catalog) -> ClusterHistory:
+    """The cluster is contacted only if the cluster file does not settle the question. Raises Problem."""
+    connection = context.session.connection
+    cluster = ClusterIdentity(connection.name, context.session.noted_id, addresses_of(connection.endpoints))
+    clusters = catalog.clusters()
+    if label := context.flag("timeline"):
+        # A timeline number is unique in the target, so it identifies a cluster that has no name here.
+        owners = [
+            history for history in clusters if any(label in (own.label, own.timeline.id) for own in history.timelines)
+        ]
+        if owners and not cluster.name:
+            return owners[0]
+    if cluster.name:
+        is_settled = bool(cluster.cluster_id) or all(stored.names for stored in catalog.timelines)
+    else:
+        is_settled = len(clusters) <= 1
+    return catalog.select(cluster if is_settled else _as_reported(context, cluster))
+
+
+def _as_reported(context: Context, cluster: ClusterIdentity) -> ClusterIdentity:
+    """Add the ID and the client URLs that the cluster reports, if it responds."""
+    session = context.session
+    try:
+        listed = session.call(session.client.cluster.members(linearizable=False, timeout=session.timeout_s))
+    except Problem:
+        return cluster
+    urls = [*session.connection.endpoints, *(url for member in listed.members for url in member.clientURLs)]
+    return replace(cluster, cluster_id=f"{listed.header.cluster_id:x}", addresses=addresses_of(urls))
+
+
+def load_history(context: Context, archive: Archive) -> ClusterHistory:
+    """Raises Problem."""
+    return select_history(context, load_catalog(archive))
+
+
+def find_backup(context: Context, archive: Archive, name: str) -> tuple[ClusterHistory, Backup]:
+    """A full backup by its name or a prefix of it, of any cluster; `latest` is the selected cluster's newest one.
+
+    The backup may have failed verification. Raises Problem.
+    """
+    catalog = load_catalog(archive)
+    if name not in ("", LATEST):
+        backup = archive.find(name)
+        for history in catalog.clusters():
+            if history.timeline_of(backup.name) is not None:
+                return history, backup
+    else:
+        history = select_history(context, catalog)
+        label = context.flag("timeline")
+        if backups := history.find(label).backups if label else history.backups:
+            return history, backups[0]
+        if archive.damaged:
+            raise Problem("manifest-altered", name=archive.damaged[0], url=archive.target.url)
+    raise Problem("no-such-backup", code=USAGE, name=name or LATEST, url=archive.target.url)

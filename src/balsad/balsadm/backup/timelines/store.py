@@ -1,0 +1,262 @@
+"""The catalog in a target. All functions raise Problem if the target fails.
+
+timelines/00000003.json                  the record of timeline 3; the conditional write allocates the number
+timelines/ID/SEQUENCE-REVISION-AUTH-NAME an empty file for each full backup of the timeline with this ID
+timelines/ID/changes-SEQUENCE            an empty file: segments were stored, by an archiver started before that backup
+timelines/ID/name-HEX                    an empty file: an archiver continued an unnamed timeline under this name
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import asdict, replace
+from typing import Any, Final
+
+from balsad.balsadm.backup.ahead import in_order
+from balsad.balsadm.backup.archive import CHAIN_VERDICT, MANIFESTS_AT_ONCE, Archive, Backup
+from balsad.balsadm.backup.changes.chain import Gap, gaps
+from balsad.balsadm.backup.changes.segment import FOLDER, Segment, SegmentError, parse_name
+from balsad.balsadm.backup.changes.store import MARKS, ChangeStore
+from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
+from balsad.balsadm.backup.claims import put_exclusive
+from balsad.balsadm.backup.manifest import Manifest
+from balsad.balsadm.backup.targets import Item, Target
+from balsad.balsadm.backup.timelines.anchor import Anchor, Break, digest_revisions, make_anchor, overlap_start
+from balsad.balsadm.backup.timelines.catalog import (
+    BackupEntry,
+    Catalog,
+    ClusterHistory,
+    SegmentDirectory,
+    StoredTimeline,
+    assign_backups,
+)
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline
+from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.base.problem import ignored
+
+TIMELINES: Final = "timelines/"
+FORMAT: Final = 1
+_RECORD: Final = re.compile(r"timelines/(\d{8})\.json", re.ASCII)
+_ENTRY: Final = re.compile(r"timelines/([^/]+)/(\d+)-(\d+)-(\d+)-([^/]+)", re.ASCII)
+_CHANGES_ENTRY: Final = re.compile(r"timelines/([^/]+)/changes-(\d{8})", re.ASCII)
+_NAME_ENTRY: Final = re.compile(r"timelines/([^/]+)/name-((?:[0-9a-f]{2})+)", re.ASCII)
+_MARK: Final = re.compile(MARKS + r"(\d{19})", re.ASCII)
+_RELISTINGS: Final = 2
+
+
+def load_catalog(archive: Archive) -> Catalog:
+    """Read the catalog: one listing, and one request for each manifest and timeline."""
+    target = archive.target
+    items = target.list()
+    entries = _entries(items)
+    backups = archive.read_backups(items)
+    # A listing is not atomic: it may show the entry of a new backup and miss its directory.
+    listed = {backup.name for backup in backups} | set(archive.damaged)
+    for name in {entry.name for own in entries.values() for entry in own} - listed:
+        backups += [backup for backup in archive.read_backups(target.list(f"{name}/")) if backup.name == name]
+    numbers = [int(match[1]) for item in items if (match := _RECORD.fullmatch(item.name))]
+    read = in_order(lambda number: _read_record(target, number), numbers, MANIFESTS_AT_ONCE)
+    records = [record for record in read if record is not None]
+    anchors = {timeline.id: anchor for timeline, anchor in records}
+    changes_entries = dict(
+        sorted((match[1], int(match[2])) for item in items if (match := _CHANGES_ENTRY.fullmatch(item.name)))
+    )
+    adopted = {match[1]: bytes.fromhex(match[2]) for item in items if (match := _NAME_ENTRY.fullmatch(item.name))}
+    listed_directories = _directories(items)
+    for timeline, _ in records:
+        # The first segment may be new, too.
+        if timeline.id in changes_entries and timeline.directory not in listed_directories:
+            listed_directories |= _directories(target.list(f"{FOLDER}{timeline.directory}/"))
+    directories = {name: _settled(target, name, directory) for name, directory in listed_directories.items()}
+    distrusted = _distrusted(target, backups)
+    timelines = tuple(
+        replace(
+            stored,
+            entries=tuple(entries.get(stored.timeline.id, ())),
+            changes_entry=changes_entries.get(stored.timeline.id, 0),
+            adopted_name=adopted.get(stored.timeline.id, b"").decode(errors="replace"),
+            start_anchor=anchors.get(stored.timeline.id),
+            distrusted={backup.name: distrusted[backup.name] for backup in stored.backups if backup.name in distrusted},
+        )
+        for stored in assign_backups((timeline for timeline, _ in records), backups, directories)
+    )
+    known = {stored.timeline.sequence for stored in timelines}
+    assigned = {entry.name for stored in timelines for entry in stored.entries}
+    return Catalog(
+        url=target.url,
+        timelines=timelines,
+        next_sequence=max([0, *numbers, *known]) + 1,
+        directories=frozenset({*directories, *(stored.timeline.directory for stored in timelines)}),
+        unassigned_manifests=tuple(sorted(set(archive.damaged) - assigned)),
+        damaged_records=tuple(number for number in numbers if number not in known),
+    )
+
+
+def _record_name(sequence: int) -> str:
+    return f"{TIMELINES}{sequence:08}.json"
+
+
+def _read_record(target: Target, sequence: int) -> tuple[Timeline, Anchor] | None:
+    try:
+        fields = decode_checksummed(target.get(_record_name(sequence)) or b"", FORMAT)
+        return of_plain(Timeline, fields), of_plain(Anchor, fields.get("anchor"))
+    except ValueError:
+        return None
+
+
+def _entries(items: Iterable[Item]) -> dict[str, list[BackupEntry]]:
+    entries: dict[str, list[BackupEntry]] = {}
+    for item in items:
+        if match := _ENTRY.fullmatch(item.name):
+            entries.setdefault(match[1], []).append(BackupEntry(int(match[2]), int(match[3]), int(match[4]), match[5]))
+    return entries
+
+
+def _directories(items: Iterable[Item]) -> dict[str, SegmentDirectory]:
+    segments: dict[str, list[Segment]] = {}
+    marks: dict[str, int] = {}
+    for item in items:
+        if item.name.startswith(FOLDER):
+            directory, _, name = item.name.removeprefix(FOLDER).partition("/")
+            if segment := parse_name(name, item.size):
+                segments.setdefault(directory, []).append(segment)
+            elif match := _MARK.fullmatch(name):
+                marks[directory] = max(marks.get(directory, 0), int(match[1]))
+    return {
+        name: SegmentDirectory(tuple(sorted(segments.get(name, ()))), marks.get(name, 0))
+        for name in {*segments, *marks}
+    }
+
+
+def _settled(target: Target, name: str, directory: SegmentDirectory) -> SegmentDirectory:
+    """List a directory again if segments seem to be missing: an archiver may have written or merged meanwhile."""
+    for _ in range(_RELISTINGS):
+        segments = directory.segments
+        first = segments[0].first if segments else directory.mark
+        if not gaps(segments, first, max([directory.mark, *(segment.last for segment in segments)])):
+            break
+        directory = replace(directory, segments=tuple(ChangeStore(target, name).segments()))
+    return directory
+
+
+def _distrusted(target: Target, backups: Sequence[Backup]) -> dict[str, Gap]:
+    """The revisions whose segments were compared with the next full backup and did not match it."""
+
+    def read(backup: Backup) -> tuple[str, Gap] | None:
+        verdicts = [file for file in backup.files if file.startswith(CHAIN_VERDICT)]
+        if not verdicts or not backup.is_usable:
+            return None
+        with suppress(ValueError, KeyError, TypeError):
+            verdict = json.loads(target.get(f"{backup.name}/{verdicts[-1]}") or b"")
+            if verdict["equal"] is False:
+                return backup.name, Gap(int(verdict["first"]), int(verdict["last"]))
+        return None
+
+    return dict(filter(None, in_order(read, backups, MANIFESTS_AT_ONCE)))
+
+
+# ---- anchors
+
+
+def segment_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor | None:
+    """The anchor at the end of a timeline's segments; None if it has no segments."""
+    last = max(stored.segments, key=lambda segment: segment.last, default=None)
+    end = stored.segments_end
+    if not end or stored.is_directory_shared:
+        return None
+    anchor = store.read_mark(end)
+    if anchor is None and last is not None and last.last == end:
+        # An earlier release wrote the segment, or the archiver was killed before it wrote the mark.
+        with ignored("changes-encrypted", "segment-broken", "segment-gone"), suppress(SegmentError):
+            anchor = make_anchor(end, digest_revisions([store.read(last)], overlap_start(end), end))
+    return anchor or make_anchor(end, {})
+
+
+def backup_anchor(stored: StoredTimeline) -> Anchor:
+    """The anchor of a timeline's newest usable full backup, or of its start."""
+    for backup in stored.backups:
+        if backup.is_usable and backup.manifest.revision >= stored.timeline.start_revision:
+            return backup.manifest.anchor or make_anchor(backup.manifest.revision, {})
+    return stored.start_anchor or make_anchor(stored.reached, {})
+
+
+def newest_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor:
+    """The anchor that a cluster must match to continue a timeline."""
+    anchors = filter(None, [segment_anchor(store, stored), backup_anchor(stored)])
+    return max(anchors, key=lambda anchor: (anchor.revision, -anchor.first))
+
+
+# ---- writing
+
+
+def plan_timeline(
+    history: ClusterHistory, cluster: ClusterIdentity, why: Break, anchor: Anchor, compacted: int, now_ms: int
+) -> Timeline:
+    """The next timeline of a cluster, without its sequence number and directory."""
+    parent, reason = history.current, why.reason
+    oldest = min((backup.manifest.revision for backup in history.backups), default=0)
+    if reason in (Reason.REVISION, Reason.CLUSTER_ID) and anchor.revision < oldest and not compacted:
+        reason = Reason.RESET
+    return Timeline(
+        id=os.urandom(8).hex(),
+        cluster=cluster.name,
+        cluster_id=cluster.cluster_id,
+        directory="",
+        addresses=cluster.addresses,
+        reason=reason,
+        parent=parent.timeline.id if parent else "",
+        parent_revision=parent.reached if parent else 0,
+        fork_revision=why.fork_revision,
+        start_revision=anchor.revision,
+        started_ms=now_ms,
+    )
+
+
+def create_timeline(target: Target, catalog: Catalog, planned: Timeline, anchor: Anchor) -> Timeline | None:
+    """Allocate the next sequence number. Returns None if another writer took it: decide again then."""
+    # The first timeline of a cluster ID uses the directory of earlier releases, so that both elect one archiver.
+    directory = planned.cluster_id
+    if directory in catalog.directories:
+        directory = f"{directory}-{planned.id}"
+    timeline = replace(planned, sequence=catalog.next_sequence, directory=directory)
+    data = encode_checksummed({**asdict(timeline), "anchor": asdict(anchor)}, FORMAT)
+    return timeline if put_exclusive(target, _record_name(timeline.sequence), data) else None
+
+
+def open_for_writing(target: Target, stored: StoredTimeline, identities: Sequence[Any] = ()) -> ChangeStore:
+    """The segment directory of a timeline, for an archiver."""
+    entry = f"{TIMELINES}{stored.timeline.id}/changes-{stored.next_backup_sequence:08}"
+    return ChangeStore(target, stored.timeline.directory, identities, entry=entry)
+
+
+def record_name(target: Target, stored: StoredTimeline, name: str) -> None:
+    """Name a timeline that has only a cluster ID, so that it is still found after a restore has changed that ID."""
+    if name and not stored.names:
+        target.put_new(f"{TIMELINES}{stored.timeline.id}/name-{name.encode().hex()}", b"")
+
+
+def has_newer_timeline(target: Target, catalog: Catalog) -> bool:
+    """Whether any cluster started a timeline after the catalog was read."""
+    return target.get(_record_name(catalog.next_sequence)) is not None
+
+
+def _entry_name(manifest: Manifest) -> str:
+    assert manifest.timeline is not None
+    numbers = f"{manifest.sequence:08}-{manifest.revision}-{manifest.auth_revision or 0}"
+    return f"{TIMELINES}{manifest.timeline.id}/{numbers}-{manifest.name}"
+
+
+def record_backup(target: Target, manifest: Manifest) -> None:
+    """Add a full backup to its timeline's entries, after its manifest was written."""
+    target.put_new(_entry_name(manifest), b"")
+
+
+def remove_backups(archive: Archive, backups: Sequence[Backup]) -> None:
+    """Remove full backups. The entries go first, so that an interrupted removal does not look like a loss."""
+    if entries := [_entry_name(backup.manifest) for backup in backups if backup.manifest.timeline is not None]:
+        archive.target.delete(entries)
+    archive.remove(backups)

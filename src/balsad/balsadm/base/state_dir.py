@@ -1,0 +1,66 @@
+"""State directory of balsadm: files that it needs between two runs, such as spool files and journals."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from itertools import count
+from typing import Final
+
+from balsad.balsadm.base.problem import USAGE, os_errors_as
+
+STALE_S: Final = 86400
+
+
+@contextmanager
+def scratch_dir(environ: Mapping[str, str], purpose: str) -> Iterator[str]:
+    """A private directory that is removed at the end of the block."""
+    import shutil
+    import tempfile
+
+    above = state_dir(environ, purpose)
+    remove_stale(above)
+    path = tempfile.mkdtemp(dir=above)
+    try:
+        yield path
+    finally:
+        shutil.rmtree(path, ignore_errors=True)
+
+
+def remove_stale(above: str, is_left: Callable[[str], bool] = os.path.isdir) -> None:
+    """Remove the directories that killed commands left there a day ago."""
+    for name in os.listdir(above):
+        path = os.path.join(above, name)
+        with suppress(OSError):
+            if is_left(path) and time.time() - os.stat(path).st_mtime > STALE_S:
+                import shutil
+
+                shutil.rmtree(path, ignore_errors=True)
+
+
+def new_dir(above: str, name: str) -> str:
+    """Create a new, unique directory: NAME, NAME-2 and so on. Raises Problem."""
+    for number in count(1):
+        path = os.path.join(above, name if number == 1 else f"{name}-{number}")
+        with os_errors_as("no-state-dir", code=USAGE, path=path), suppress(FileExistsError):
+            os.mkdir(path, 0o700)
+            break
+    return path
+
+
+def state_dir(environ: Mapping[str, str], *below: str) -> str:
+    """BALSAD_STATE_DIR, /var/lib/balsad for root, else ~/.local/state/balsad; made with mode 0700. Raises Problem."""
+    if own := environ.get("BALSAD_STATE_DIR"):
+        start = own
+    elif os.geteuid() == 0:
+        start = "/var/lib/balsad"
+    else:
+        start = os.path.join(
+            environ.get("XDG_STATE_HOME") or os.path.join(environ.get("HOME", "/"), ".local", "state"), "balsad"
+        )
+    path = os.path.join(start, *below)
+    with os_errors_as("no-state-dir", code=USAGE, path=path):
+        os.makedirs(path, mode=0o700, exist_ok=True)
+    return path

@@ -1,0 +1,40 @@
+"""A call of the client that failed, for people: who was asked, why, and what to do."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem
+from balsad.balsadm.cluster.members import why_unreachable
+from balsad.errors import RequestError
+
+_USER_WANTED: Final = ("permission denied", "user name is empty", "user name not found")
+"""Refusals of a client without a user. The last one means that its certificate has a name that no user has."""
+_LOGIN_FAILED: Final = "invalid user ID or password"
+
+
+def problem_of_call(error: RequestError, asked: Sequence[str], user: str) -> Problem:
+    """`user` is the name that was used, empty for none."""
+    from balsad.client.errors import CallTimeoutError
+
+    endpoints = ", ".join(asked)
+    if isinstance(error, CallTimeoutError):
+        cause = error.__cause__
+        if cause is None:
+            return Problem("no-answer", endpoints=endpoints)
+        reason = why_unreachable(cause)
+        code = USAGE if _is_our_certificate(reason) else FAILED
+        return Problem("unreachable", code=code, endpoints=endpoints, reason=reason)
+    if not user and any(phrase in error.text for phrase in _USER_WANTED):
+        return Problem("user-wanted", code=USAGE, reason=error.text)
+    if "permission denied" in error.text:
+        return Problem("not-permitted", code=USAGE, user=user, reason=error.text)
+    if _LOGIN_FAILED in error.text:
+        return Problem("wrong-password", code=USAGE, user=user, reason=error.text)
+    return Problem("refused", endpoints=endpoints, reason=error.text)
+
+
+def _is_our_certificate(reason: str) -> bool:
+    """Whether the server refuses the certificate it was shown, or shows one whose authority we do not know."""
+    return "certificate" in reason and ("remote error" in reason or "unknown authority" in reason)

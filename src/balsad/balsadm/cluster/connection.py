@@ -1,0 +1,232 @@
+"""The connection to the cluster that is meant.
+
+    --endpoints and its like > --cluster > ETCDCTL_* > BALSAD_CLUSTER > the file's default > 127.0.0.1:2379
+
+A cluster that was named beats the environment as a whole: a forgotten ETCDCTL_ENDPOINTS must never aim a repair at
+another cluster. Endpoints that all belong to one known cluster mean that cluster, wherever they come from.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import TYPE_CHECKING, Any, Final
+
+from balsad.balsadm.base.problem import USAGE, Problem, reason
+from balsad.ctl.console import Console, Failure
+from balsad.ctl.context import make_tls
+from balsad.ctl.flags import FlagSet
+
+if TYPE_CHECKING:
+    from ssl import SSLContext
+
+    from balsad.balsadm.config.cluster_file import ClusterFile, KnownCluster
+    from balsad.client.client import Client
+    from balsad.client.loop_protocols import Loop
+    from balsad.errors import RequestError
+
+LOCAL: Final = "127.0.0.1:2379"
+KEEPALIVE_S: Final = 10.0
+_TEXTS: Final = ("cacert", "cert", "key", "user", "password", "discovery-srv")
+"""Settings that flags, the environment and the cluster file name alike."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Connection:
+    """The settings of a client. `cluster` is None where the endpoints belong to no known cluster."""
+
+    endpoints: tuple[str, ...]
+    cluster: KnownCluster | None = None
+    cacert: str = ""
+    cert: str = ""
+    key: str = ""
+    user: str = ""
+    password: str = ""
+    insecure_skip_tls_verify: bool = False
+    discovery_srv: str = ""
+    dial_timeout_s: float = 2.0
+    command_timeout_s: float = 5.0
+    is_named: bool = True
+    """Whether the cluster was named; else it is the default."""
+
+    @property
+    def name(self) -> str:
+        """The cluster's name in the file; empty without one."""
+        return "" if self.cluster is None else self.cluster.name
+
+    @property
+    def title(self) -> str:
+        """The name of the cluster in messages, which is typed to agree."""
+        return self.name or self.endpoints[0]
+
+    @property
+    def user_name(self) -> str:
+        """The user without the password that may stand behind it; empty for none."""
+        return self.user.partition(":")[0]
+
+    @property
+    def etcdctl_credentials(self) -> dict[str, str]:
+        """The variables with which etcdctl authenticates in the same way. It prompts for the password."""
+        files = {"ETCDCTL_CACERT": self.cacert, "ETCDCTL_CERT": self.cert, "ETCDCTL_KEY": self.key}
+        variables = {name: os.path.abspath(path) for name, path in files.items() if path}
+        if self.insecure_skip_tls_verify:
+            variables["ETCDCTL_INSECURE_SKIP_TLS_VERIFY"] = "true"
+        if self.user_name:
+            variables["ETCDCTL_USER"] = self.user_name
+        return variables
+
+    def host_settings(self, member: str) -> dict[str, str]:
+        """The cluster file's settings for a member's host, and the cluster's `endpoints`, separated by commas."""
+        hosts = {} if self.cluster is None else self.cluster.settings.get("hosts", {})
+        return {**hosts.get(member, {}), "endpoints": ",".join(self.endpoints)}
+
+    def of_user(self, user: str, password: str) -> Connection:
+        return replace(self, user=user, password=password)
+
+
+def connection_of(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile) -> Connection:
+    """Raises Problem for an unknown cluster."""
+    base = _base(flags, environ, known)
+    changed = _texts([name for name in _TEXTS if flags.flags[name].changed], flags.text)
+    if flags.flags["insecure-skip-tls-verify"].changed:
+        changed["insecure_skip_tls_verify"] = flags.on("insecure-skip-tls-verify")
+    if flags.flags["endpoints"].changed:
+        changed["endpoints"] = tuple(one.strip() for one in flags.texts("endpoints") if one.strip())
+        if not changed["endpoints"]:
+            raise Problem("no-endpoints", code=USAGE)
+        changed["is_named"] = True
+    changed |= {f"{name.replace('-', '_')}_s": flags.seconds(name) for name in ("dial-timeout", "command-timeout")}
+    found = replace(base, **changed)
+    if found.cluster is None:
+        found = replace(found, cluster=known.by_endpoints(list(found.endpoints)))
+    return found
+
+
+def _base(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile) -> Connection:
+    """The connection before the flags for endpoints, certificates and user are applied."""
+    if flags.text("cluster"):
+        return _of_cluster(known.get(flags.text("cluster")))
+    from_environment = _of_environment(environ)
+    if from_environment is not None:
+        return from_environment
+    if flags.flags["endpoints"].changed or flags.flags["discovery-srv"].changed:
+        # Another cluster's certificates have no business there, unless it is that one.
+        cluster = known.by_endpoints(flags.texts("endpoints"))
+        return Connection(endpoints=(LOCAL,)) if cluster is None else _of_cluster(cluster)
+    if name := environ.get("BALSAD_CLUSTER"):
+        return _of_cluster(known.get(name))
+    if known.default:
+        return replace(_of_cluster(known.get(known.default)), is_named=False)
+    if len(known.clusters) == 1:
+        return replace(_of_cluster(next(iter(known.clusters.values()))), is_named=False)
+    return Connection(endpoints=(LOCAL,), is_named=False)
+
+
+def _texts(names: Sequence[str], get: Callable[[str], str]) -> dict[str, Any]:
+    return {name.replace("-", "_"): get(name) for name in names}
+
+
+def _of_cluster(cluster: KnownCluster) -> Connection:
+    if not cluster.endpoints:
+        raise Problem("cluster-without-endpoints", code=USAGE, name=cluster.name, path=cluster.path)
+    texts = _texts(_TEXTS, cluster.text) | {"password": _read_password(cluster.text("password-file"))}
+    is_insecure = bool(cluster.settings.get("insecure-skip-tls-verify", False))
+    endpoints = tuple(cluster.endpoints)
+    return Connection(cluster=cluster, endpoints=endpoints, insecure_skip_tls_verify=is_insecure, **texts)
+
+
+def _read_password(path: str) -> str:
+    if not path:
+        return ""
+    try:
+        with open(path) as file:
+            return file.readline().rstrip("\n")
+    except OSError as error:
+        raise Problem("unreadable", code=USAGE, path=path, reason=reason(error)) from error
+
+
+def _of_environment(environ: Mapping[str, str]) -> Connection | None:
+    """ETCDCTL_*, as etcdctl reads them; None where none of them says how to connect."""
+
+    def get(name: str) -> str:
+        return environ.get("ETCDCTL_" + name.upper().replace("-", "_"), "")
+
+    if not any(get(name) for name in ("endpoints", *_TEXTS) if name != "password"):
+        return None
+    endpoints = tuple(one.strip() for one in get("endpoints").split(",") if one.strip()) or (LOCAL,)
+    is_insecure = get("insecure-skip-tls-verify").lower() in ("1", "t", "true")
+    return Connection(endpoints=endpoints, insecure_skip_tls_verify=is_insecure, **_texts(_TEXTS, get))
+
+
+def make_client(connection: Connection, loop: Loop, console: Console) -> Client:
+    """A client that has not asked for its token yet. Raises Problem."""
+    from balsad.client.client import Client
+
+    endpoints = list(connection.endpoints)
+    if connection.discovery_srv:
+        from balsad.ctl.discovery import find_endpoints
+
+        endpoints = find_endpoints(console, connection.discovery_srv, "", allow_insecure=True) or endpoints
+    user, password = login_of(connection, console)
+    client = Client(
+        endpoints,
+        user=user,
+        password=password,
+        tls=_tls(connection, endpoints),
+        dial_timeout_s=connection.dial_timeout_s,
+        # A long answer, such as a snapshot, ends when its member is gone.
+        keepalive_time_s=KEEPALIVE_S,
+        loop=loop,
+        either_mode=True,
+    )
+    # Problems say it.
+    client.channel.explains = False
+    return client
+
+
+def login_of(connection: Connection, console: Console) -> tuple[str, str]:
+    """User and password, which is asked for where it is not known. Raises Problem."""
+    if not connection.user or connection.password:
+        return connection.user, connection.password
+    user, colon, password = connection.user.partition(":")
+    return user, password if colon else _ask_password(console, user)
+
+
+@cache
+def _ask_password(console: Console, user: str) -> str:
+    """From the terminal, or a line of standard input; once, also for other clients. Raises Problem without any."""
+    from balsad.ctl.password import ask, read_phrase
+
+    if os.isatty(0):
+        return ask(console, "Password: ")
+    password = read_phrase()
+    if not password:
+        raise Problem("no-password", code=USAGE, user=user)
+    return password
+
+
+def _tls(connection: Connection, endpoints: Sequence[str]) -> SSLContext | None:
+    """None where nothing asks for TLS. Raises Problem for a file that is missing or wrong."""
+    files = (connection.cert, connection.key, connection.cacert)
+    if not any(files) and not any(one.lower().startswith(("https:", "unixs:")) for one in endpoints):
+        return None
+    try:
+        return make_tls(*files, insecure_skip_verify=connection.insecure_skip_tls_verify)
+    except Failure as failure:
+        raise Problem("certificate-files", code=USAGE, reason=failure.text) from failure
+
+
+def page_tls(connection: Connection) -> SSLContext | None:
+    """The same certificates for web pages; None without TLS."""
+    context = _tls(connection, connection.endpoints)
+    if context is not None:
+        context.set_alpn_protocols(["http/1.1"])
+    return context
+
+
+def problem_of(error: RequestError, connection: Connection) -> Problem:
+    from balsad.balsadm.cluster.call_problem import problem_of_call
+
+    return problem_of_call(error, connection.endpoints, connection.user_name)

@@ -1,0 +1,195 @@
+"""The members of a cluster as they were at one index of its log, and the file in which that is recorded.
+
+    /etc/balsad/clusters.toml             the operator's settings: the cluster file
+    /etc/balsad/clusters.members.json     balsadm's observations: every change of members, the newest last
+
+    {"format": 1, "clusters": {"prod": [{"cluster_id": "1ffab5c9fbd3e060", "index": 4711, "at": "2026-12-18T15:00:04Z",
+      "source": "backup run", "members": [{"name": "etcd01", "id": "bd44b980d536ebb1", "peer_urls": ["https://..."],
+      "client_urls": ["https://..."], "is_learner": false}]}]}}
+
+A member with stale data reports an old member list. Within one cluster, the higher index wins.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from datetime import UTC, datetime
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.client.messages import Member, MemberListResponse
+
+_FORMAT: Final = 1
+_KEPT: Final = 20
+"""Changes of members that are kept for each cluster."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KnownMember:
+    """Ids are in hex, as etcdctl prints them; empty where only name and address are known."""
+
+    name: str
+    id: str = ""
+    peer_urls: tuple[str, ...] = ()
+    client_urls: tuple[str, ...] = ()
+    is_learner: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Membership:
+    """All members at `index` of the cluster's log; 0 where the index is not known."""
+
+    cluster_id: str = ""
+    index: int = 0
+    members: tuple[KnownMember, ...] = ()
+    source: str = ""
+    """The command that asked the cluster, or the member whose data was read."""
+    at: str = ""
+    """The time at which it was learned."""
+    told_by: str = ""
+    """The ID of the member that reported the list, if a single member did."""
+
+    @property
+    def names(self) -> list[str]:
+        return [member.name for member in self.members]
+
+
+def membership_of(seen: Sequence[MemberStatus], source: str) -> Membership:
+    """The members of a running cluster, after probing all of them."""
+    cluster_id, index = (seen[0].cluster_id, seen[0].listed_at) if seen else (0, 0)
+    return _membership([status.member for status in seen], cluster_id, index, 0, source)
+
+
+def listed_members(listed: MemberListResponse, index: int, source: str) -> Membership:
+    """The member list of one server, whose log is applied up to `index`."""
+    return _membership(listed.members, listed.header.cluster_id, index, listed.header.member_id, source)
+
+
+def _membership(members: Iterable[Member], cluster_id: int, index: int, reporter_id: int, source: str) -> Membership:
+    known = (
+        KnownMember(
+            name=member.name,
+            id=f"{member.ID:x}",
+            peer_urls=tuple(member.peerURLs),
+            client_urls=tuple(member.clientURLs),
+            is_learner=member.isLearner,
+        )
+        for member in sorted(members, key=lambda member: (member.name, member.ID))
+    )
+    at = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    reporter = f"{reporter_id:x}" if reporter_id else ""
+    return Membership(
+        cluster_id=f"{cluster_id:x}", index=index, members=tuple(known), source=source, at=at, told_by=reporter
+    )
+
+
+def member_of_json(stored: Mapping[str, Any]) -> KnownMember:
+    """A member as etcd keeps it in its db. Raises KeyError, TypeError."""
+    return KnownMember(
+        name=str(stored.get("name") or ""),
+        id=f"{int(stored['id']):x}",
+        peer_urls=tuple(stored.get("peerURLs") or ()),
+        client_urls=tuple(stored.get("clientURLs") or ()),
+        is_learner=bool(stored.get("isLearner")),
+    )
+
+
+def newest(found: Iterable[Membership], cluster_id: str = "") -> Membership | None:
+    """The membership with the highest index: of the cluster with this ID, else of the most often reported one."""
+    reported = [membership for membership in found if membership.members]
+    counts = Counter(membership.cluster_id for membership in reported)
+    return max(
+        reported,
+        key=lambda membership: (membership.cluster_id == cluster_id, counts[membership.cluster_id], membership.index),
+        default=None,
+    )
+
+
+# ---- the file
+
+
+def notes_path(cluster_file: str) -> str:
+    """The file of recorded members that belongs to a cluster file."""
+    return f"{cluster_file.removesuffix('.toml')}.members.json"
+
+
+def read_notes(path: str, cluster: str) -> tuple[Membership, ...]:
+    """All that was recorded of a cluster, the oldest first; nothing where the file is missing or of another format."""
+    recorded = (_read(path) or {}).get(cluster)
+    with suppress(ValueError, TypeError):
+        return tuple(of_plain(Membership, entry) for entry in recorded or ())
+    return ()
+
+
+def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) -> bool:
+    """Record the members if they changed; returns whether they did. Does nothing where this user may not write.
+
+    Another cluster's members, or those of an earlier index, are not taken. `is_new`: the cluster was added or rebuilt,
+    so its id is another one.
+    """
+    recorded = read_notes(path, cluster)
+    if not found.members or not all(member.name for member in found.members):
+        return False  # one that was just added has no name yet
+    last = recorded[-1] if recorded else None
+    if last is not None:
+        is_same = last.cluster_id == found.cluster_id
+        if (not is_same and not is_new) or (is_same and (found.members == last.members or found.index < last.index)):
+            return False
+    whole = _read(path)
+    if whole is None:
+        return False
+    whole[cluster] = [asdict(membership) for membership in (*recorded, found)][-_KEPT:]
+    temporary = f"{path}.{os.getpid()}"
+    try:
+        with open(temporary, "w") as file:
+            json.dump({"format": _FORMAT, "clusters": whole}, file, indent=1, ensure_ascii=False)
+            file.flush()
+            os.fsync(file.fileno())
+        os.rename(temporary, path)
+    except OSError:
+        with suppress(OSError):
+            os.unlink(temporary)
+        return False
+    return True
+
+
+def former_addresses(recorded: Sequence[Membership], member: KnownMember) -> tuple[str, ...]:
+    """Peer URLs at which a member of this name was before."""
+    urls = (
+        url
+        for membership in reversed(recorded)
+        for old in membership.members
+        if old.name == member.name
+        for url in old.peer_urls
+    )
+    return tuple(dict.fromkeys(url for url in urls if url not in member.peer_urls))
+
+
+def _read(path: str) -> dict[str, Any] | None:
+    """The records by cluster; None for a file that another user wrote, or a later release."""
+    try:
+        with open(path, "rb") as file:
+            whole = json.load(file)
+    except FileNotFoundError:
+        return {}
+    except (OSError, ValueError):
+        return None
+    is_ours = isinstance(whole, dict) and whole.get("format") == _FORMAT
+    return dict(whole["clusters"]) if is_ours and isinstance(whole.get("clusters"), dict) else None
+
+
+def is_peer_url(text: str) -> bool:
+    """Whether etcd accepts this as a peer URL: it needs a port, and has no path."""
+    try:
+        parts = urlsplit(text)
+        has_address = bool(parts.hostname) and parts.port is not None and not parts.path
+    except ValueError:
+        return False
+    return text.startswith(("unix://", "unixs://")) or (parts.scheme in ("http", "https") and has_address)

@@ -1,0 +1,298 @@
+"""The status and health of all members of a cluster, each probed on its own. `verdict.py` has the rules."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
+from typing import Any, Final, TypeVar
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.probing import PROBE_KEY, Probed, probe_endpoint, probe_member
+from balsad.balsadm.cluster.probing import reach as reach
+from balsad.balsadm.cluster.probing import why_unreachable as why_unreachable
+from balsad.balsadm.cluster.verdict import ClusterHealth, Contact, Health, Probe, Read, classify
+from balsad.client.client import Client
+from balsad.client.errors import is_passing
+from balsad.client.loops import sleep
+from balsad.client.messages import Member, MemberListResponse, StatusResponse
+from balsad.errors import RequestError, UserEmptyError
+
+T = TypeVar("T")
+ALARMS: Final = {1: "NOSPACE", 2: "CORRUPT"}
+PROBE_TIMEOUT_S: Final = 3.0
+_IDENTIFY_TIMEOUT_S: Final = 1.0
+_STARTUP_WAIT_S: Final = 2.0
+_LEADER_WAIT_S: Final = 0.5
+
+
+@dataclass(slots=True)
+class MemberStatus:
+    """One member with its verdict, and its status response or the reason why there is none."""
+
+    member: Member
+    endpoint: str = ""
+    status: StatusResponse | None = None
+    error: str = ""
+    cluster_id: int = 0
+    """The ID of the cluster that lists the member; a server of another cluster may respond at its address."""
+    listed_at: int = 0
+    """The applied index of the member that supplied the member list; 0 if unknown."""
+    health: Health = Health.DOWN
+    probe: Probe | None = None
+    """The evidence for `health`; None if the member was not probed."""
+
+    @property
+    def name(self) -> str:
+        return self.member.name or f"{self.member.ID:x}"
+
+    @property
+    def role(self) -> str:
+        """leader, follower, learner, stranger (a member of another cluster) or no-answer."""
+        if self.status is None:
+            return "no-answer"
+        if self.cluster_id not in (0, self.status.header.cluster_id):
+            return "stranger"
+        if self.status.isLearner:
+            return "learner"
+        return "leader" if self.status.leader == self.member.ID else "follower"
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether it responds as a member of its cluster. It may still be unhealthy."""
+        return self.role not in ("no-answer", "stranger")
+
+    @property
+    def is_healthy(self) -> bool:
+        return self.health is Health.HEALTHY
+
+    @property
+    def is_hidden(self) -> bool:
+        """Whether it is unreachable from this machine only."""
+        return self.health is Health.UNREACHABLE
+
+    @property
+    def revision(self) -> int:
+        """The revision of its store; 0 without a response."""
+        return 0 if self.status is None else self.status.header.revision
+
+
+def foreign_member_error(member: MemberStatus) -> Problem:
+    """The error for a member at whose address another cluster responds."""
+    actual_id = 0 if member.status is None else member.status.header.cluster_id
+    facts = {"found": f"{actual_id:x}", "wanted": f"{member.cluster_id:x}"}
+    return Problem("member-of-another", code=REFUSED, name=member.name, **facts)
+
+
+def cluster_health(members: Sequence[MemberStatus]) -> ClusterHealth:
+    """The verdict on the cluster that these members form."""
+    return classify([_probe_or_failure(member) for member in members])
+
+
+def _probe_or_failure(member: MemberStatus) -> Probe:
+    if member.probe is not None:
+        return member.probe
+    return Probe(member_id=member.member.ID, is_learner=member.member.isLearner, contact=Contact.FAILED)
+
+
+def record_raft_traffic(members: Sequence[MemberStatus], is_heard: Mapping[int, bool]) -> None:
+    """Revise the verdicts with what the leader reports: by member ID, whether it receives messages from it."""
+    for member in members:
+        member.probe = replace(_probe_or_failure(member), is_heard=is_heard.get(member.member.ID))
+    _assign_verdicts(members)
+
+
+def _assign_verdicts(members: Sequence[MemberStatus]) -> None:
+    verdicts = cluster_health(members).members
+    for member in members:
+        member.health = verdicts[member.member.ID]
+        if member.status is not None and member.health in (Health.NO_QUORUM, Health.PARTITIONED):
+            member.status.leader = 0  # it names its former leader until the election timeout has passed
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterStatus:
+    """`ClusterHealth` as the fields of a one-line summary. `alive` and `count` are the healthy and all voters."""
+
+    state: str
+    alive: int
+    count: int
+    may_fail: int
+    leader: str
+
+
+def cluster_status(members: Sequence[MemberStatus]) -> ClusterStatus:
+    health = cluster_health(members)
+    leader = next((member.name for member in members if health.leader_id == member.member.ID), "")
+    return ClusterStatus(health.state.value, health.healthy_voters, health.voters, health.can_lose, leader)
+
+
+@asynccontextmanager
+async def single_endpoint(client: Client, endpoint: str) -> AsyncIterator[Client]:
+    """A client of a single endpoint, closed at the end of the block."""
+    single = client.only(endpoint)
+    try:
+        yield single
+    finally:
+        await single.close()
+
+
+async def call_endpoint(client: Client, endpoint: str, call: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
+    """Make a call at one endpoint. Raises RequestError."""
+    async with single_endpoint(client, endpoint) as single:
+        return await call(single)
+
+
+async def run_concurrently(client: Client, calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    """Run calls concurrently and return their results in order."""
+    tasks = [client.loop.create_task(call) for call in calls]
+    return [await task for task in tasks]
+
+
+async def log_in(client: Client) -> None:
+    """Get a token if the client has a user. A member without a leader cannot issue one, so try each endpoint."""
+    for _ in range(len(client.endpoints) - 1):
+        try:
+            await client.connect()
+        except RequestError as error:
+            if not is_passing(error) or not client.channel.is_ready:
+                raise
+        else:
+            return
+    await client.connect()
+
+
+async def probe_cluster(client: Client, timeout_s: float) -> list[MemberStatus]:
+    """Probe and classify every member; works without a quorum. Raises RequestError if no endpoint lists the members."""
+    await reach(client, timeout_s, patience_s=_STARTUP_WAIT_S)
+    listed = await _list_members(client, timeout_s)
+    members = await probe_members(client, listed.members, listed.header.cluster_id, timeout_s)
+    healthy = [member for member in members if member.is_healthy and not member.member.isLearner]
+    if healthy and all(listed.header.member_id != member.member.ID for member in healthy):
+        # The list came from a member that may have missed a membership change.
+        current = await call_endpoint(client, healthy[0].endpoint, lambda single: _list_members(single, timeout_s))
+        if _membership(current) != _membership(listed):
+            members = await probe_members(client, current.members, current.header.cluster_id, timeout_s)
+        listed = current
+    source = next((member.status for member in members if listed.header.member_id == member.member.ID), None)
+    for member in members:
+        member.listed_at = 0 if source is None else source.raftAppliedIndex
+    return members
+
+
+async def _list_members(client: Client, timeout_s: float) -> MemberListResponse:
+    """Each attempt goes to the next endpoint. A member without a leader cannot validate a new token, and blocks."""
+    for _ in range(len(client.endpoints) - 1 if client.channel.token else 0):
+        try:
+            return await client.cluster.members(linearizable=False, timeout=min(timeout_s, _IDENTIFY_TIMEOUT_S))
+        except RequestError as error:
+            if not is_passing(error):
+                raise
+    return await client.cluster.members(linearizable=False, timeout=timeout_s)
+
+
+def _membership(listed: MemberListResponse) -> set[tuple[int, bool, tuple[str, ...]]]:
+    return {(member.ID, member.isLearner, tuple(member.clientURLs)) for member in listed.members}
+
+
+async def probe_members(
+    client: Client, listed: Sequence[Member], cluster_id: int, timeout_s: float
+) -> list[MemberStatus]:
+    """Probe and classify the given members, sorted by name."""
+    timeout_s = min(timeout_s, PROBE_TIMEOUT_S)
+    ordered = sorted(listed, key=lambda member: (member.name, member.ID))
+    members = [MemberStatus(member, cluster_id=cluster_id) for member in ordered]
+
+    async def probe(member: MemberStatus) -> None:
+        _record(member, await probe_member(client, member.member, cluster_id, timeout_s))
+
+    await run_concurrently(client, map(probe, members))
+    await _probe_other_endpoints(client, members, timeout_s)
+    leaderless = [member for member in members if _probe_or_failure(member).read is Read.NO_LEADER]
+    if leaderless and cluster_health(members).has_quorum:
+        # They may have been probed just before an election ended.
+        await sleep(client.loop, _LEADER_WAIT_S)
+        for member in leaderless:
+            _record(member, await probe_endpoint(client, member.member, member.endpoint, cluster_id, timeout_s))
+    _assign_verdicts(members)
+    return members
+
+
+def _record(member: MemberStatus, probed: Probed) -> None:
+    member.probe, member.endpoint = probed.probe, probed.endpoint
+    member.status, member.error = probed.status, probed.error
+
+
+async def _probe_other_endpoints(client: Client, members: Sequence[MemberStatus], timeout_s: float) -> None:
+    """Search the client's endpoints for members that do not respond: those may be load balancers or forwarded ports."""
+    missing = {(member.cluster_id, member.member.ID): member for member in members if member.status is None}
+    if not missing:
+        return
+    advertised = {url for member in members for url in member.member.clientURLs}
+    endpoints = [endpoint for endpoint in client.endpoints if endpoint not in advertised]
+    for probed in await run_concurrently(
+        client, (probe_endpoint(client, Member(), url, 0, timeout_s) for url in endpoints)
+    ):
+        if probed.status is None:
+            continue
+        member = missing.pop((probed.status.header.cluster_id, probed.status.header.member_id), None)
+        if member is not None:
+            probe = replace(probed.probe, member_id=member.member.ID, is_learner=member.member.isLearner)
+            _record(member, replace(probed, probe=probe))
+
+
+async def serves(client: Client, timeout_s: float) -> bool:
+    """Whether the cluster serves a linearizable read at any endpoint, waiting for an election if necessary."""
+    try:
+        await client.kv.get(PROBE_KEY, count_only=True, timeout=min(timeout_s, PROBE_TIMEOUT_S))
+    except RequestError as error:
+        return not is_passing(error)  # permissions are checked after a quorum has confirmed the read
+    return True
+
+
+async def without_foreign_endpoints(
+    client: Client,
+    endpoints: Sequence[str],
+    cluster_id: str,
+    other_urls: Sequence[str] = (),
+    *,
+    may_be_silent: bool = False,
+) -> Client:
+    """The client, or a replacement without the endpoints that belong to another cluster.
+
+    Calls rotate over the endpoints, so a foreign one would receive some of them. If no endpoint responds for this
+    cluster, `other_urls` (the recorded addresses of its members) are tried. If those fail too, the cluster may have a
+    new ID and the client is kept, unless `may_be_silent` is set and only a minority of the endpoints is foreign.
+    """
+    if not cluster_id or len(endpoints) + len(other_urls) < 2:
+        return client
+
+    async def id_at(endpoint: str) -> str:
+        try:
+            async with single_endpoint(client, endpoint) as single:
+                await reach(single, _IDENTIFY_TIMEOUT_S)
+                return f"{(await single.maintenance.status(timeout=_IDENTIFY_TIMEOUT_S)).header.cluster_id:x}"
+        except RequestError as error:
+            return "?" if isinstance(error, UserEmptyError) else ""
+
+    ids = await run_concurrently(client, map(id_at, endpoints))
+    own = [endpoint for endpoint, id in zip(endpoints, ids, strict=True) if id in ("", "?", cluster_id)]
+    if cluster_id not in ids and "?" not in ids:
+        others = zip(other_urls, await run_concurrently(client, map(id_at, other_urls)), strict=True)
+        if responding := [url for url, id in others if id == cluster_id]:
+            own, ids = responding, [cluster_id]
+    is_there = cluster_id in ids or (may_be_silent and 2 * len(own) > len(endpoints))
+    if own == list(endpoints) or not is_there:
+        return client
+    kept = client.only(*own)
+    await client.close()
+    return kept
+
+
+async def alarms(client: Client) -> dict[int, str]:
+    """Alarms by member ID; empty without a quorum."""
+    try:
+        response = await client.maintenance.alarms(timeout=PROBE_TIMEOUT_S)
+    except RequestError:
+        return {}
+    return {alarm.memberID: ALARMS.get(alarm.alarm, str(alarm.alarm)) for alarm in response.alarms}

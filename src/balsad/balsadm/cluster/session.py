@@ -1,0 +1,203 @@
+"""`ClusterSession`: the selected cluster, a client for it, and the event loop that runs the client."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Coroutine, Sequence
+from functools import cached_property
+from shlex import join, quote
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, reason
+from balsad.balsadm.base.shell import etcdctl_command
+from balsad.ctl.console import Console, Failure
+from balsad.ctl.flags import FlagSet
+from balsad.errors import RequestError, UserEmptyError
+
+if TYPE_CHECKING:
+    from balsad.balsadm.cluster.connection import Connection
+    from balsad.balsadm.cluster.member_records import Membership
+    from balsad.balsadm.cluster.members import MemberStatus
+    from balsad.balsadm.config.cluster_file import ClusterFile
+    from balsad.client.client import Client
+    from balsad.client.loops import SmallLoop
+
+T = TypeVar("T")
+FAILURES: Final = (Problem, RequestError, OSError, Failure)
+"""How a cluster, a target or this machine can fail. Any other exception is a bug in balsadm."""
+
+
+class ClusterSession:
+    """Everything is set up on first use, so a command that needs no cluster reads no file and opens no connection."""
+
+    def __init__(self, flags: FlagSet, console: Console, command: str) -> None:
+        """`console` is used to ask for a password. `command` is recorded with changes of the membership."""
+        self.cluster_name = ""
+        """The name in the cluster file; empty until `connection` is used, and for a cluster without a name."""
+        self.needs_login = True
+        """A login needs a quorum. Commands that only inspect members set this to False."""
+        self._flags = flags
+        self._console = console
+        self._command = command
+        self._is_anonymous = False
+
+    @cached_property
+    def cluster_file(self) -> ClusterFile:
+        from balsad.balsadm.config.cluster_file import load
+
+        return load(os.environ)
+
+    @cached_property
+    def connection(self) -> Connection:
+        from balsad.balsadm.cluster.connection import connection_of
+
+        found = connection_of(self._flags, os.environ, self.cluster_file)
+        self.cluster_name = found.name
+        return found
+
+    @property
+    def noted_id(self) -> str:
+        """The id that the cluster file has for the cluster; empty without one."""
+        return "" if self.connection.cluster is None else self.connection.cluster.text("id")
+
+    @cached_property
+    def loop(self) -> SmallLoop:
+        from balsad.client.loops import SmallLoop
+
+        return SmallLoop()
+
+    @cached_property
+    def client(self) -> Client:
+        """A client of the cluster, with its token if there is a user. Raises Problem."""
+        from balsad.balsadm.cluster.connection import make_client
+        from balsad.balsadm.cluster.members import log_in, without_foreign_endpoints
+
+        client = make_client(self.connection, self.loop, self._console)
+        client = self.call(without_foreign_endpoints(client, self.connection.endpoints, self.noted_id, self.other_urls))
+        try:
+            self.call(log_in(client))
+        except Problem as problem:
+            if self.needs_login or problem.code == USAGE or not self.connection.user:
+                raise
+            self._is_anonymous = True
+            self.call(client.close())
+            client = make_client(self.connection.of_user("", ""), self.loop, self._console)
+        return client
+
+    @property
+    def timeout_s(self) -> float:
+        """The timeout of a short request. Every call needs one, or it waits for a cluster that is gone."""
+        return self.connection.command_timeout_s
+
+    def call(self, call: Coroutine[Any, Any, T]) -> T:
+        """Run a coroutine of the client to its end; a refusal becomes a Problem."""
+        try:
+            return self.loop.run(call)
+        except RequestError as error:
+            raise self.problem_of(error) from error
+
+    def close(self) -> None:
+        """Disconnect. The next request reads the cluster file again and reconnects."""
+        if "client" in vars(self):
+            self.loop.run(self.client.close())
+        for name in ("client", "loop", "connection", "cluster_file"):
+            vars(self).pop(name, None)
+
+    @property
+    def noted(self) -> tuple[Membership, ...]:
+        """The members of the cluster whenever they were seen to have changed, the oldest first."""
+        from balsad.balsadm.cluster.member_records import notes_path, read_notes
+
+        cluster = self.connection.cluster
+        return () if cluster is None else read_notes(notes_path(cluster.path), cluster.name)
+
+    @property
+    def other_urls(self) -> tuple[str, ...]:
+        """Noted addresses of members, for when the cluster file's lead nowhere; none with --endpoints."""
+        cluster = self.connection.cluster
+        if cluster is None or tuple(cluster.endpoints) != self.connection.endpoints:
+            return ()
+        noted = [one for one in self.noted if self.noted_id in ("", one.cluster_id)][-1:]
+        urls = (url for one in noted for member in one.members for url in member.client_urls)
+        return tuple(url for url in urls if url not in self.connection.endpoints)
+
+    def cluster_id(self) -> str:
+        """The id of the cluster that responds. Raises Problem."""
+        listed = self.call(self.client.cluster.members(linearizable=False, timeout=self.timeout_s))
+        return f"{listed.header.cluster_id:x}"
+
+    def look(self) -> list[MemberStatus]:
+        """All members, each asked by itself; a change of members is noted. Raises Problem."""
+        from balsad.balsadm.cluster.connection import page_tls
+        from balsad.balsadm.cluster.members import probe_cluster
+        from balsad.balsadm.cluster.raft_traffic import in_doubt, refine_verdicts
+
+        seen = self.call(probe_cluster(self.client, self.timeout_s))
+        if in_doubt(seen):
+            refine_verdicts(seen, page_tls(self.connection))
+        self.note_members(seen)
+        return seen
+
+    def note_members(self, seen: Sequence[MemberStatus], *, is_new: bool = False) -> None:
+        """Remember who belongs to the cluster. `is_new`: it was recreated with another ID."""
+        from balsad.balsadm.cluster.member_records import membership_of, note, notes_path
+
+        cluster, found = self.connection.cluster, membership_of(seen, self._command)
+        if cluster is not None and (is_new or self.noted_id in ("", found.cluster_id)):
+            note(notes_path(cluster.path), cluster.name, found, is_new=is_new)
+
+    def check_cluster(self, found: str = "") -> None:
+        """Compare the cluster's id with the noted one: addresses may belong to another by now. Raises Problem."""
+        cluster, noted = self.connection.cluster, self.noted_id
+        if cluster is not None and noted and (found := found or self.cluster_id()) != noted:
+            raise Problem("other-cluster", code=REFUSED, path=cluster.path, name=cluster.name, noted=noted, found=found)
+
+    def problem_of(self, error: Exception) -> Problem:
+        """One of FAILURES as a Problem."""
+        if isinstance(error, UserEmptyError) and self._is_anonymous:
+            # The login failed earlier, and the members do not respond to anonymous clients.
+            return Problem("no-login", name=self.connection.title, user=self.connection.user_name)
+        if isinstance(error, RequestError):
+            from balsad.balsadm.cluster.call_problem import problem_of_call
+
+            return problem_of_call(error, self.connection.endpoints, self.connection.user_name)
+        if isinstance(error, OSError):
+            return Problem("system", path=error.filename or "", reason=reason(error))
+        if isinstance(error, Failure):
+            return Problem("tool", text=error.text)
+        assert isinstance(error, Problem), error
+        return error
+
+    def etcdctl(self, *arguments: str, user: str = "") -> str:
+        """An etcdctl command that acts on this cluster in any shell. `user` replaces the session's user."""
+        connection = self.connection.of_user(user, "") if user else self.connection
+        # Only the client knows the endpoints that were discovered.
+        is_discovered = connection.discovery_srv and "client" in vars(self)
+        endpoints = self.client.endpoints if is_discovered else connection.endpoints
+        return etcdctl_command(endpoints, connection.etcdctl_credentials, *arguments)
+
+    def for_this_cluster(self, command: str) -> str:
+        """A command of ours that is copied must not act on the default cluster where another one was named."""
+        given = given_flags(self._flags, "cluster", "endpoints", "cacert", "cert", "key", "discovery-srv")
+        if not given or "balsadm " not in command:
+            return command
+        named = self._flags.text("cluster") or self.connection.name
+        return of_cluster(command, named) if named else command.replace("balsadm ", f"balsadm {join(given)} ", 1)
+
+
+def given_flags(flags: FlagSet, *names: str) -> list[str]:
+    """Those of the named flags that the user gave, as arguments for another command."""
+    arguments = []
+    for name in names:
+        flag = flags.flags.get(name)
+        if flag is not None and flag.changed:
+            values = flags.texts(name) if isinstance(flag.value, list) else [flag.text()]
+            arguments += [f"--{name}={value}" for value in values]
+    return arguments
+
+
+def of_cluster(command: str, name: str) -> str:
+    """A command of ours, for this cluster wherever it is typed."""
+    if not name or "balsadm -C" in command:
+        return command
+    return command.replace("balsadm ", f"balsadm -C {quote(name)} ", 1)

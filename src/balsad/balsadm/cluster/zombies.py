@@ -1,0 +1,42 @@
+"""Zombie members: members that were removed from a cluster but are still in the `members` bucket of its db.
+
+etcd 3.5 takes the member list from the v2 store, and 3.6 from the db, so zombies appear in snapshots and after an
+upgrade. They come from restores with etcdctl 3.4 and from `--force-new-cluster` before 3.5.22. A zombie must be
+removed, never replaced: its address may belong to a real member.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from balsad.balsadm.cluster.member_records import Membership
+from balsad.balsadm.cluster.members import MemberStatus
+
+
+def find_zombies(statuses: Sequence[MemberStatus], recorded: Sequence[Membership] = ()) -> list[MemberStatus]:
+    """The listed members that are certainly zombies. `recorded` is `session.noted`, the oldest first.
+
+    etcd never gives two members one peer URL and never reuses an ID. So a member that does not respond under its own
+    ID is a zombie if a responding member has its peer URL, or if it is listed again after it had left.
+    """
+    responding = [
+        member
+        for member in statuses
+        if member.status is not None and member.status.header.member_id == member.member.ID
+    ]
+    used_urls = {url for member in responding for url in member.member.peerURLs}
+    return [
+        member
+        for member in statuses
+        if member not in responding and (used_urls.intersection(member.member.peerURLs) or _has_left(member, recorded))
+    ]
+
+
+def _has_left(status: MemberStatus, recorded: Sequence[Membership]) -> bool:
+    member_id = f"{status.member.ID:x}"
+    listed = [
+        any(member.id == member_id for member in membership.members)
+        for membership in recorded
+        if membership.cluster_id == f"{status.cluster_id:x}"
+    ]
+    return True in listed and False in listed[listed.index(True) :]

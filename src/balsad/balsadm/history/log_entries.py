@@ -1,0 +1,104 @@
+"""Raft log entries as salvage needs them: which change the store, which keys they name, and how to replay them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from typing import Final
+
+from google.protobuf.json_format import MessageToDict
+from google.protobuf.message import DecodeError
+
+from balsad.balsadm.base.files import private_opener
+from balsad.server.env.real import UnsyncedDisk
+from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
+from balsad.server.proto.rpc_pb2 import TxnRequest
+from balsad.server.raft.codec import decode_conf_change
+from balsad.server.raft.messages import ConfChangeType, Entry, EntryType, HardState
+from balsad.server.storage import Wal, WalOptions, WalSnapshot
+from balsad.server.storage.wal import NO_SYNC, valid_snapshot_entries
+
+_NOT_OF_STORE: Final = frozenset(
+    {"header", "ID", "v2", "authenticate", "cluster_version_set", "cluster_member_attr_set", "downgrade_info_set"}
+)
+_BATCH_BYTES: Final = 4 << 20
+
+
+def store_request(entry: Entry) -> InternalRaftRequest | None:
+    """The request of an entry that concerns keys, leases, users or alarms; None for any other entry."""
+    if entry.type != EntryType.NORMAL:
+        return None
+    try:
+        request = InternalRaftRequest.FromString(entry.data)
+    except DecodeError:  # a request of the v2 API
+        return None
+    return request if operation_of(request) and not request.HasField("v2") else None
+
+
+def operation_of(request: InternalRaftRequest) -> str:
+    """The name of the operation, such as `put`; empty if it does not concern the store."""
+    return next((field.name for field, _ in request.ListFields() if field.name not in _NOT_OF_STORE), "")
+
+
+def written_keys(request: InternalRaftRequest) -> list[bytes]:
+    """The keys that a request may put or delete; of a range, its start."""
+    keys = [request.put.key, request.delete_range.key, *_txn_keys(request.txn)]
+    return list(dict.fromkeys(filter(None, keys)))
+
+
+def _txn_keys(txn: TxnRequest) -> Iterator[bytes]:
+    for operation in (*txn.success, *txn.failure):
+        yield operation.request_put.key
+        yield operation.request_delete_range.key
+        if operation.HasField("request_txn"):
+            yield from _txn_keys(operation.request_txn)
+
+
+def export_entries(entries: Iterable[Entry], path: str) -> None:
+    """Write requests as JSON lines in the format of etcd's gateway. Only the owner may read the file."""
+    with open(path, "w", opener=private_opener) as file:
+        for entry in entries:
+            if (request := store_request(entry)) is not None:
+                fields = MessageToDict(request, preserving_proto_field_name=True)
+                name = operation_of(request)
+                file.write(json.dumps({"index": entry.index, name: fields[name]}) + "\n")
+
+
+def member_rows(entries: Iterable[Entry]) -> dict[bytes, bytes]:
+    """The bucket `members` as the membership changes among the entries leave it. Raises ValueError."""
+    members: dict[int, dict[str, object]] = {}
+    for entry in entries:
+        if entry.type != EntryType.CONF_CHANGE:
+            continue
+        change = decode_conf_change(entry.data)
+        if change.type == ConfChangeType.REMOVE_NODE:
+            members.pop(change.node_id, None)
+            continue
+        fields = json.loads(change.context or b"{}")
+        if fields.get("isPromote"):
+            members.get(change.node_id, {}).pop("isLearner", None)
+        else:
+            members.setdefault(change.node_id, {}).update(fields)
+    return {b"%x" % member_id: json.dumps(member).encode() for member_id, member in members.items()}
+
+
+def append_entries(wal_dir: str, entries: Iterable[Entry]) -> None:
+    """Append the store's entries to the log of a freshly restored member, renumbered and committed."""
+    disk = UnsyncedDisk()
+    start = valid_snapshot_entries(disk, wal_dir)[-1]
+    wal, replay = Wal.open_and_read(disk, wal_dir, WalSnapshot(start.index, start.term), WalOptions(sync=NO_SYNC))
+    term, vote, index = replay.hard_state.term, replay.hard_state.vote, start.index
+    batch: list[Entry] = []
+    batch_bytes = 0
+    with closing(wal):
+        for entry in entries:
+            if store_request(entry) is None:
+                continue
+            index += 1
+            batch.append(Entry(EntryType.NORMAL, term, index, entry.data))
+            batch_bytes += len(entry.data)
+            if batch_bytes > _BATCH_BYTES:
+                wal.save(HardState(term, vote, index), batch)
+                batch, batch_bytes = [], 0
+        wal.save(HardState(term, vote, index), batch)

@@ -1,0 +1,293 @@
+"""Builds one db file from everything that a stopped member's db and write-ahead log hold together.
+
+The result is a base plus the log entries that follow it without a gap. The base is the intact one that gets furthest:
+
+    the db -> a db received from the leader -> an empty db, if the log is complete -> the db's previous transaction
+
+If none reaches the state of the damaged db, the readable part of that db is the base. Entries after a gap are never
+applied: their conditions and revisions assume the missing ones. Entries above the commit index are applied, because
+some were acknowledged. Whatever is missing from the result is listed in `Loss`.
+"""
+
+from __future__ import annotations
+
+import glob
+import os
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from functools import partial
+from typing import Final
+
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
+from balsad.balsadm.history.log_entries import append_entries, member_rows, store_request, written_keys
+from balsad.balsadm.history.verifier import MEMBER_ERRORS, restore_single_member, run_member
+from balsad.client.codec import decode
+from balsad.client.messages import KeyValue
+from balsad.server.env.real import UnsyncedDisk
+from balsad.server.offline.db_file import last_revision, open_view
+from balsad.server.offline.db_salvage import DamagedDb, Hole, PartialCopy, open_damaged, readable_rows
+from balsad.server.offline.wal_scan import ScannedLog, scan_log
+from balsad.server.storage import Backend, DataDir, schema
+from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.meta import Meta, encode_meta
+
+_MEMBERSHIP: Final = (schema.MEMBERS, schema.MEMBERS_REMOVED, schema.CLUSTER)
+
+
+class BaseKind(StrEnum):
+    """What the log is applied to. The values are JSON output and parts of text IDs."""
+
+    DB = "db"
+    RECEIVED = "received-db"
+    EMPTY = "log"
+    PREVIOUS = "previous-transaction"
+    PARTIAL = "partial-db"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loss:
+    """What the member had and the result lacks. False if nothing is lost."""
+
+    entries: tuple[tuple[int, int], ...] = ()
+    """Ranges (first, last) of log entries that are unreadable."""
+    unapplied: tuple[int, ...] = ()
+    """Indexes of readable writes that follow an unreadable entry."""
+    is_end_unknown: bool = False
+    """Whether the log may have continued beyond the last known entry."""
+    revisions: tuple[tuple[int, int], ...] = ()
+    """Ranges (first, last) of revisions that were on broken db pages; `last` is 0 for an open end."""
+    buckets: tuple[str, ...] = ()
+    """Other buckets with broken pages, such as `lease` or `authUsers`."""
+
+    def __bool__(self) -> bool:
+        return bool(self.entries or self.unapplied or self.is_end_unknown or self.revisions or self.buckets)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Salvaged:
+    """The db file that was built."""
+
+    base: BaseKind
+    replayed: int
+    """Log entries applied to the base."""
+    index: int
+    revision: int
+    uncommitted: int
+    """Applied entries that the member did not yet know to be committed."""
+    stray_rows: int
+    damage: tuple[str, ...]
+    loss: Loss
+
+
+@dataclass(frozen=True, slots=True)
+class _Base:
+    kind: BaseKind
+    index: int
+    write: Callable[[str], PartialCopy | None]
+
+
+def salvage(data_dir: str, scratch: str, path: str) -> Salvaged:
+    """Write the db file to `path`. `data_dir` is not changed; `scratch` is created and removed. Raises Problem."""
+    place = DataDir(data_dir)
+    try:
+        with os_errors_as("system", path=scratch), scan_log(place.wal) as log, open_damaged(place.db) as db:
+            log_bytes = sum(position.end - position.start for position in log.positions.values())
+            require_space(scratch, 2 * (os.path.getsize(place.db) if db else 0) + 3 * log_bytes)
+            db_problem = _db_problem(db)
+            damage = [f"{place.db}: {db_problem}"] if db_problem else []
+            damage += [f"{defect.path} at offset {defect.offset}: {defect.reason}" for defect in log.damage]
+            for base in _bases(place, db, log, is_db_intact=not db_problem):
+                try:
+                    result = _build(base, log, db, scratch, path)
+                except MEMBER_ERRORS as error:
+                    damage.append(f"{base.kind}: {error}")
+                    continue
+                return replace(result, damage=tuple(line.replace(f"{data_dir}/", "") for line in damage))
+    finally:
+        shutil.rmtree(scratch, ignore_errors=True)
+    raise Problem("does-not-restore", code=REFUSED, member=data_dir, reason="; ".join(damage[:3]))
+
+
+def salvage_all(data_dir: str, scratch: str, path: str) -> Salvaged:
+    """Like `salvage`, but raises Problem if anything would be lost."""
+    result = salvage(data_dir, scratch, path)
+    if result.loss:
+        os.unlink(path)
+        reason = "; ".join(result.damage[:3]) or "log entries are missing"
+        raise Problem("does-not-restore", code=REFUSED, member=data_dir, reason=reason)
+    return result
+
+
+def _db_problem(db: DamagedDb | None) -> str:
+    if db is None:
+        return "the file is missing or empty"
+    return db.problem(db.metas[0]) if db.metas else "no valid meta page"
+
+
+def _bases(place: DataDir, db: DamagedDb | None, log: ScannedLog, *, is_db_intact: bool) -> list[_Base]:
+    """The possible bases, the best first."""
+    bases = []
+    if db is not None and is_db_intact:
+        bases.append(_Base(BaseKind.DB, _read_consistent_index(db.newest_view()), partial(_copy, place.db)))
+    for path in glob.glob(os.path.join(glob.escape(place.snap), "*.snap.db")):
+        with open_damaged(path) as received:
+            if received is not None and not _db_problem(received):
+                bases.append(
+                    _Base(BaseKind.RECEIVED, _read_consistent_index(received.newest_view()), partial(_copy, path))
+                )
+    if 1 in log.positions and not log.may_be_restored:
+        bases.append(_Base(BaseKind.EMPTY, 0, partial(_write_empty, log)))
+    if db is not None and not is_db_intact and len(db.metas) > 1 and not db.problem(db.metas[1]):
+        meta = db.metas[1]
+        bases.append(
+            _Base(BaseKind.PREVIOUS, _read_consistent_index(db.view(meta)), partial(_copy_state, place.db, meta))
+        )
+    if db is not None:
+        view = db.newest_view()
+        bases.append(_Base(BaseKind.PARTIAL, _read_consistent_index(view), partial(db.copy_readable, view)))
+
+    def reach(base: _Base) -> int:
+        # The partial db is incomplete, so its entries are no reason to prefer it to an intact base.
+        return base.index if base.kind is BaseKind.PARTIAL else log.unbroken_until(base.index)
+
+    return sorted(bases, key=lambda base: -reach(base))
+
+
+def _read_consistent_index(view: View | None) -> int:
+    """The consistent index; 0 if it is unreadable."""
+    rows = {} if view is None else dict(readable_rows(view, schema.META, []))
+    return int.from_bytes(rows.get(schema.CONSISTENT_INDEX, b""), "big")
+
+
+def _copy(source: str, target: str) -> None:
+    shutil.copyfile(source, target)
+
+
+def _copy_state(source: str, meta: Meta, target: str) -> None:
+    """Copy a db file, with both meta pages pointing to one state."""
+    shutil.copyfile(source, target)
+    with open(target, "r+b") as file:
+        file.write(encode_meta(0, meta, meta.txid) + encode_meta(1, meta, meta.txid))
+
+
+def _write_empty(log: ScannedLog, target: str) -> None:
+    with closing(Backend.open(UnsyncedDisk(), target, sync=False)) as backend:
+        schema.create_all_buckets(backend)
+        for key, value in member_rows(log.entries(log.positions)).items():
+            backend.put(schema.MEMBERS, key, value)
+
+
+def _build(base: _Base, log: ScannedLog, db: DamagedDb | None, scratch: str, path: str) -> Salvaged:
+    """Apply the log to a base in an embedded member. Raises one of MEMBER_ERRORS if the base is unusable."""
+    shutil.rmtree(scratch, ignore_errors=True)
+    os.makedirs(scratch, mode=0o700)
+    base_path, member = os.path.join(scratch, "base.db"), DataDir(os.path.join(scratch, "data"))
+    copied = base.write(base_path) or PartialCopy()
+    is_index_lost = base.kind is BaseKind.PARTIAL and not base.index
+    end = base.index if is_index_lost else log.unbroken_until(base.index)
+    restore_single_member(base_path, member.path)
+    if end > base.index:
+        _check_same_cluster(base_path, base.index, log)
+    append_entries(member.wal, log.entries(range(base.index + 1, end + 1)))
+    run_member(member.path)
+    _restore_membership(base_path, member.db)
+    newest = None if db is None else db.newest_view()
+    with open_view(member.db) as view:
+        revision = max(last_revision(view), 1)
+        if base.kind is BaseKind.EMPTY and newest is not None:
+            _compare_rows(newest, view)
+    if is_index_lost and revision == 1:
+        raise ValueError("no key can be read")
+    os.rename(member.db, path)
+    return Salvaged(
+        base=base.kind,
+        replayed=end - base.index,
+        index=end,
+        revision=revision,
+        uncommitted=max(0, end - log.commit),
+        stray_rows=copied.stray_rows,
+        damage=(),
+        loss=_loss(log, end, _read_consistent_index(newest), copied.holes),
+    )
+
+
+def _check_same_cluster(base_path: str, index: int, log: ScannedLog) -> None:
+    """Raises ValueError if the db was copied from another cluster: with this log it would give a state that never was.
+
+    A restore by etcd 3.4 leaves the old members in the db, so an unknown member alone proves nothing.
+    """
+    with open_view(base_path) as view:
+        members = {key for bucket in _MEMBERSHIP for key, _ in readable_rows(view, bucket, [])}
+        if not log.member_id or b"%x" % log.member_id in members:
+            return
+        last_key = b""
+        for row, value in readable_rows(view, schema.KEY, []):
+            if value and not schema.decode_revision(row)[2]:
+                last_key = decode(KeyValue, value).key
+    requests = filter(None, map(store_request, log.entries(number for number in log.positions if number <= index)))
+    keys = {key for request in requests for key in written_keys(request)}
+    if last_key and keys and last_key not in keys:
+        raise ValueError("the db and the WAL belong to different clusters")
+
+
+def _restore_membership(base_path: str, path: str) -> None:
+    """Replace the embedded member's membership with that of the base."""
+    with open_view(base_path) as base, closing(Backend.open(UnsyncedDisk(), path, sync=False)) as backend:
+        for bucket in _MEMBERSHIP:
+            for key, _ in backend.scan(bucket, b"", None):
+                backend.delete(bucket, key)
+            for key, value in readable_rows(base, bucket, []):
+                backend.put(bucket, key, value)
+        backend.delete(schema.META, schema.CONF_STATE)
+        if conf_state := dict(readable_rows(base, schema.META, [])).get(schema.CONF_STATE):
+            backend.put(schema.META, schema.CONF_STATE, conf_state)
+
+
+def _compare_rows(damaged: View, rebuilt: View) -> None:
+    """Raises ValueError if the log does not reproduce the db: the db then has data from another source."""
+    last = last_revision(rebuilt)
+    for key, value in readable_rows(damaged, schema.KEY, []):
+        revision = schema.decode_revision(key)[0]
+        rebuilt_value = rebuilt.get(schema.KEY, key)
+        if revision > last or (rebuilt_value is not None and len(rebuilt_value) != len(value)):
+            raise ValueError(f"the log does not reproduce revision {revision} of the db")
+
+
+def _loss(log: ScannedLog, end: int, db_index: int, holes: list[Hole]) -> Loss:
+    """What a result that ends with entry `end` lacks."""
+    last = max(log.last_index, db_index)
+    only_torn = bool(log.damage) and all(defect.is_torn for defect in log.damage)
+    if only_torn and max(log.commit, db_index) <= end:
+        last = end  # the remains of one interrupted write, which was never acknowledged
+    later = [index for index in log.positions if end < index <= last]
+    # A log that ends before its db has lost entries, unless the db came with a leader's snapshot.
+    is_cut_short = log.snapshot_index < log.last_index < db_index and not only_torn
+    return Loss(
+        entries=tuple(_gaps(end, later, last)),
+        unapplied=tuple(entry.index for entry in log.entries(later) if store_request(entry) is not None),
+        is_end_unknown=is_cut_short or any(not defect.is_torn for defect in log.damage_at_end),
+        revisions=tuple(_revisions(hole) for hole in holes if hole.bucket == schema.KEY),
+        buckets=tuple(sorted({hole.bucket.decode(errors="replace") for hole in holes if hole.bucket != schema.KEY})),
+    )
+
+
+def _gaps(after: int, present: list[int], last: int) -> Iterator[tuple[int, int]]:
+    """The ranges of indexes in (after, last] that are not present."""
+    for index in (*present, last + 1):
+        if index > after + 1:
+            yield after + 1, index - 1
+        after = index
+
+
+def _revisions(hole: Hole) -> tuple[int, int]:
+    first, last = 1, 0
+    with suppress(ValueError):
+        first = schema.decode_revision(hole.low)[0]
+    with suppress(ValueError):
+        main, sub, _ = schema.decode_revision(hole.high or b"")
+        last = main if sub else main - 1
+    return first, last

@@ -1,0 +1,94 @@
+"""`Context`: the flags of one command, with its `Output` and its `ClusterSession`."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.session import FAILURES, ClusterSession, given_flags
+from balsad.balsadm.output.printer import Output, RecordingOutput
+from balsad.balsadm.texts import Texts
+from balsad.ctl.command import Command
+from balsad.ctl.console import Console
+
+
+class Done(Exception):
+    """Ends a command early and successfully."""
+
+
+class Context:
+    """One invocation of one command. Code that needs only `output` or only `session` takes that instead."""
+
+    def __init__(self, command: Command, console: Console, texts: Texts, name: str) -> None:
+        self.command = command
+        self.name = name
+        self.flags = command.merged_flags
+        self.args = self.flags.args
+        self.session = ClusterSession(self.flags, console, name)
+        self.text = Texts(texts.language, self.session.etcdctl)
+        output_format = self.flags.text("write-out")
+        self.output = Output(console, self.text, format=output_format, command=name, session=self.session)
+
+    def check_arguments(self) -> None:
+        """As many arguments as the command's use line names. Raises Problem."""
+        names = self.command.use.split()[1:]
+        needed = sum(1 for name in names if not name.startswith("["))
+        if not needed <= len(self.args) <= len(names) and not any("..." in name for name in names):
+            raise Problem("arguments", code=USAGE, use=f"{self.command.path.rpartition(' ')[0]} {self.command.use}")
+
+    def flag(self, name: str) -> str:
+        """The text of a flag; empty where the command does not have it."""
+        return self.flags.text(name) if name in self.flags.flags else ""
+
+    def given(self, *names: str) -> list[str]:
+        """These flags as they were given, for another command."""
+        return given_flags(self.flags, *names)
+
+    @contextmanager
+    def reporting(self) -> Iterator[None]:
+        """A failure ends the block, and becomes one sentence and an exit code."""
+        try:
+            yield
+        except BrokenPipeError:
+            raise
+        except FAILURES as error:
+            self.output.fail(self.session.problem_of(error))
+
+    def confirm(self, steps: Sequence[str]) -> None:
+        """Show the numbered plan and have the cluster's name typed. Returns if the answer is yes.
+
+        Raises: Done after --dry-run; Problem without a terminal, or if another name is typed.
+        """
+        self.output.result["plan"] = list(steps)
+        for number, step in enumerate(steps, 1):
+            self.output.line(f"  {number}  {step}")
+        if self.flags.on("dry-run"):
+            raise Done
+        if self.flags.on("yes"):
+            return
+        name = self.session.connection.title
+        if self.output.format == "json" or not sys.stdin.isatty():
+            raise Problem("not-agreed", code=REFUSED)
+        self.output.console.flush()
+        os.write(2, ("\n" + self.text("plan.type-name", name=name) + "\n> ").encode())
+        if sys.stdin.readline().strip() != name:
+            raise Problem("other-name", code=REFUSED, name=name)
+
+
+class SilentContext(Context):
+    """A context for the same cluster with a client of its own. It records its output instead of printing it."""
+
+    output: RecordingOutput
+
+    def __init__(self, parent: Context, command: Command | None = None) -> None:
+        """`command`: run with the flags of this command instead of the parent's."""
+        console = parent.output.console
+        super().__init__(command or parent.command, console, parent.text, parent.name)
+        self.session.connection = parent.session.connection
+        self.output = RecordingOutput(console, self.text, command=parent.name, session=self.session)
+
+    def close(self) -> None:
+        self.session.close()

@@ -1,0 +1,140 @@
+"""What is wrong with a certificate for its roles. `certs` reports it, and `certs install` refuses it."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from datetime import datetime, timedelta
+from typing import Final
+from urllib.parse import urlsplit
+
+from cryptography import x509
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role
+from balsad.balsadm.operations.certs.keys import KeyFile
+
+WARNING_PERIOD: Final = timedelta(days=30)
+RENEW: Final = "balsadm certs renew"
+RENEW_CA: Final = "balsadm certs renew --ca"
+_REQUIRED_USAGES: Final = {
+    Role.SERVER: pem.SERVER_AUTH,
+    Role.PEER: pem.SERVER_AUTH,
+    Role.PEER_CLIENT: pem.CLIENT_AUTH,
+    Role.CLIENT: pem.CLIENT_AUTH,
+}
+_PEM_LABELS: Final = r"sed -n 's/^-----BEGIN \([A-Z0-9 ]*\)-----.*/\1/p' {path}"
+_UNWRITABLE: Final = """for f in {path} "$(readlink -f {path})"; do test -w "${{f%/*}}/" || echo "${{f%/*}}/"; done"""
+
+
+def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> list[Finding]:
+    """Everything that is wrong with a file. Asks its host whether the key matches."""
+    about = str(file)
+    if not file.certificates:
+        return [Finding(id="cert-unreadable", severity="error", about=about, remedy="", facts={"reason": file.error})]
+    defects = []
+    if label := _foreign_block(file):
+        defects.append(Finding(id="ca-file-invalid", severity="error", about=about, remedy="", facts={"label": label}))
+    if not file.key_path:
+        return [*defects, *bundle_defects(about, file.certificates, now)]
+    defects += leaf_defects(inventory, file, file.certificates, now)
+    defects += bundle_defects(about, file.certificates[1:], now)
+    try:
+        if not KeyFile(file.ssh, file.key_path).matches(file.certificates[0].public_key()):
+            defects.append(
+                Finding(id="cert-key-mismatch", severity="error", about=about, remedy="", facts={"key": file.key_path})
+            )
+    except Problem as problem:
+        defects.append(Finding(id=problem.id, about=about, remedy="", facts=problem.facts))
+    return defects
+
+
+def _foreign_block(file: CertificateFile) -> str:
+    """The label of a PEM block in a member's CA file that is no certificate. etcd does not start with such a file."""
+    if not file.certificates or not any(use.member and use.role is Role.CA for use in file.uses):
+        return ""
+    labels = file.machine.run(_PEM_LABELS.format(path=shlex.quote(file.path))).splitlines()
+    return next((label for label in labels if not label.endswith("CERTIFICATE")), "")
+
+
+def require_startable(inventory: Inventory, members: Collection[str]) -> None:
+    """Raises Problem if a CA file would keep one of these members from starting again."""
+    for file in inventory.files:
+        if any(member in members for member in file.members) and (label := _foreign_block(file)):
+            raise Problem("ca-file-invalid", code=REFUSED, file=str(file), label=label)
+
+
+def require_replaceable(file: CertificateFile) -> None:
+    """Raises Problem unless the directories of a file and of its symlink target are writable."""
+    if directories := file.machine.run(_UNWRITABLE.format(path=shlex.quote(file.path))):
+        raise Problem("cert-read-only", code=REFUSED, file=str(file), path=directories.splitlines()[0])
+
+
+def bundle_defects(about: str, cas: Sequence[x509.Certificate], now: datetime) -> Iterator[Finding]:
+    """A CA that expires is no defect if the bundle also has a later version of it."""
+    for ca in cas:
+        versions = [other for other in cas if other.subject == ca.subject and pem.have_same_key(other, ca)]
+        if ca is max(versions, key=pem.expiry) and pem.expiry(ca) - now < WARNING_PERIOD:
+            is_expired = pem.expiry(ca) < now
+            yield Finding(
+                id="ca-expiry",
+                severity="error" if is_expired else "warning",
+                about=about,
+                remedy=RENEW_CA,
+                facts={
+                    "subject": ca.subject.rfc4514_string(),
+                    "date": _date(pem.expiry(ca)),
+                    "state": "expired" if is_expired else "expiring",
+                },
+            )
+
+
+def leaf_defects(
+    inventory: Inventory, file: CertificateFile, chain: Sequence[x509.Certificate], now: datetime
+) -> Iterator[Finding]:
+    """The defects that `chain` has, or would have, as the content of `file`."""
+    about, leaf = str(file), chain[0]
+    date = {"date": _date(pem.expiry(leaf))}
+    if pem.expiry(leaf) < now:
+        yield Finding(id="cert-expired", severity="error", about=about, remedy=RENEW, facts=date)
+    elif pem.expiry(leaf) - now < WARNING_PERIOD:
+        yield Finding(id="cert-expires", about=about, remedy=RENEW, facts=date)
+    if leaf.not_valid_before_utc > now:
+        facts = {"date": _date(leaf.not_valid_before_utc)}
+        yield Finding(id="cert-not-yet-valid", severity="error", about=about, remedy="", facts=facts)
+    yield from usage_defects(about, pem.usages(leaf), file.roles)
+    if pem.is_issued_by(leaf, leaf) and not inventory.verifiers_of(file):
+        return  # --auto-tls: nothing verifies it
+    urls = [url for use in file.uses if use.role in (Role.SERVER, Role.PEER) for url in use.urls]
+    for host in dict.fromkeys(urlsplit(url).hostname or "" for url in urls):
+        if not pem.is_valid_for(leaf, host):
+            facts = {"host": host, "names": ", ".join(pem.names(leaf)) or "-"}
+            yield Finding(id="cert-missing-name", severity="error", about=about, remedy="", facts=facts)
+    rejecting = [str(ca) for ca in inventory.verifiers_of(file) if not pem.is_trusted(chain, ca.certificates)]
+    if rejecting:
+        yield Finding(
+            id="cert-untrusted", severity="error", about=about, remedy="", facts={"files": ", ".join(rejecting)}
+        )
+
+
+def usage_defects(about: str, usages: Sequence[str], roles: Iterable[Role]) -> Iterator[Finding]:
+    roles = list(roles)
+    missing = {_REQUIRED_USAGES[role]: role for role in roles if role in _REQUIRED_USAGES}
+    missing = {usage: role for usage, role in missing.items() if usage not in usages}
+    for usage, role in missing.items():
+        yield Finding(
+            id="cert-usage", severity="error", about=about, remedy="", facts={"usage": usage, "role": role.value}
+        )
+    if Role.SERVER in roles and pem.CLIENT_AUTH not in (*usages, *missing):
+        yield Finding(
+            id="cert-usage",
+            about=about,
+            remedy="",
+            facts={"usage": pem.CLIENT_AUTH, "role": "server", "state": "gateway"},
+        )
+
+
+def _date(at: datetime) -> str:
+    return f"{at:%Y-%m-%d %H:%M} UTC"

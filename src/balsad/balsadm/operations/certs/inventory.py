@@ -1,0 +1,248 @@
+"""The certificate files of a cluster, read from its hosts. No member needs to be running.
+
+members    the files that each member's settings name
+clients    on the members' hosts: those of kubeadm, kubespray and kube-apiserver, if the member trusts them
+           on this machine: those that balsadm itself connects with
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from cryptography import x509
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.connection import Connection
+from balsad.balsadm.hosts.machine import Machine, on_all
+from balsad.balsadm.hosts.settings import read_settings
+from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+
+
+class Role(StrEnum):
+    SERVER = "server"
+    PEER = "peer"
+    PEER_CLIENT = "peer-client"
+    CLIENT = "client"
+    CA = "ca"
+
+
+class Trust(StrEnum):
+    """Whose certificates a CA file verifies."""
+
+    CLIENTS = "clients"
+    PEERS = "peers"
+    SERVERS = "servers"
+
+
+_VERIFIED_BY: Final = {
+    Role.SERVER: Trust.SERVERS,
+    Role.PEER: Trust.PEERS,
+    Role.PEER_CLIENT: Trust.PEERS,
+    Role.CLIENT: Trust.CLIENTS,
+}
+# Prints each certificate and its key, on a line each.
+_CLIENT_FILES: Final = """d={directory}
+for f in "$d/healthcheck-client.crt" "${{d%/*}}/apiserver-etcd-client.crt"; do
+    if [ -f "$f" ]; then printf '%s\\n' "$f" "${{f%.crt}}.key"; fi
+done
+for f in "$d"/admin-*-key.pem "$d"/node-*-key.pem; do
+    if [ -f "$f" ] && [ "$d" = /etc/ssl/etcd/ssl ]; then printf '%s\\n' "${{f%-key.pem}}.pem" "$f"; fi
+done
+for p in $(grep -ls -e '--etcd-certfil[e]=' /proc/[0-9]*/cmdline); do
+    for flag in certfile keyfile; do
+        echo "$(tr '\\0' '\\n' < "$p" | sed -n "s/^--etcd-$flag=//p" | tail -n 1)"
+    done
+done 2> /dev/null"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Use:
+    """One purpose of a file."""
+
+    role: Role
+    member: str = ""
+    """The member on whose host it was found; empty for balsadm's own files."""
+    key_path: str = ""
+    urls: tuple[str, ...] = ()
+    """Where the member presents it, or where it is used to connect."""
+    trust: Trust | None = None
+
+
+@dataclass(slots=True, kw_only=True)
+class CertificateFile:
+    """A leaf certificate followed by its chain, or a bundle of CAs."""
+
+    ssh: str
+    path: str
+    uses: list[Use] = field(default_factory=list)
+    certificates: tuple[x509.Certificate, ...] = ()
+    error: str = ""
+    """Why it could not be read."""
+
+    def __str__(self) -> str:
+        return f"{self.machine.place}:{self.path}"
+
+    @property
+    def machine(self) -> Machine:
+        return Machine(self.ssh, self.uses[0].member or "-")
+
+    @property
+    def roles(self) -> list[Role]:
+        return list(dict.fromkeys(use.role for use in self.uses))
+
+    @property
+    def members(self) -> list[str]:
+        return list(dict.fromkeys(use.member for use in self.uses if use.member))
+
+    @property
+    def key_path(self) -> str:
+        """Empty for a file that is only used as a CA bundle."""
+        return next((use.key_path for use in self.uses if use.key_path), "")
+
+
+@dataclass(frozen=True, slots=True)
+class Inventory:
+    members: Sequence[InspectedMember]
+    files: Sequence[CertificateFile]
+    failures: Mapping[str, Problem]
+    """By member: why its files could not be determined."""
+
+    @property
+    def leaves(self) -> list[CertificateFile]:
+        return [file for file in self.files if file.key_path and file.certificates]
+
+    def issuer_of(self, file: CertificateFile) -> x509.Certificate | None:
+        """The certificate of the CA that signed a leaf; the leaf itself if it is self-signed."""
+        bundles = [ca for other in self.files if Role.CA in other.roles for ca in other.certificates]
+        return pem.issuer_of(file.certificates[0], [*bundles, *file.certificates])
+
+    def verifiers_of(self, file: CertificateFile) -> list[CertificateFile]:
+        """The CA files that must trust a leaf."""
+        needed = {_VERIFIED_BY.get(role) for role in file.roles} - {None}
+        return [other for other in self.files if other.certificates and any(use.trust in needed for use in other.uses)]
+
+    def is_running(self, member: str) -> bool:
+        return any(item.name == member and item.server and item.server.pid for item in self.members)
+
+
+def take_inventory(members: Sequence[InspectedMember], connection: Connection) -> Inventory:
+    failures: dict[str, Problem] = {}
+
+    def read_files(member: InspectedMember) -> list[CertificateFile]:
+        try:
+            return _member_files(member)
+        except Problem as problem:
+            failures[member.name] = problem
+            return []
+
+    all_files = [file for files in on_all(members, read_files) for file in files]
+    all_files += _read_all(Machine("", "-"), list(_own_uses(connection)))
+    merged: dict[tuple[str, str], CertificateFile] = {}
+    for file in all_files:
+        first = merged.setdefault((file.ssh, file.path), file)
+        first.uses = list(dict.fromkeys([*first.uses, *file.uses]))
+    return Inventory(members, list(merged.values()), failures)
+
+
+def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ...]:
+    """Transfers only the certificates of the file. Raises Problem, ValueError."""
+    return pem.parse(machine.run(f"sed -n '{pem.SED_RANGE}p' {shlex.quote(path)}"))
+
+
+def _member_files(member: InspectedMember) -> list[CertificateFile]:
+    if member.server is None:
+        raise member.problem or Problem("no-server", member=member.name, host=member.host.place)
+    machine = member.host.machine
+    files = _read_all(machine, list(_member_uses(member)))
+    bundle = next((file for file in files if any(use.trust is Trust.CLIENTS for use in file.uses)), None)
+    if bundle is None:
+        return files
+    lines = machine.run(_CLIENT_FILES.format(directory=shlex.quote(os.path.dirname(bundle.path)))).splitlines()
+    urls = _https(member.server.endpoints)
+    clients = [
+        (path, Use(role=Role.CLIENT, member=member.name, key_path=key_path, urls=urls))
+        for path, key_path in zip(lines[::2], lines[1::2], strict=False)
+        if path.startswith("/") and key_path.startswith("/")
+    ]
+    # The host may also have clients of another cluster.
+    return files + [
+        file
+        for file in _read_all(machine, clients)
+        if file.certificates and pem.is_trusted(file.certificates, bundle.certificates)
+    ]
+
+
+def _member_uses(member: InspectedMember) -> Iterator[tuple[str, Use]]:
+    server, name = member.server, member.name
+    assert server is not None
+    values, settings = dict(server.flags), None
+    # A start command in the cluster file may have nothing to do with the host's etcd unit.
+    if member.problem is None and (not member.host.start or server.unit == member.host.service):
+        with suppress(Problem):  # a container has no unit or manifest
+            settings = read_settings(member.host)
+    if settings is not None:
+        # What the process was started with counts; its YAML file is only partly in `server.flags`.
+        values = settings.values if settings.config_path or not server.pid else values
+
+    def path(setting: str) -> str:
+        value = values.get(setting, "")
+        return settings.host_path(value) if value and settings is not None else value
+
+    sides = (
+        ("", "client", Role.SERVER, Trust.CLIENTS, _https(server.endpoints)),
+        ("peer-", "peer", Role.PEER, Trust.PEERS, _https(member.host.peer_urls)),
+    )
+    for prefix, fixtures, role, trust, urls in sides:
+        cert, key = path(f"{prefix}cert-file"), path(f"{prefix}key-file")
+        if not cert and urls and values.get(f"{prefix}auto-tls", "").lower() == "true":
+            cert, key = (f"{server.data_dir}/fixtures/{fixtures}/{file}.pem" for file in ("cert", "key"))
+        if cert:
+            yield cert, Use(role=role, member=name, key_path=key, urls=urls)
+        if path(f"{prefix}client-cert-file"):
+            cert, key = path(f"{prefix}client-cert-file"), path(f"{prefix}client-key-file")
+            if role is Role.SERVER:
+                yield cert, Use(role=Role.CLIENT, member=name, key_path=key, urls=urls)
+        if cert and role is Role.PEER:
+            yield cert, Use(role=Role.PEER_CLIENT, member=name, key_path=key, urls=urls)
+        if ca := path(f"{prefix}trusted-ca-file"):
+            yield ca, Use(role=Role.CA, member=name, urls=urls, trust=trust)
+
+
+def _own_uses(connection: Connection) -> Iterator[tuple[str, Use]]:
+    if connection.cert:
+        urls = tuple(url if "://" in url else f"https://{url}" for url in connection.endpoints)
+        use = Use(role=Role.CLIENT, key_path=os.path.abspath(connection.key), urls=_https(urls))
+        yield os.path.abspath(connection.cert), use
+    if connection.cacert:
+        yield os.path.abspath(connection.cacert), Use(role=Role.CA, trust=Trust.SERVERS)
+
+
+def _https(urls: Sequence[str]) -> tuple[str, ...]:
+    return tuple(url for url in urls if url.startswith("https://"))
+
+
+def _read_all(machine: Machine, uses: Sequence[tuple[str, Use]]) -> list[CertificateFile]:
+    """Raises Problem if the host is unreachable."""
+    files: dict[str, CertificateFile] = {}
+    for path, use in uses:
+        files.setdefault(path, CertificateFile(ssh=machine.ssh, path=path)).uses.append(use)
+    for file in files.values():
+        try:
+            certificates = read_certificates(machine, file.path)
+            for certificate in certificates:
+                _ = certificate.extensions, certificate.subject  # they are parsed on first use
+            file.certificates = certificates
+        except ValueError:
+            file.error = "no valid PEM certificate"
+        except Problem as problem:
+            if problem.id != "host-failed":
+                raise
+            file.error = str(problem.facts["reason"])
+    return list(files.values())

@@ -1,0 +1,349 @@
+"""Plans for `certs renew` and `certs install`. Nothing here changes a host. All functions raise Problem."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Final
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.hosts.host_script import file_stem
+from balsad.balsadm.hosts.installers import Task, refuse_owned
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.operations.certs.defects import bundle_defects, leaf_defects, require_replaceable, require_startable
+from balsad.balsadm.operations.certs.handshake import connect
+from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, read_certificates
+from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, signing_request
+from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.certs.renewal import Check, RenewalPlan, Replacement, Target, run_check
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.installed_program import check_installed_program
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+from balsad.balsadm.operations.engine.rolling import MemberChange, announce, check_ready
+
+_RELOAD_METRIC: Final = "balsad_certificate_expiry_timestamp_seconds"
+"""A server that exports this metric also reloads its CA files."""
+_CLIENT_CA_FILES: Final = """for p in $(grep -ls -e '--etcd-cafil[e]=' /proc/[0-9]*/cmdline); do
+    tr '\\0' '\\n' < "$p" | sed -n 's/^--etcd-cafile=//p'
+done 2> /dev/null"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RenewOptions:
+    extends_ca: bool = False
+    days: int = 0
+    ca_days: int = 0
+    within: timedelta | None = None
+    """Renew only what expires within this time."""
+    ca_keys: tuple[KeyFile, ...] = ()
+
+    def selects(self, certificate: x509.Certificate) -> bool:
+        return self.within is None or pem.expiry(certificate) - datetime.now(UTC) < self.within
+
+
+def require_editable(inventory: Inventory, task: Task) -> None:
+    """Refuse clusters whose installer manages the certificates, and those without any."""
+    for member in inventory.members:
+        refuse_owned(member.installer, member.name, task)
+    if not any(file.members for file in inventory.files):
+        raise next(iter(inventory.failures.values()), Problem("no-certificates", code=REFUSED))
+    for file in inventory.files:
+        if not file.certificates:
+            raise Problem("cert-file-unreadable", code=REFUSED, file=str(file), reason=file.error)
+
+
+def renewals(inventory: Inventory, options: RenewOptions) -> list[Replacement]:
+    """What the cluster's own CA must sign. A certificate that several hosts share is signed once."""
+    issuers: dict[x509.Certificate, Issuer] = {}
+    replacements: dict[x509.Certificate, Replacement] = {}
+
+    def issuer(ca: x509.Certificate, *keys: KeyFile) -> Issuer:
+        if ca not in issuers:
+            issuers[ca] = find_issuer(inventory, ca, (*keys, *options.ca_keys))
+        return issuers[ca]
+
+    for file in inventory.leaves:
+        leaf, ca = file.certificates[0], inventory.issuer_of(file)
+        if ca is None:
+            raise Problem("cert-issuer-unknown", code=REFUSED, file=str(file), issuer=leaf.issuer.rfc4514_string())
+        if ca != leaf and options.extends_ca:
+            if not pem.is_issued_by(ca, ca):
+                raise Problem("ca-intermediate", code=REFUSED, subject=ca.subject.rfc4514_string())
+            # Hosts may have different versions of the CA after a manual extension.
+            for old in _versions(inventory, ca):
+                if options.selects(old):
+                    _require_longer(old, options.ca_days)
+                    signer = replace(issuer(ca), certificate_pem=pem.encode([ca]))
+                    replacements[old] = Replacement(
+                        old=pem.encode([old]), issuer=signer, is_ca=True, days=options.ca_days
+                    )
+        elif ca != leaf and pem.expiry(ca) < datetime.now(UTC):
+            raise Problem("renew-ca-first", code=REFUSED, subject=ca.subject.rfc4514_string())
+        if options.selects(leaf):
+            own_key = _matching_key(file)
+            signer = issuer(ca, own_key) if ca == leaf else issuer(ca)
+            replacements[leaf] = Replacement(old=pem.encode([leaf]), issuer=signer, days=options.days)
+    return list(replacements.values())
+
+
+def _require_longer(ca: x509.Certificate, days: int) -> None:
+    left = (pem.expiry(ca) - datetime.now(UTC)).days
+    if 0 < days <= left:
+        raise Problem("ca-days-shorter", code=REFUSED, subject=ca.subject.rfc4514_string(), days=days, left=left)
+
+
+def _versions(inventory: Inventory, ca: x509.Certificate) -> list[x509.Certificate]:
+    """All certificates in use with the CA's subject and key."""
+    known = dict.fromkeys(certificate for file in inventory.files for certificate in file.certificates)
+    return [other for other in known if other.subject == ca.subject and pem.have_same_key(other, ca)]
+
+
+def _matching_key(file: CertificateFile) -> KeyFile:
+    key = KeyFile(file.ssh, file.key_path)
+    if not key.matches(file.certificates[0].public_key()):
+        raise Problem("key-unusable", code=REFUSED, key=str(key))
+    return key
+
+
+# ---- external CA
+
+
+def request_paths(inventory: Inventory, directory: str, options: RenewOptions) -> dict[str, CertificateFile]:
+    """The request file for each distinct leaf certificate."""
+    paths: dict[str, CertificateFile] = {}
+    for file in inventory.leaves:
+        leaf = file.certificates[0]
+        if options.selects(leaf) and all(leaf != other.certificates[0] for other in paths.values()):
+            stem = file_stem(f"{next(iter(file.members), 'local')}-{Path(file.path).stem}")
+            path = os.path.join(directory, f"{stem}.csr")
+            paths[os.path.join(directory, f"{stem}-{len(paths)}.csr") if path in paths else path] = file
+    return paths
+
+
+def write_request(path: str, file: CertificateFile) -> None:
+    request = signing_request(file.certificates[0], _matching_key(file))
+    with os_errors_as("system", path=path):
+        os.makedirs(os.path.dirname(path), exist_ok=True)
+        Path(path).write_bytes(request.public_bytes(Encoding.PEM))
+
+
+def installations(context: Context, inventory: Inventory, directory: str) -> list[Replacement]:
+    """Match the certificates in a directory to the cluster's by their keys, and refuse any that would not work."""
+    chains, now = _read_directory(directory), datetime.now(UTC)
+    replacements: dict[x509.Certificate, Replacement] = {}
+    bundled = {ca for file in inventory.files if not file.key_path for ca in file.certificates}
+    for ca in (certificate for chain in chains.values() for certificate in chain):
+        for old in _versions(inventory, ca):
+            if old in bundled and pem.expiry(ca) > pem.expiry(old):
+                replacements[old] = Replacement(old=pem.encode([old]), new=pem.encode([ca]), is_ca=True)
+    is_known = bool(replacements)
+    accepted: set[tuple[x509.Certificate, tuple[Role, ...]]] = set()
+    for file in inventory.leaves:
+        old = file.certificates[0]
+        fitting = [(path, chain) for path, chain in chains.items() if pem.have_same_key(chain[0], old)]
+        if not fitting:
+            context.output.find("cert-not-supplied", about=str(file), path=directory)
+            continue
+        is_known = True
+        path, chain = max(fitting, key=lambda item: (not _lost(old, item[1][0]), pem.expiry(item[1][0])))
+        if chain[0] == old:
+            continue
+        defects = [*leaf_defects(inventory, file, chain, now), *bundle_defects(path, chain[1:], now)]
+        # A name that the old certificate lacked as well is no reason to refuse the new one.
+        if defects := [defect for defect in defects if defect.severity == "error" and defect.id != "cert-missing-name"]:
+            context.output.report(*(replace(defect, about=path, remedy="") for defect in defects))
+            raise Problem("cert-unsuitable", code=REFUSED, path=path, file=str(file))
+        if lost := _lost(old, chain[0]):
+            raise Problem("cert-loses", code=REFUSED, path=path, file=str(file), lost=", ".join(lost))
+        _require_known_extensions(path, chain)
+        _matching_key(file)
+        if (old, tuple(file.roles)) not in accepted:  # several hosts may share one certificate
+            _require_accepted(inventory, file, chain)
+            accepted.add((old, tuple(file.roles)))
+        replacements[old] = Replacement(old=pem.encode([old]), new=pem.encode(chain), has_chain=True)
+    if not is_known:
+        raise Problem("no-matching-certificates", code=USAGE, path=directory)
+    return list(replacements.values())
+
+
+def _read_directory(directory: str) -> dict[str, tuple[x509.Certificate, ...]]:
+    chains = {}
+    with os_errors_as("unreadable", code=USAGE, path=directory):
+        for path in sorted(Path(directory).iterdir()):
+            text = path.read_text(errors="replace") if path.is_file() else ""
+            if "-----BEGIN CERTIFICATE-----" in text:
+                try:
+                    chains[str(path)] = pem.parse(text)
+                except ValueError as error:
+                    raise Problem("cert-file-unreadable", code=USAGE, file=str(path), reason=str(error)) from error
+    return chains
+
+
+def _lost(old: x509.Certificate, new: x509.Certificate) -> list[str]:
+    """The names and usages that the new certificate lacks. With authentication, the common name is the user."""
+    lost = [name for name in pem.names(old) if name not in pem.names(new)]
+    if pem.extension(old, x509.ExtendedKeyUsage) is not None:
+        lost += [usage for usage in pem.usages(old) if usage not in pem.usages(new)]
+    if pem.common_name(old) != pem.common_name(new):
+        lost.append(f"CN={pem.common_name(old)}")
+    return lost
+
+
+def _require_known_extensions(path: str, chain: Sequence[x509.Certificate]) -> None:
+    """Every TLS library rejects a critical extension that it does not know. Source: RFC 5280, section 4.2."""
+    for item in (item for certificate in chain for item in certificate.extensions):
+        if item.critical and isinstance(item.value, x509.UnrecognizedExtension):
+            raise Problem("cert-critical-extension", code=REFUSED, path=path, oid=item.oid.dotted_string)
+
+
+def _require_accepted(inventory: Inventory, file: CertificateFile, chain: Sequence[x509.Certificate]) -> None:
+    """A certificate from another CA only works once every running member has loaded that CA."""
+    old_issuer = inventory.issuer_of(file)
+    if old_issuer is not None and pem.is_issued_by(chain[0], old_issuer):
+        return
+    listeners = {Role.PEER_CLIENT: Role.PEER, Role.CLIENT: Role.SERVER}
+    uses = [use for other in inventory.files for use in other.uses if use.urls and inventory.is_running(use.member)]
+    checks = {
+        Check(role=role, url=use.urls[0]) for role in file.roles for use in uses if use.role is listeners.get(role)
+    }
+    target = _target(inventory, file, ())
+    for check in sorted(checks, key=lambda check: check.url):
+        if run_check(target, chain, check) is None:
+            continue
+        # An endpoint that does not respond at all says nothing about the CA.
+        if connect(KeyFile(file.ssh, file.key_path), chain, check.url).presented is not None:
+            raise Problem("ca-not-loaded", code=REFUSED, file=str(file), url=check.url)
+
+
+# ---- the plan
+
+
+def plan_replacement(
+    context: Context,
+    cluster: ClusterClient,
+    inventory: Inventory,
+    replacements: Sequence[Replacement],
+    timeout_s: float,
+) -> RenewalPlan:
+    """Decide which files change, which members restart, and how the result is verified."""
+    olds = {pem.parse(item.old)[0] for item in replacements}
+    files = [file for file in inventory.files if olds & set(file.certificates)]
+    now = datetime.now(UTC)
+    for file in inventory.files:
+        if not file.key_path and file not in files:
+            context.output.report(*bundle_defects(str(file), file.certificates, now))
+    for file in files:
+        require_replaceable(file)
+        if file.key_path:
+            chain = [ca for ca in _next_chain(file, replacements) if ca not in olds]
+            context.output.report(*bundle_defects(str(file), chain, now))
+    members = [member for member in inventory.members if member.name not in inventory.failures]
+    crashed = [member for member in members if _has_crashed(inventory, member)]
+    running = [member for member in members if inventory.is_running(member.name)]
+    for member in members:
+        if member not in (*running, *crashed):
+            context.output.find("cert-unverified", about=member.name)
+    bundles = [file for file in files if Role.CA in file.roles]
+    stale = [member for member in running if _needs_restart(inventory, member, bundles)]
+    require_startable(inventory, [member.name for member in (*stale, *crashed)])
+    for member in stale:
+        check_installed_program(context, member.require_control(Task.RENEW_CA))
+    together, roll = [member.host for member in crashed], []
+    if any(item.is_ca and _has_expired(inventory, item, now) for item in replacements):
+        together += [member.require_control(Task.RENEW_CA) for member in stale]
+        if stale:
+            context.output.find("restart-together")
+    elif stale:
+        roll = _plan_roll(context, cluster, inventory, stale, timeout_s)
+    alive = [*running, *crashed]
+    return RenewalPlan(
+        replacements=tuple(replacements),
+        targets=tuple(_target(inventory, file, alive) for file in files),
+        hosts=tuple(member.host for member in members if member.problem is None and not member.host.is_lost),
+        roll=tuple(roll),
+        restart_together=tuple(together),
+        await_members=tuple(member.host for member in alive if 2 * len(alive) > len(inventory.members)),
+        timeout_s=timeout_s,
+        client_files=tuple(_client_ca_files(members, olds)) if bundles else (),
+    )
+
+
+def _next_chain(file: CertificateFile, replacements: Sequence[Replacement]) -> Sequence[x509.Certificate]:
+    """The CA certificates that will follow the leaf in its file."""
+    leaf = pem.encode(file.certificates[:1])
+    chains = (pem.parse(item.new) for item in replacements if item.has_chain and item.old == leaf)
+    return next(chains, file.certificates)[1:]
+
+
+def _has_expired(inventory: Inventory, item: Replacement, now: datetime) -> bool:
+    """Whether a member's CA file has no valid version of this CA."""
+    ca = pem.parse(item.old)[0]
+    versions = _versions(inventory, ca)
+    bundles = [file.certificates for file in inventory.files if file.members and ca in file.certificates]
+    return bool(bundles) and all(pem.expiry(other) < now for bundle in bundles for other in bundle if other in versions)
+
+
+def _has_crashed(inventory: Inventory, member: InspectedMember) -> bool:
+    """Whether its service has failed. A member that was stopped on purpose, or has lost its data, is left alone."""
+    host = member.host
+    if member.problem or inventory.is_running(member.name) or host.is_stopped or host.is_lost or host.manifest:
+        return False
+    return bool(host.machine.run(f"ls {shlex.quote(host.data_dir)}/member/snap/db 2> /dev/null || true"))
+
+
+def _needs_restart(inventory: Inventory, member: InspectedMember, bundles: Sequence[CertificateFile]) -> bool:
+    if not any(member.name in bundle.members for bundle in bundles):
+        return False
+    for file in inventory.leaves:
+        for use in file.uses:
+            if use.member == member.name and use.role is Role.SERVER and use.urls:
+                metrics = connect(KeyFile(file.ssh, file.key_path), file.certificates, use.urls[0], "/metrics")
+                return _RELOAD_METRIC not in metrics.output
+    return True
+
+
+def _plan_roll(
+    context: Context, cluster: ClusterClient, inventory: Inventory, stale: Sequence[InspectedMember], timeout_s: float
+) -> list[MemberChange]:
+    if inventory.failures:
+        problem = next(iter(inventory.failures.values()))
+        problem.code = REFUSED
+        raise problem
+    changes = [MemberChange(host=member.require_control(Task.RENEW_CA), timeout_s=timeout_s) for member in stale]
+    if any(pem.expiry(file.certificates[0]) < datetime.now(UTC) for file in inventory.leaves):
+        return changes  # the cluster cannot pass the gates yet; they are checked again before each restart
+    members = check_ready(cluster)
+    announce(context, members, changes)
+    return sorted(changes, key=lambda change: change.host.name == members[-1].name)
+
+
+def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[InspectedMember]) -> Target:
+    names = {member.name for member in alive}
+    served = [use for other in inventory.files for use in other.uses if use.role is Role.SERVER]
+    down = {url for use in served if use.member not in names for url in use.urls}
+    checks = []
+    for use in file.uses:
+        urls = [url for url in use.urls if url not in down]
+        if use.key_path and urls and (use.member in names or (names and not use.member)):
+            checks.append(Check(role=use.role.value, url=urls[0]))
+    old = pem.encode(file.certificates)
+    return Target(ssh=file.ssh, path=file.path, old=old, key_path=file.key_path, checks=tuple(dict.fromkeys(checks)))
+
+
+def _client_ca_files(members: Sequence[InspectedMember], olds: set[x509.Certificate]) -> Iterator[str]:
+    """The CA files of kube-apiservers on the members' hosts, which they read only at start."""
+    for machine in {member.host.ssh: member.host.machine for member in members}.values():
+        for path in dict.fromkeys(machine.run(_CLIENT_CA_FILES).splitlines()):
+            try:
+                if olds & set(read_certificates(machine, path)):
+                    yield f"{machine.place}:{path}"
+            except (Problem, ValueError):
+                yield f"{machine.place}:{path}"  # inside a container; the operator must check it

@@ -1,0 +1,227 @@
+"""The steps that replace a cluster's certificates.
+
+    sign -> replace the files, host by host -> restart members that must load a new CA -> verify with handshakes
+
+Keys stay the same, so old and new certificates are valid side by side and one file is replaced at a time. A running
+member reads its certificate at every handshake. etcd reads CA files only at start; balsad reloads them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+from cryptography import x509
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.connection import make_client
+from balsad.balsadm.hosts import service
+from balsad.balsadm.hosts.files import write_file
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import Machine, on_all
+from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.operations.certs.handshake import connect
+from balsad.balsadm.operations.certs.inventory import Role, read_certificates
+from balsad.balsadm.operations.certs.issuing import Issuer
+from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.rolling import TIMEOUT_S, MemberChange, RollingRepair, await_healthy
+from balsad.balsadm.operations.engine.steps import Outcome, Step
+from balsad.balsadm.texts import Note
+from balsad.errors import RequestError
+
+_ATTEMPTS: Final = 3
+"""A busy member may not accept a connection in time."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Replacement:
+    """One certificate and its successor, as PEM. `new` is empty until `issuer` has signed it."""
+
+    old: str
+    new: str = ""
+    issuer: Issuer | None = None
+    is_ca: bool = False
+    days: int = 0
+    has_chain: bool = False
+    """Whether `new` includes the chain, and so replaces all certificates of a leaf's file."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Check:
+    """A handshake that shows a certificate working in one of its roles."""
+
+    role: str
+    url: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Target:
+    """A file to replace. `old` is the PEM of its certificates when the plan was made."""
+
+    ssh: str
+    path: str
+    old: str
+    key_path: str = ""
+    checks: tuple[Check, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.machine.place}:{self.path}"
+
+    @property
+    def machine(self) -> Machine:
+        return Machine(self.ssh, "-")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RenewalPlan:
+    replacements: tuple[Replacement, ...]
+    targets: tuple[Target, ...]
+    hosts: tuple[MemberHost, ...] = ()
+    """The hosts to lock."""
+    roll: tuple[MemberChange, ...] = ()
+    """Members to restart one at a time."""
+    restart_together: tuple[MemberHost, ...] = ()
+    """Members that have crashed, or whose loaded CA has expired, so that they cannot connect to any other."""
+    await_members: tuple[MemberHost, ...] = ()
+    """Members that must be healthy in the end."""
+    timeout_s: float = TIMEOUT_S
+    client_files: tuple[str, ...] = ()
+    """Known CA files of other clients, which the operator must update."""
+
+    def content(self, target: Target) -> list[x509.Certificate]:
+        """The new certificates of a file."""
+        successors = {pem.parse(item.old)[0]: item for item in self.replacements}
+        content: list[x509.Certificate] = []
+        for certificate in pem.parse(target.old):
+            item = successors.get(certificate)
+            content += pem.parse(item.new) if item else [certificate]
+            if item and item.has_chain:
+                break
+        return content
+
+
+class Renewal(RollingRepair[RenewalPlan]):
+    KIND = "certificates"
+    PLAN = RenewalPlan
+
+    @property
+    def locks(self) -> Sequence[HostLock]:
+        return [HostLock(host, self.journal.stamp) for host in self.plan.hosts]
+
+    def steps(self) -> list[Step]:
+        plan, steps = self.plan, []
+        if keys := [str(item.issuer.key) for item in plan.replacements if item.issuer]:
+            steps.append(Step("certs-sign", self._sign, {"count": len(keys), "keys": ", ".join(dict.fromkeys(keys))}))
+        for ssh in dict.fromkeys(target.ssh for target in plan.targets):
+            targets = [target for target in plan.targets if target.ssh == ssh]
+            places = {"host": targets[0].machine.place, "paths": ", ".join(target.path for target in targets)}
+            steps.append(Step(f"certs-replace:{ssh}", partial(self._replace, targets), places))
+        if plan.restart_together:
+            names = ", ".join(host.name for host in plan.restart_together)
+            steps.append(Step("certs-restart", self._restart_together, {"members": names}))
+        if plan.roll:
+            steps += [Step("certs-connect", self._await_members), self.backup_step(), *self.roll_steps(plan.roll)]
+        return [*steps, Step("certs-verify", self._verify)]
+
+    def outcome(self) -> Outcome:
+        plan = self.plan
+        files = [
+            {
+                "host": target.machine.place,
+                "path": target.path,
+                "expires": pem.expiry(plan.content(target)[0]).isoformat(),
+                "handshakes": len(target.checks),
+            }
+            for target in plan.targets
+        ]
+        counts = {"count": len(files), "handshakes": sum(len(target.checks) for target in plan.targets)}
+        sentences = [Note("certs.done", counts), Note("roll.files-kept", {"stamp": self.journal.stamp})]
+        for item in plan.replacements:
+            if item.is_ca:
+                old = pem.parse(item.old)[0]
+                source = next(target for target in plan.targets if old in pem.parse(target.old))
+                sentences.append(Note("certs.update-clients", {"file": source, "date": f"{pem.expiry(old):%Y-%m-%d}"}))
+        sentences += [Note("certs.client-file", {"file": file}) for file in plan.client_files]
+        restarted = [host.name for host in (*plan.restart_together, *(change.host for change in plan.roll))]
+        result = {"files": files, "restarted": restarted, "client_files": list(plan.client_files)}
+        return Outcome(result=result, sentences=tuple(sentences))
+
+    def _sign(self) -> RenewalPlan:
+        def signed(item: Replacement) -> Replacement:
+            if item.issuer is None:
+                return item
+            if item.is_ca:
+                return replace(item, new=pem.encode([item.issuer.extend(days=item.days)]))
+            return replace(item, new=pem.encode([item.issuer.issue(pem.parse(item.old)[0], days=item.days)]))
+
+        return replace(self.plan, replacements=tuple(map(signed, self.plan.replacements)))
+
+    def _replace(self, targets: Sequence[Target]) -> None:
+        for target in targets:
+            new, current = pem.encode(self.plan.content(target)), self._current(target)
+            if current == new:
+                continue
+            if current != target.old:
+                raise self.stop_roll(Problem("file-changed", host=target.machine.place, path=target.path))
+            write_file(target.machine, target.path, new, self.journal.stamp, retain=f"{pem.SED_RANGE}d")
+
+    def _current(self, target: Target) -> str:
+        try:
+            return pem.encode(read_certificates(target.machine, target.path))
+        except ValueError:
+            return ""
+
+    def _restart_together(self) -> None:
+        hosts = self.plan.restart_together
+        for host in hosts:
+            self.window.restarting(host.name, duration_s=2 * self.plan.timeout_s, outage=True)
+        on_all(hosts, service.restart)
+
+    def _await_members(self) -> None:
+        """Connect again, because balsadm's own certificate or CA file may have been replaced."""
+        session, cluster = self.context.session, self.cluster
+        cluster.run(cluster.client.close())
+        cluster.client = make_client(session.connection, session.loop, self.context.output.console)
+        try:
+            for host in self.plan.await_members:
+                with suppress(RequestError):  # a login needs the quorum, which may not be back yet
+                    cluster.run(cluster.client.connect())
+                await_healthy(cluster, MemberChange(host=host, timeout_s=self.plan.timeout_s))
+        except Problem as problem:
+            self.context.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
+            raise self.stop_roll(problem) from None
+
+    def _verify(self) -> None:
+        self._await_members()
+        for failure in on_all(self.plan.targets, self._check_target):
+            if failure is not None:
+                self.context.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
+                raise self.stop_roll(failure)
+
+    def _check_target(self, target: Target) -> Problem | None:
+        chain = self.plan.content(target)
+        if self._current(target) != pem.encode(chain):
+            return Problem("file-changed", host=target.machine.place, path=target.path)
+        failures = (run_check(target, chain, check) for check in target.checks)
+        return next((failure for failure in failures if failure is not None), None)
+
+
+def run_check(target: Target, chain: Sequence[x509.Certificate], check: Check) -> Problem | None:
+    """None if the member presents this certificate, or accepts it from a client. Raises Problem for the host."""
+    for _ in range(_ATTEMPTS):
+        handshake = connect(KeyFile(target.ssh, target.key_path), chain, check.url)
+        if handshake.presented is not None:
+            break
+    if check.role in (Role.SERVER, Role.PEER):
+        if handshake.presented is not None and handshake.presented != chain[0]:
+            return Problem("cert-not-presented", file=str(target), url=check.url)
+        has_passed = handshake.presented is not None
+    elif check.role == Role.PEER_CLIENT:
+        has_passed = handshake.has_response
+    else:  # a client port may serve only gRPC, and then sends no HTTP response
+        has_passed = handshake.has_response or not handshake.is_rejected
+    return None if has_passed else Problem("cert-handshake", file=str(target), url=check.url, reason=handshake.error)

@@ -1,0 +1,1 @@
+"""The runner that every operation uses: confirmation, locks, the journal and rolling changes."""

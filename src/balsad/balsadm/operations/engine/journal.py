@@ -1,0 +1,188 @@
+"""The journal of a repair: a synced line before each step, and one after it with what the step learned.
+
+    repairs/20261218-151200-prod/journal.jsonl    {"step": "plan", "state": "done", "facts": {"kind": "space", ...}}
+                                                  {"step": "compact", "state": "begun", "facts": {}}
+                                 before.db, ...   snapshots and copies, which stay
+
+Facts are what cannot be looked up later; `repair.steps` reads them as a plan. A repair is finished when its journal has
+`end`. No secrets are in it.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any, Final, Self
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.state_dir import new_dir, remove_stale, state_dir
+
+FILE: Final = "journal.jsonl"
+PLAN: Final = "plan"
+END: Final = "end"
+_STAMP: Final = "%Y%m%d-%H%M%S"
+
+
+def new_stamp() -> str:
+    """The time that names a repair and what it moves aside: 20261218-151200."""
+    return f"{datetime.now(UTC):{_STAMP}}"
+
+
+def time_of(stamp: str) -> datetime:
+    """Raises ValueError."""
+    return datetime.strptime(stamp, _STAMP).replace(tzinfo=UTC)
+
+
+class Journal:
+    """One repair. `facts` are those of all lines together; a later line overrides an earlier one."""
+
+    def __init__(self, directory: str) -> None:
+        self.folder = directory
+        self.facts: dict[str, Any] = {}
+        self.done: set[str] = set()
+        self.is_damaged = False
+        """Whether a line before the last intact one is unreadable, so that facts may be missing."""
+        self._file = -1
+
+    @property
+    def id(self) -> str:
+        return os.path.basename(self.folder)
+
+    @property
+    def stamp(self) -> str:
+        """Its time, as `time_of` reads it."""
+        return self.id[: len("20261218-151200")]
+
+    @property
+    def cluster(self) -> str:
+        """The name of the cluster, or its first endpoint."""
+        return str(self.facts.get("cluster", ""))
+
+    def path(self, name: str) -> str:
+        """A file beside the journal."""
+        return os.path.join(self.folder, name)
+
+    @classmethod
+    def prepare(cls, environ: Mapping[str, str], cluster: str) -> Self:
+        """A directory for a repair that is not confirmed yet. Raises Problem."""
+        above = state_dir(environ, "repairs")
+        # Without a journal, it belongs to a repair that was killed before it was confirmed.
+        remove_stale(above, lambda directory: not os.path.exists(os.path.join(directory, FILE)))
+        name = re.sub("[^A-Za-z0-9.-]+", "-", cluster)[:60].strip("-")
+        return cls(new_dir(above, f"{new_stamp()}-{name}"))
+
+    def begin(self, **facts: object) -> None:
+        """Write the plan: from now on the repair is in progress. Raises Problem if another one of its cluster is."""
+        gate = os.open(os.path.join(os.path.dirname(self.folder), "lock"), os.O_RDWR | os.O_CREAT, 0o600)
+        try:
+            fcntl.flock(gate, fcntl.LOCK_EX)
+            refuse_second(os.path.dirname(self.folder), str(facts["cluster"]), str(facts.get("cluster_id", "")))
+            self._open()
+            self.write(PLAN, "done", **facts)
+        finally:
+            os.close(gate)
+
+    def discard(self, *names: str) -> None:
+        """Remove intermediate files that are now on the hosts."""
+        for name in names:
+            with suppress(FileNotFoundError):
+                os.unlink(self.path(name))
+
+    def drop(self) -> None:
+        """Remove the directory of a repair that was not confirmed, with its copies."""
+        import shutil
+
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+    def resume(self) -> None:
+        """Open it for resuming. Raises Problem if another process has it."""
+        self._open()
+        if self.read().is_damaged:
+            self.close()
+            raise Problem("journal-damaged", code=REFUSED, repair=self.id, path=self.folder)
+
+    @property
+    def is_held(self) -> bool:
+        """Whether some process works on it."""
+        try:
+            self._open()
+        except Problem:
+            return True
+        self.close()
+        return False
+
+    def _open(self) -> None:
+        self._file = os.open(self.path(FILE), os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
+        try:
+            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            self.close()
+            raise Problem("repair-runs", code=REFUSED, repair=self.id) from error
+
+    def read(self) -> Self:
+        """Load the intact lines. Damaged lines at the end were never synced, and are cut off on resuming."""
+        with open(self.path(FILE), "rb") as file:
+            data = file.read()
+        offset = intact_bytes = 0
+        for line in data[: data.rfind(b"\n") + 1].splitlines(keepends=True):
+            if (entry := _parse_line(line)) is not None:
+                self.is_damaged |= offset > intact_bytes
+                self._take(entry)
+                intact_bytes = offset + len(line)
+            offset += len(line)
+        if self._file >= 0 and intact_bytes < len(data):
+            os.ftruncate(self._file, intact_bytes)
+        return self
+
+    def write(self, step: str, state: str, **facts: object) -> None:
+        """Returns once the line is on the disk."""
+        entry = {"at": round(datetime.now(UTC).timestamp(), 3), "step": step, "state": state, "facts": facts}
+        os.write(self._file, json.dumps(entry, ensure_ascii=False).encode() + b"\n")
+        os.fsync(self._file)
+        self._take(json.loads(json.dumps(entry)))
+
+    def _take(self, entry: Mapping[str, Any]) -> None:
+        self.facts |= entry["facts"]
+        if entry["state"] == "done":
+            self.done.add(entry["step"])
+
+    def close(self) -> None:
+        """Release it; another process may resume it."""
+        if self._file >= 0:
+            os.close(self._file)
+            self._file = -1
+
+
+def _parse_line(line: bytes) -> dict[str, Any] | None:
+    """None for a damaged line."""
+    try:
+        entry = json.loads(line)
+    except ValueError:
+        return None
+    match entry:
+        case {"step": str(), "state": str(), "facts": dict()}:
+            return dict(entry)
+    return None
+
+
+def unfinished(repairs: str, cluster: str = "") -> list[Journal]:
+    """Repairs, of one cluster or all, that were begun and did not end, the oldest first."""
+    journals = []
+    for name in sorted(os.listdir(repairs)):
+        journal = Journal(os.path.join(repairs, name))
+        if os.path.exists(journal.path(FILE)) and PLAN in journal.read().done and END not in journal.done:
+            if cluster in ("", journal.cluster):
+                journals.append(journal)
+    return journals
+
+
+def refuse_second(repairs: str, cluster: str, cluster_id: str = "") -> None:
+    """Raises Problem while a repair of this cluster is unfinished."""
+    for other in unfinished(repairs):
+        if other.cluster == cluster or (cluster_id and other.facts.get("cluster_id") == cluster_id):
+            raise Problem("repair-unfinished", code=REFUSED, repair=other.id, path=other.folder)

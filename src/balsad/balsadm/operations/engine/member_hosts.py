@@ -1,0 +1,114 @@
+"""The members of a cluster with their hosts and servers. Works while no member responds.
+
+The member list comes from the first source that has one: a running member, the recorded membership, or the settings
+on the hosts of the endpoints.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.member_records import KnownMember, newest
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
+from balsad.balsadm.hosts.installers import DATA_DIRS, Installer, Task, recognize, refuse_owned
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.servers import EtcdServer, all_of_member
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InspectedMember:
+    """`server` is None if the host is unreachable or has no server for this member."""
+
+    host: MemberHost
+    server: EtcdServer | None = None
+    installer: Installer = Installer.NONE
+    problem: Problem | None = None
+    """Why balsadm cannot stop and start this member."""
+
+    @property
+    def name(self) -> str:
+        return self.host.name
+
+    def require_control(self, task: Task) -> MemberHost:
+        """The host, if balsadm may restart the member. Raises Problem."""
+        refuse_owned(self.installer, self.name, task)
+        if self.problem is not None:
+            self.problem.code = REFUSED
+            raise self.problem
+        return self.host
+
+    def host_with_data(self) -> MemberHost:
+        """The host with its data dir, for reading; balsadm need not be able to restart the member. Raises Problem."""
+        if self.problem is None and not self.installer.owns_files:
+            return self.host
+        if self.server is not None and self.server.pid:
+            return replace(self.host, data_dir=self.server.data_dir, wal_dir=self.server.wal_dir)
+        if self.installer in DATA_DIRS:
+            return replace(self.host, data_dir=DATA_DIRS[self.installer])
+        if self.problem is not None:
+            raise self.problem
+        return self.host
+
+
+def inspect_members(session: ClusterSession, cluster: ClusterClient) -> list[InspectedMember]:
+    """Ask the host of every member. Raises Problem if the members cannot be determined."""
+    return on_all(list_members(session, cluster), lambda member: inspect_member(session, member))
+
+
+def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | None = None) -> InspectedMember:
+    """`ssh` overrides where the member's host is reached."""
+    settings = session.connection.host_settings(member.name)
+    if ssh is not None:
+        settings["ssh"] = ssh
+    host = noted_host(member.name, member.peer_urls, settings)
+    try:
+        servers = host.machine.servers(host.service, lambda found: any(server.pid for server in found))
+        fitting = all_of_member(servers, member.name, member.peer_urls)
+        server = next(iter([server for server in fitting if server.pid] or fitting), None)
+        inspected = InspectedMember(host=host, server=server, installer=recognize(host.machine, server))
+    except Problem as problem:
+        return InspectedMember(host=host, problem=problem)
+    try:
+        return replace(inspected, host=find_host(member.name, member.peer_urls, settings))
+    except Problem as problem:
+        return replace(inspected, problem=problem)
+
+
+def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[KnownMember]:
+    """The members that have started at least once. Raises Problem."""
+    endpoints = session.connection.endpoints
+    live = newest(cluster.memberships(endpoints), session.noted_id)
+    if live is not None:
+        session.check_cluster(live.cluster_id)
+        return [member for member in live.members if member.name]
+    if session.noted:
+        return session.noted[-1].members
+    configured = [member for found in on_all(endpoints, lambda url: _configured_at(session, url)) for member in found]
+    if not configured:
+        raise Problem("members-not-found", endpoints=", ".join(endpoints))
+    # A member's own settings come last and win: `initial-cluster` elsewhere may have an old address.
+    configured.sort(key=lambda member: bool(member.client_urls))
+    return sorted({member.name: member for member in configured}.values(), key=lambda member: member.name)
+
+
+def _configured_at(session: ClusterSession, endpoint: str) -> list[KnownMember]:
+    """The member whose settings name this endpoint, and those in its `initial-cluster`."""
+    url = endpoint if "://" in endpoint else f"//{endpoint}"
+    config = session.connection.cluster
+    names = ["", *(config.settings.get("hosts", {}) if config is not None else ())]
+    for name in names:
+        host = noted_host(name or endpoint, [url], session.connection.host_settings(name))
+        with suppress(Problem):
+            for server in host.machine.servers(host.service):
+                urls = [*server.endpoints, *server.flags.get("listen-client-urls", "").split(",")]
+                if urlsplit(url).netloc in {urlsplit(item).netloc for item in urls}:
+                    own = KnownMember(name=server.name, peer_urls=server.peer_urls, client_urls=server.endpoints)
+                    pairs = [item.partition("=") for item in server.flags.get("initial-cluster", "").split(",")]
+                    return [*(KnownMember(name=peer, peer_urls=(at,)) for peer, _, at in pairs if at), own]
+    return []

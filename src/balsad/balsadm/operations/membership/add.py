@@ -1,0 +1,255 @@
+"""`member add`: installs a member on a new host and makes it a voter.
+
+    install -> add as a learner -> start, and wait until it has caught up -> promote -> compare its keys
+
+A learner does not count toward the quorum, so nothing before the promotion can cost it. A learner that fails is
+removed again: etcd allows only one, and it would block all further additions.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+
+from balsad.balsadm.base.problem import FAILED, REFUSED, Problem, ignored
+from balsad.balsadm.hosts import service
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.installers import Installer, Task, refuse_owned
+from balsad.balsadm.hosts.machine import ssh_to
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.certs.inventory import take_inventory
+from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember, inspect_members
+from balsad.balsadm.operations.engine.rolling import MemberChange, await_healthy
+from balsad.balsadm.operations.engine.steps import Outcome, Step
+from balsad.balsadm.operations.membership import program
+from balsad.balsadm.operations.membership.addresses import host_of, is_host_specific, with_host
+from balsad.balsadm.operations.membership.change import (
+    MembershipChange,
+    decommission,
+    require_healthy,
+    require_unused,
+    tolerance_note,
+    working_endpoints,
+)
+from balsad.balsadm.operations.membership.installation import (
+    Installation,
+    NewMember,
+    can_be_model,
+    install,
+    installation_step,
+    plan_installation,
+    report_replaced,
+)
+from balsad.balsadm.texts import Note
+from balsad.client.messages import Member
+from balsad.errors import MemberNotLearnerError
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AddRequest:
+    name: str
+    ssh: str
+    address: str
+    ca_keys: Sequence[KeyFile]
+    timeout_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AddPlan:
+    installation: Installation
+    endpoints: tuple[str, ...]
+    timeout_s: float
+    voters: int
+    """After the promotion."""
+    member_id: int = 0
+    """Known once the learner is added."""
+
+
+def plan_add(context: Context, cluster: ClusterClient, journal: Journal, request: AddRequest) -> AddPlan:
+    """Changes nothing. Raises Problem."""
+    members = context.session.look()
+    if any(member.name == request.name for member in members):
+        raise Problem("member-exists", code=REFUSED, name=request.name)
+    require_healthy(members)
+    for member in members:
+        if not any(map(is_host_specific, member.member.peerURLs)):
+            raise Problem("peer-url-local", code=REFUSED, member=member.name, url=member.member.peerURLs[0])
+    inspected = inspect_members(context.session, cluster)
+    model = _choose_model(context, inspected, request)
+    peer_urls = (with_host(model.host.peer_urls[0], request.address),)
+    require_unused(members, request.name, peer_urls)
+    everyone = {member.name: tuple(member.member.peerURLs) for member in members} | {request.name: peer_urls}
+    new = NewMember(name=request.name, ssh=request.ssh, peer_urls=peer_urls, cluster=everyone)
+    inventory = take_inventory(inspected, context.session.connection)
+    installation = plan_installation(new, model.host, inventory, request.ca_keys, journal)
+    db_bytes = max(member.status.dbSize for member in members if member.status is not None)
+    HostWork(installation.host, journal.stamp).require_space(db_bytes)
+    report_replaced(context, installation.host, installation.replaced)
+    if model.installer.reverts_settings:
+        context.output.find("installer-reverts", about=request.name, installer=model.installer.value)
+    return AddPlan(
+        installation=installation,
+        endpoints=working_endpoints(members),
+        timeout_s=request.timeout_s,
+        voters=len(members) + 1,
+    )
+
+
+def _choose_model(context: Context, members: Sequence[InspectedMember], request: AddRequest) -> InspectedMember:
+    for member in members:
+        refuse_owned(member.installer, member.name, Task.ADD_MEMBER)
+        if member.installer is Installer.KUBEADM:
+            _print_kubeadm_steps(context, member, request)
+            raise Problem("kubeadm-joins", code=REFUSED, name=request.name)
+    model = next(filter(can_be_model, members), None)
+    if model is None:
+        unreachable = [member.problem for member in members if member.problem and member.problem.id != "no-service"]
+        problem = next(iter(unreachable), Problem("no-model"))
+        problem.code = REFUSED
+        raise problem
+    return model
+
+
+def _print_kubeadm_steps(context: Context, member: InspectedMember, request: AddRequest) -> None:
+    hosts = {"existing": member.host.place, "new": request.ssh or "localhost"}
+    steps = [context.text(f"kubeadm.step-{step}", **hosts) for step in ("certs", "token")]
+    steps.append(context.text("kubeadm.step-join", address=request.address, name=request.name, **hosts))
+    context.output.result["plan"] = steps
+    for number, step in enumerate(steps, 1):
+        context.output.line(f"  {number}  {step}")
+
+
+class AddMember(MembershipChange[AddPlan]):
+    KIND = "member-add"
+    PLAN = AddPlan
+
+    @property
+    def endpoints(self) -> Sequence[str]:
+        return self.plan.endpoints
+
+    @property
+    def locks(self) -> Sequence[HostLock]:
+        return [HostLock(self.plan.installation.host, self.journal.stamp)]
+
+    def steps(self) -> list[Step]:
+        installation = self.plan.installation
+        host = installation.host
+        places = {"member": host.name, "host": host.place, "url": host.peer_urls[0]}
+        return [
+            replace(installation_step(installation, self.journal), do=self._install),
+            Step("learner-add", self._add_learner, places),
+            Step("learner-start", self._start, places),
+            Step("learner-promote", self._promote, places),
+            Step("member-verify", self._verify, places),
+        ]
+
+    def outcome(self) -> Outcome:
+        plan, host = self.plan, self.plan.installation.host
+        result = {"member": host.name, "id": f"{plan.member_id:x}", "client_urls": list(host.client_urls)}
+        done = Note("membership.added", {"member": host.name, "urls": ", ".join(host.client_urls)})
+        return Outcome(result=result | {"voters": plan.voters}, sentences=(done, tolerance_note(plan.voters)))
+
+    def _install(self) -> None:
+        try:
+            install(self.plan.installation, self.journal)
+        except Problem as problem:
+            if problem.id == "host-unreachable":
+                raise
+            self.context.output.note("membership.install-failed")
+            raise self.stop_roll(problem) from None
+
+    def _find(self) -> Member | None:
+        """The new member in the member list. Raises RequestError."""
+        peer_urls = set(self.plan.installation.host.peer_urls)
+        return next((member for member in self.listed() if peer_urls & set(member.peerURLs)), None)
+
+    def _add_learner(self) -> AddPlan:
+        cluster, host = self.cluster, self.plan.installation.host
+        self.window.restarting(host.name, duration_s=2 * self.plan.timeout_s + 300)
+
+        def attempt() -> Member | None:
+            # etcd refuses until all members have been connected for five seconds.
+            if self._find() is None:
+                cluster.run(cluster.client.cluster.add(host.peer_urls, is_learner=True, timeout=cluster.timeout_s))
+            return self._find()
+
+        with self._removing_learner_on_failure():
+            return replace(self.plan, member_id=cluster.until("member add", attempt).ID)
+
+    def _start(self) -> None:
+        with self._removing_learner_on_failure():
+            self._require_listed()
+            self.window.restarting(self.plan.installation.host.name, duration_s=2 * self.plan.timeout_s + 300)
+            service.start(self.plan.installation.host)
+            self._await_caught_up()
+
+    def _require_listed(self) -> None:
+        if not self.cluster.until("members", lambda: self._find() is not None):
+            raise Problem("learner-gone", member=self.plan.installation.host.name)
+
+    def _await_caught_up(self) -> None:
+        """etcd would promote at 90 % of the leader's log index, which can be millions of entries behind."""
+        plan, committed = self.plan, 0
+
+        def check() -> bool | None:
+            nonlocal committed
+            members = self.cluster.look()
+            leader = next((member.status for member in members if member.role == "leader"), None)
+            new = next((member for member in members if plan.member_id == member.member.ID and member.is_alive), None)
+            if leader is None or new is None or new.status is None:
+                return None
+            # Compared with the previous check: a learner that is slower than the writes never passes.
+            has_caught_up = 0 < committed <= new.status.raftAppliedIndex
+            committed = leader.raftIndex
+            return has_caught_up or None
+
+        try:
+            self.cluster.until("catch-up", check, plan.timeout_s)
+        except Problem as problem:
+            host = plan.installation.host
+            facts = {"member": host.name, "host": host.place, "service": host.service}
+            raise Problem("learner-timeout", code=FAILED, seconds=int(plan.timeout_s), **facts) from problem
+
+    def _promote(self) -> None:
+        cluster = self.cluster
+
+        def attempt() -> bool:
+            with suppress(MemberNotLearnerError):  # promoted by a run that was killed
+                cluster.run(cluster.client.cluster.promote(self.plan.member_id, timeout=cluster.timeout_s))
+            return True
+
+        with self._removing_learner_on_failure():
+            self._require_listed()
+            self._await_caught_up()  # it may have failed since an interrupted run
+            cluster.until("promote", attempt)
+
+    @contextmanager
+    def _removing_learner_on_failure(self) -> Iterator[None]:
+        try:
+            yield
+        except Problem as problem:
+            member = next(iter(self.cluster.until("members", lambda: [self._find()])))
+            if member is not None and not member.isLearner:
+                raise  # the promotion succeeded after all; resuming verifies it
+            if member is not None:
+                self.remove_member(member.ID)
+            with ignored("host-unreachable", "host-failed"):  # it can no longer join, and the failure is reported
+                decommission(self.plan.installation.host, self.journal.stamp)
+            self.context.output.note("membership.learner-removed", member=self.plan.installation.host.name)
+            raise self.stop_roll(problem) from None
+
+    def _verify(self) -> None:
+        installation = self.plan.installation
+        host = installation.host
+        new = host.client_urls[:1] if self.is_listed_endpoint(installation.model.client_urls) else ()
+        self.update_cluster_file(host.name, (), new, "" if host.ssh == ssh_to(host_of(host.peer_urls[0])) else host.ssh)
+        self.journal.discard(program.ARCHIVE)
+        try:
+            await_healthy(self.cluster, MemberChange(host=host, timeout_s=self.plan.timeout_s))
+        except Problem as problem:
+            raise self.stop_roll(problem) from None  # an open journal would block `member remove`

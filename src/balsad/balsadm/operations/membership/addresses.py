@@ -1,0 +1,176 @@
+"""A member's address: in URLs, in its settings, and on its host. Functions that ask a host raise Problem."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
+from balsad.balsadm.hosts.machine import Machine, ssh_to
+
+PEER_URLS: Final = "initial-advertise-peer-urls"
+CLIENT_URLS: Final = "advertise-client-urls"
+_LISTEN_URLS: Final = ("listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls")
+_HOST_NAME: Final = re.compile(r"(?![\d.]+$)[A-Za-z0-9]([\w.-]*[A-Za-z0-9])?", re.ASCII)
+_MEMBER_NAME: Final = re.compile(r"\w[\w.-]*")
+_ASSIGNED: Final = """{ ip -o address | sed 's|.* inet6* \\([^ /]*\\).*|\\1|'; hostname -I; } 2> /dev/null || true"""
+_RESOLVE: Final = "getent ahosts {name} | cut -d ' ' -f 1"
+_SOURCE: Final = """ip route get "$(getent ahosts {peer} | sed -n '1s/ .*//p' | grep . || echo {peer})" 2> /dev/null |
+    sed -n 's/.* src \\([^ ]*\\).*/\\1/p'"""
+_CONNECT: Final = """if command -v bash > /dev/null; then timeout 5 bash -c ': < "/dev/tcp/$0/$1"' {host} {port}
+else nc -z -w 5 {host} {port}; fi"""
+
+
+def parse_address(text: str) -> str:
+    """An IP address or a host name that other members can dial. Raises Problem."""
+    address = _parse_ip(text.removeprefix("[").removesuffix("]"))
+    if address is not None and not address.is_unspecified:
+        return str(address)
+    if address is not None or not _HOST_NAME.fullmatch(text):
+        raise Problem("address-syntax", code=USAGE, text=text)
+    return text.lower()
+
+
+def parse_destination(text: str) -> tuple[str, str]:
+    """The ssh destination (empty for this machine) and the address in `[USER@]HOST`. Raises Problem."""
+    user, _, host = text.rpartition("@")
+    address = parse_address(host)
+    return f"{user}@{address}" if user else ssh_to(address), address
+
+
+def parse_member_name(text: str) -> str:
+    """Raises Problem for a name that `initial-cluster` or a file name cannot hold."""
+    if not _MEMBER_NAME.fullmatch(text):
+        raise Problem("member-name", code=USAGE, name=text)
+    return text
+
+
+def _parse_ip(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    try:
+        return ipaddress.ip_address(text)
+    except ValueError:
+        return None
+
+
+def host_of(url: str) -> str:
+    return urlsplit(url if "//" in url else f"//{url}").hostname or ""
+
+
+def format_url(scheme: str, host: str, port: int | None) -> str:
+    return f"{scheme}://{f'[{host}]' if ':' in host else host}{f':{port}' if port else ''}"
+
+
+def with_host(url: str, host: str) -> str:
+    parts = urlsplit(url)
+    return format_url(parts.scheme, host, parts.port)
+
+
+def split_urls(text: str) -> list[str]:
+    return [url.strip() for url in text.split(",") if url.strip()]
+
+
+def is_host_specific(url: str) -> bool:
+    """Whether a URL names one host, unlike a loopback address, a wildcard or a Unix socket."""
+    host = host_of(url)
+    address = _parse_ip(host)
+    is_generic = host == "localhost" if address is None else address.is_loopback or address.is_unspecified
+    return url.startswith("http") and not is_generic
+
+
+def initial_cluster(members: Mapping[str, Sequence[str]]) -> str:
+    """The value of `initial-cluster` for these peer URLs, by member name."""
+    return ",".join(f"{name}={url}" for name, urls in members.items() for url in urls)
+
+
+def readdressed(
+    values: Mapping[str, str], peer_urls: Sequence[str], machine: Machine, *, is_new_host: bool = False
+) -> dict[str, str | None]:
+    """The settings that change when a member with these `values` gets other peer URLs. Raises Problem.
+
+    URLs on the old peer address move to the new one. On a new host, so does every other URL of the old host.
+    """
+    old_urls, address = split_urls(values.get(PEER_URLS, "")), host_of(peer_urls[0])
+    old_hosts = {host_of(url) for url in old_urls}
+    old_hosts |= {ip for host in old_hosts for ip in _resolve(machine, host)}
+
+    def moved(name: str, host: str) -> list[str]:
+        urls = split_urls(values.get(name, ""))
+        own = [url for url in urls if host_of(url) in old_hosts or (is_new_host and is_host_specific(url))]
+        return [with_host(url, host) if url in own else url for url in urls]
+
+    # etcd listens only on IP addresses.
+    listen_address = next(iter(_resolve(machine, address)), address)
+    urls = {name: moved(name, listen_address) for name in _LISTEN_URLS}
+    urls |= {CLIENT_URLS: moved(CLIENT_URLS, address), PEER_URLS: list(peer_urls)}
+    # Local clients keep working when a member moves away from the loopback address.
+    listened = split_urls(values.get("listen-client-urls", ""))
+    urls["listen-client-urls"] += [url for url in listened if host_of(url) in ("localhost", "127.0.0.1", "::1")]
+    old, new = urlsplit(next(iter(old_urls), "")), urlsplit(peer_urls[0])
+    urls["listen-peer-urls"] = [
+        format_url(new.scheme, host_of(url), new.port) if urlsplit(url).port == old.port else url
+        for url in urls["listen-peer-urls"]
+    ]
+    client_ports = {urlsplit(url).port for url in urls["listen-client-urls"]} - {None, 0}
+    if new.port != old.port and new.port in client_ports:
+        raise Problem("peer-port-is-client-port", code=REFUSED, url=peer_urls[0], host=machine.place)
+    for url in (url for name in _LISTEN_URLS for url in urls[name] if host_of(url) == listen_address):
+        if is_host_specific(url):
+            require_assigned(machine, listen_address)
+            break
+    changes = {name: ",".join(dict.fromkeys(listed)) for name, listed in urls.items() if listed}
+    return {name: value for name, value in changes.items() if value != values.get(name)}
+
+
+def listen_urls(values: Mapping[str, str | None]) -> list[str]:
+    return [url for name in _LISTEN_URLS for url in split_urls(values.get(name) or "")]
+
+
+def require_free(machine: Machine, urls: Iterable[str], own: Iterable[str] = ()) -> None:
+    """Raises Problem if a program already listens at one of these URLs. The member itself listens at `own`."""
+    taken = {urlsplit(url).netloc for url in own}
+    for url in urls:
+        parts = urlsplit(url)
+        if url.startswith("http") and parts.port and parts.netloc not in taken and can_connect(machine, url):
+            raise Problem("address-in-use", code=REFUSED, host=machine.place, address=parts.netloc)
+
+
+def require_assigned(machine: Machine, address: str) -> None:
+    """Raises Problem unless a network interface of the host has this IP address."""
+    assigned = list(dict.fromkeys(machine.run(_ASSIGNED).split()))
+    if address not in assigned:
+        raise Problem(
+            "address-not-assigned", code=REFUSED, host=machine.place, address=address, found=", ".join(assigned) or "-"
+        )
+
+
+def listen_address_for(machine: Machine, address: str) -> str:
+    """The IP address on which the host listens to be reached at `address`. Raises Problem if it has none."""
+    resolved = next(iter(_resolve(machine, address)), address)
+    require_assigned(machine, resolved)
+    return resolved
+
+
+def _resolve(machine: Machine, host: str) -> list[str]:
+    """The IP addresses of a name as the machine sees them. Debian maps a host's own name to a loopback address."""
+    if _parse_ip(host) is not None:
+        return [host]
+    resolved = dict.fromkeys(machine.run(_RESOLVE.format(name=shlex.quote(host))).split())
+    return [ip for ip in resolved if is_host_specific(format_url("http", ip, None))]
+
+
+def source_addresses(machine: Machine, peer_urls: Iterable[str]) -> list[str]:
+    """The addresses from which the host connects to these peers. They check them against its certificate."""
+    script = "\n".join(_SOURCE.format(peer=shlex.quote(host)) for host in dict.fromkeys(map(host_of, peer_urls)))
+    return [ip for ip in dict.fromkeys(machine.run(script).split()) if _parse_ip(ip)] if script else []
+
+
+def can_connect(machine: Machine, url: str) -> bool:
+    """Whether the host can open a TCP connection to a URL."""
+    with ignored("host-failed"):
+        machine.run(_CONNECT.format(host=shlex.quote(host_of(url)), port=urlsplit(url).port))
+        return True
+    return False

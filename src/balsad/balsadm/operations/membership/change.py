@@ -1,0 +1,128 @@
+"""What `member add`, `member remove` and `member move` have in common. All functions raise Problem."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any, TypeVar
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.config import cluster_file as config
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.rolling import RollingRepair
+from balsad.balsadm.texts import Note
+from balsad.client.messages import Member
+from balsad.errors import MemberNotFoundError
+
+P = TypeVar("P")
+
+
+def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
+    """The member with this name or hexadecimal ID."""
+    matches = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
+    if not matches:
+        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(member.name for member in members))
+    if len(matches) > 1:
+        ids = ", ".join(f"{member.member.ID:x}" for member in matches)
+        raise Problem("member-ambiguous", code=USAGE, name=name, ids=ids)
+    return matches[0]
+
+
+def require_healthy(members: Sequence[MemberStatus]) -> None:
+    """Refuse unless all these members are healthy voters."""
+    for member in members:
+        if not member.member.name:
+            raise Problem("roll-unstarted", code=REFUSED, member=member.name)
+        if member.member.isLearner:
+            raise Problem("roll-learner", code=REFUSED, member=member.name)
+        if not member.is_healthy:
+            raise Problem("membership-unhealthy", code=REFUSED, member=member.name, state=member.health.value)
+
+
+def require_unused(members: Sequence[MemberStatus], name: str, peer_urls: Sequence[str]) -> None:
+    """Refuse peer URLs that one of these members has."""
+    for url in peer_urls:
+        for member in members:
+            if url.partition("://")[2] in (own.partition("://")[2] for own in member.member.peerURLs):
+                raise Problem("address-of-another", code=REFUSED, name=name, url=url, other=member.name)
+
+
+def working_endpoints(members: Sequence[MemberStatus]) -> tuple[str, ...]:
+    """The endpoints at which these members responded as healthy voters."""
+    return tuple(member.endpoint for member in members if member.is_healthy and not member.member.isLearner)
+
+
+def tolerance_note(voters: int) -> Note:
+    text_id = "membership.voters" if voters % 2 else "membership.voters-even"
+    return Note(text_id, {"count": voters, "failures": (voters - 1) // 2})
+
+
+def decommission(host: MemberHost, stamp: str) -> None:
+    """Stop a removed member, keep it from starting again, and move its data aside."""
+    work = HostWork(host, stamp)
+    work.stop()
+    if not (host.manifest or host.start):
+        host.machine.run(f"systemctl disable {shlex.quote(host.service)}")
+    work.retire()
+    if host.wal_dir:
+        wal, aside = shlex.quote(host.wal_dir), shlex.quote(f"{host.wal_dir}.{stamp}")
+        host.machine.run(f"if [ -d {wal} ] && [ ! -e {aside} ]; then mv {wal} {aside}; fi")
+
+
+class MembershipChange(RollingRepair[P]):
+    """A change to one member of a cluster that has a quorum."""
+
+    @property
+    def endpoints(self) -> Sequence[str]:
+        """Endpoints that serve throughout the change."""
+        raise NotImplementedError
+
+    @contextmanager
+    def running(self, context: Context) -> Iterator[None]:
+        self.cluster.follow(self.endpoints)
+        with super().running(context):
+            yield
+
+    def listed(self) -> list[Member]:
+        """The current member list, confirmed by a quorum. Raises RequestError."""
+        cluster = self.cluster
+        return list(cluster.run(cluster.client.cluster.members(timeout=cluster.timeout_s)).members)
+
+    def remove_member(self, member_id: int) -> None:
+        """A request may time out and succeed all the same, so the member list decides."""
+        cluster = self.cluster
+
+        def attempt() -> bool | None:
+            if all(member_id != member.ID for member in self.listed()):
+                return True
+            with suppress(MemberNotFoundError):
+                cluster.run(cluster.client.cluster.remove(member_id, timeout=cluster.timeout_s))
+            return None
+
+        cluster.until("member remove", attempt)
+
+    def update_cluster_file(self, name: str, old: Sequence[str], new: Sequence[str], ssh: str | None = "") -> None:
+        """Replace the endpoints `old` by `new`. `ssh`: the member's new destination; None removes its settings."""
+        known = self.context.session.connection.cluster
+        if known is None:
+            return
+        addresses = {url.rpartition("://")[2] for url in old}
+        kept = [url for url in known.endpoints if url.rpartition("://")[2] not in addresses]
+        changes: dict[str, Any] = {"endpoints": list(dict.fromkeys([*kept, *new])) or list(self.endpoints)}
+        hosts: Mapping[str, Any] = known.settings.get("hosts", {})
+        if ssh:
+            changes["hosts"] = {name: {"ssh": ssh}}
+        elif ssh is None and name in hosts:
+            changes["hosts"] = {name: None}
+        if changes != {"endpoints": known.endpoints}:
+            config.update_cluster(known.path, known.name, changes)
+
+    def is_listed_endpoint(self, urls: Sequence[str]) -> bool:
+        """Whether the cluster file names one of these URLs, rather than a load balancer or a tunnel."""
+        known = self.context.session.connection.cluster
+        listed = {url.rpartition("://")[2] for url in known.endpoints} if known else set()
+        return any(url.rpartition("://")[2] in listed for url in urls)

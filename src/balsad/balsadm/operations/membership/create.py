@@ -1,0 +1,276 @@
+"""`cluster create`: a new CA and a TLS cluster on empty systemd hosts.
+
+    this machine   pki/NAME/ beside the cluster file: the CA with its key, and balsadm's client certificate
+    each host      /opt/etcd-STAMP, /etc/etcd/pki, /etc/default/etcd, etcd.service, /var/lib/etcd/data
+
+The CA key stays on this machine, where `certs renew` and `member add` find it beside the CA file. Each member's key is
+created on its host.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, replace_file
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.connection import Connection, make_client
+from balsad.balsadm.config import cluster_file as config
+from balsad.balsadm.hosts import service
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import on_all, ssh_to
+from balsad.balsadm.hosts.settings import variable_name
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.certs.issuing import CA_DAYS_MIN, LEAF_DAYS_MIN, Issuer
+from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.engine.rolling import MemberChange, await_healthy
+from balsad.balsadm.operations.engine.steps import Outcome, Repair, Step
+from balsad.balsadm.operations.membership import addresses, installation, program
+from balsad.balsadm.operations.membership.certificates import CertificateOrder, issue
+from balsad.balsadm.operations.membership.change import tolerance_note
+from balsad.balsadm.texts import Note
+from balsad.base.tls import generate
+
+_CLIENT_PORT: Final = 2379
+_PEER_PORT: Final = 2380
+_HOST_PKI: Final = "/etc/etcd/pki"
+_ENVIRONMENT_FILE: Final = "/etc/default/etcd"
+_LOCAL_NAMES: Final = ("localhost", "127.0.0.1", "::1")
+_OVERRIDING_DROP_INS: Final = (
+    "grep -lsE '^ *(ExecStart|EnvironmentFile|User) *=|^ *Environment *=.*ETCD_' {unit}.d/*.conf || true"
+)
+_UNIT: Final = """[Unit]
+Description=etcd, the distributed key-value store
+After=network-online.target
+Wants=network-online.target
+
+[Service]
+Type=notify
+User=etcd
+EnvironmentFile={environment_file}
+ExecStart={program}
+Restart=on-failure
+RestartSec=2
+# A member reports that it is ready only when a majority has started.
+TimeoutStartSec=infinity
+LimitNOFILE=65536
+OOMScoreAdjust=-500
+NoNewPrivileges=true
+UMask=0077
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CreatePlan:
+    name: str
+    cluster_file: str
+    hosts: tuple[MemberHost, ...]
+    timeout_s: float
+    new_cluster_id: str = ""
+    """Known once the members serve."""
+
+    @property
+    def pki_directory(self) -> str:
+        return os.path.join(os.path.dirname(self.cluster_file), "pki", self.name)
+
+    def pki_path(self, name: str) -> str:
+        return os.path.join(self.pki_directory, f"{name}.pem")
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        """The cluster's table in the cluster file."""
+        settings: dict[str, Any] = {"endpoints": [host.client_urls[0] for host in self.hosts]}
+        settings |= {"cacert": self.pki_path("ca"), "cert": self.pki_path("client"), "key": self.pki_path("client-key")}
+        named = [host for host in self.hosts if host.ssh != ssh_to(addresses.host_of(host.peer_urls[0]))]
+        if named:
+            settings["hosts"] = {host.name: {"ssh": host.ssh} for host in named}
+        return settings
+
+    def connection(self, *, has_certificates: bool) -> Connection:
+        settings = self.settings
+        cluster = config.KnownCluster(name=self.name, path=self.cluster_file, settings=settings)
+        files: dict[str, Any] = {name: settings[name] for name in ("cacert", "cert", "key") if has_certificates}
+        return Connection(endpoints=tuple(cluster.endpoints), cluster=cluster, **files)
+
+
+def parse_hosts(texts: Sequence[str]) -> tuple[MemberHost, ...]:
+    """The members for `[NAME=][USER@]HOST`; they are named etcd1, etcd2, ... by default. Raises Problem."""
+    hosts: list[MemberHost] = []
+    for number, text in enumerate(texts, 1):
+        name, equals, destination = text.rpartition("=")
+        ssh, address = addresses.parse_destination(destination)
+        host = MemberHost(
+            name=addresses.parse_member_name(name) if equals else f"etcd{number}",
+            peer_urls=(addresses.format_url("https", address, _PEER_PORT),),
+            client_urls=(addresses.format_url("https", address, _CLIENT_PORT),),
+            ssh=ssh,
+            data_dir="/var/lib/etcd/data",
+            user="etcd",
+            is_certain=True,
+        )
+        if any(host.name == other.name or host.peer_urls == other.peer_urls for other in hosts):
+            raise Problem("host-repeated", code=USAGE, text=text)
+        hosts.append(host)
+    return tuple(hosts)
+
+
+def check_plan(context: Context, plan: CreatePlan, release: str, journal: Journal) -> None:
+    """Check this machine and the hosts, and pack the program. Changes nothing. Raises Problem."""
+    if os.path.lexists(plan.pki_directory):
+        raise Problem("pki-exists", code=REFUSED, path=plan.pki_directory)
+    program.pack_release(release, journal)
+    KeyFile("", plan.pki_path("ca-key")).public_key()  # reports a missing openssl
+
+    def check(host: MemberHost) -> list[str]:
+        installation.require_vacant(host)
+        address = addresses.listen_address_for(host.machine, addresses.host_of(host.peer_urls[0]))
+        addresses.require_free(host.machine, addresses.listen_urls(_listen_settings(address)))
+        KeyFile(host.ssh, f"{_HOST_PKI}/member-key.pem").public_key()
+        return check_files(host)
+
+    replaced = on_all(plan.hosts, check)
+    installation.require_separate(plan.hosts)
+    for host, paths in zip(plan.hosts, replaced, strict=True):
+        installation.report_replaced(context, host, paths)
+
+
+def check_files(host: MemberHost, root: str = "") -> list[str]:
+    """The settings files below `root` that the new member's will replace, such as those of a distribution's package.
+
+    Raises Problem for certificates and keys, which other programs may use, and for drop-ins that would override the
+    new settings.
+    """
+    machine, unit_path = host.machine, f"{root}{installation.UNIT_DIRECTORY}/{host.service}"
+    pki = [f"{root}{_HOST_PKI}/{name}.pem" for name in ("ca", "member", "member-key")]
+    if certificates := installation.existing_files(machine, pki):
+        raise Problem("host-has-certificates", code=REFUSED, host=host.place, paths=", ".join(certificates))
+    if drop_ins := machine.run(_OVERRIDING_DROP_INS.format(unit=shlex.quote(unit_path))).splitlines():
+        raise Problem("host-has-drop-ins", code=REFUSED, host=host.place, paths=", ".join(drop_ins))
+    return installation.existing_files(machine, [f"{root}{_ENVIRONMENT_FILE}", unit_path])
+
+
+def _listen_settings(address: str) -> dict[str, str]:
+    client_urls = (addresses.format_url("https", ip, _CLIENT_PORT) for ip in (address, "127.0.0.1"))
+    return {
+        "listen-client-urls": ",".join(dict.fromkeys(client_urls)),
+        "listen-peer-urls": addresses.format_url("https", address, _PEER_PORT),
+    }
+
+
+class CreateCluster(Repair[CreatePlan]):
+    KIND = "cluster-create"
+    PLAN = CreatePlan
+    CLUSTER_MAY_BE_DOWN = True
+
+    @property
+    def locks(self) -> Sequence[HostLock]:
+        return [HostLock(host, self.journal.stamp) for host in self.plan.hosts]
+
+    @contextmanager
+    def running(self, context: Context) -> Iterator[None]:
+        self._context = context
+        yield
+
+    def steps(self) -> list[Step]:
+        plan = self.plan
+        steps = [
+            Step("create-ca", self._create_ca, {"path": plan.pki_directory}),
+            Step("create-record", self._record, {"name": plan.name, "path": plan.cluster_file}),
+        ]
+        for host in plan.hosts:
+            paths = (program.installed_path(self.journal.stamp), _HOST_PKI, _ENVIRONMENT_FILE, host.service)
+            places = {"member": host.name, "host": host.place, "files": ", ".join([*paths, host.data_dir])}
+            steps.append(Step(f"create-install:{host.name}", partial(self._install, host), places))
+        return [*steps, Step("create-start", self._start)]
+
+    def outcome(self) -> Outcome:
+        plan = self.plan
+        endpoints, ca_key = plan.settings["endpoints"], plan.pki_path("ca-key")
+        result = {"name": plan.name, "id": plan.new_cluster_id, "endpoints": endpoints, "pki": plan.pki_directory}
+        sentences = (
+            Note("create.done", {"name": plan.name, "endpoints": ", ".join(endpoints)}),
+            tolerance_note(len(plan.hosts)),
+            Note("create.ca-key", {"path": ca_key, "name": plan.name}),
+        )
+        return Outcome(result=result, sentences=sentences, cluster_id=plan.new_cluster_id)
+
+    def _create_ca(self) -> None:
+        """No host has a certificate yet, so an interrupted attempt is simply replaced."""
+        plan = self.plan
+        os.makedirs(os.path.dirname(plan.pki_directory), exist_ok=True)
+        make_private_directory(plan.pki_directory)
+        ca = generate.create_ca(f"{plan.name[:50]} etcd CA", days=CA_DAYS_MIN)
+        for name, pair in (("ca", ca), ("client", generate.issue(ca, "root", days=LEAF_DAYS_MIN))):
+            replace_file(plan.pki_path(f"{name}-key"), pair.key_pem)
+            replace_file(plan.pki_path(name), pair.certificate_pem, PUBLIC_FILE)
+
+    def _record(self) -> None:
+        plan, known = self.plan, config.load(os.environ)
+        if plan.name not in known.clusters:
+            config.add(plan.cluster_file, plan.name, plan.settings, make_default=not known.default)
+
+    def _install(self, host: MemberHost) -> None:
+        plan, stamp, machine = self.plan, self.journal.stamp, host.machine
+        ca_pem, address = Path(plan.pki_path("ca")).read_text(), addresses.host_of(host.peer_urls[0])
+        program.install_program(machine, self.journal)
+        installation.create_directories(host)
+        installation.put_file(machine, f"{_HOST_PKI}/ca.pem", ca_pem, stamp)
+        peers = [other.peer_urls[0] for other in plan.hosts if other != host]
+        # Only the subject, names and usages of the template are used.
+        template = generate.issue(generate.create_ca("template", days=1), host.name[:64], _LOCAL_NAMES, days=1)
+        order = CertificateOrder(
+            ssh=host.ssh,
+            path=f"{_HOST_PKI}/member.pem",
+            key_path=f"{_HOST_PKI}/member-key.pem",
+            template=template.certificate_pem.decode(),
+            issuer=Issuer(ca_pem, KeyFile("", plan.pki_path("ca-key"))),
+            add_names=(address, *addresses.source_addresses(machine, peers)),
+            owner=host.user,
+        )
+        issue(order, stamp)
+        settings = self._settings(host, addresses.listen_address_for(machine, address), order)
+        lines = "".join(f"{variable_name(name)}={value}\n" for name, value in settings.items())
+        installation.put_file(machine, _ENVIRONMENT_FILE, lines, stamp)
+        unit = _UNIT.format(environment_file=_ENVIRONMENT_FILE, program=program.installed_path(stamp))
+        installation.put_file(machine, f"{installation.UNIT_DIRECTORY}/{host.service}", unit, stamp)
+        installation.enable(host)
+
+    def _settings(self, host: MemberHost, listen_address: str, order: CertificateOrder) -> dict[str, str]:
+        settings = {
+            "name": host.name,
+            "data-dir": host.data_dir,
+            **_listen_settings(listen_address),
+            addresses.CLIENT_URLS: host.client_urls[0],
+            addresses.PEER_URLS: host.peer_urls[0],
+            "initial-cluster": addresses.initial_cluster({other.name: other.peer_urls for other in self.plan.hosts}),
+            "initial-cluster-state": "new",
+            "initial-cluster-token": f"{self.plan.name}-{self.journal.stamp}",
+        }
+        files = {"cert-file": order.path, "key-file": order.key_path, "trusted-ca-file": f"{_HOST_PKI}/ca.pem"}
+        for prefix in ("", "peer-"):
+            settings |= {prefix + name: value for name, value in {**files, "client-cert-auth": "true"}.items()}
+        return settings
+
+    def _start(self) -> CreatePlan:
+        plan, cluster, session = self.plan, self.cluster, self._context.session
+        on_all(plan.hosts, service.start)
+        session.connection = plan.connection(has_certificates=True)
+        cluster.run(cluster.client.close())
+        cluster.client = make_client(session.connection, session.loop, self._context.output.console)
+        for host in plan.hosts:
+            await_healthy(cluster, MemberChange(host=host, timeout_s=plan.timeout_s))
+        cluster_id = f"{cluster.leader().cluster_id:x}"
+        config.update_cluster(plan.cluster_file, plan.name, {"id": cluster_id})
+        self.journal.discard(program.ARCHIVE)
+        return replace(plan, new_cluster_id=cluster_id)

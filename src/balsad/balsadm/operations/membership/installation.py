@@ -1,0 +1,362 @@
+"""Installs a member on a systemd host, modelled on an existing member. Nothing is started.
+
+    program        the host's own if it has the model's version, else a copy of the model's
+    certificates   new keys and certificates like the model's, and its CA files
+    settings       copies of the model's unit, drop-ins, environment files and config file, with the new name and URLs
+
+The settings files may hold secrets, so the plan has only the changed values, and the files are read when they are
+copied. All functions raise Problem.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import takewhile
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts import unit
+from balsad.balsadm.hosts.files import read_file, write_file
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import Machine, on_all
+from balsad.balsadm.hosts.release import version_of
+from balsad.balsadm.hosts.settings import MemberSettings, read_settings
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.operations.certs.inventory import Inventory, Role
+from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+from balsad.balsadm.operations.engine.steps import Step
+from balsad.balsadm.operations.membership import addresses, certificates, program
+from balsad.balsadm.operations.membership.certificates import CertificateOrder, NewUrls
+
+UNIT_DIRECTORY: Final = "/etc/systemd/system"
+_BOOTSTRAP_ONLY: Final = ("force-new-cluster", "discovery", "discovery-srv", "discovery-token", "discovery-endpoints")
+_OWN_FILES: Final = ("cert-file", "key-file", "peer-cert-file", "peer-key-file")
+_OWN_PATHS: Final = (*_OWN_FILES, "peer-client-cert-file", "peer-client-key-file", "data-dir", "wal-dir")
+# The running kernel, and the nearest directory that exists. Cloned machines share their /etc/machine-id.
+_LOCATE: Final = """d={path}; while [ ! -e "$d" ]; do d=$(dirname "$d"); done
+{{ cat /proc/sys/kernel/random/boot_id && stat -L -c %d:%i "$d"; }} 2> /dev/null || true"""
+_CREATE_USER: Final = """id {user} > /dev/null 2>&1 ||
+    useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin {user}"""
+# `member` is a file where `member remove` has moved the data aside.
+_CREATE_DIRECTORY: Final = """set -e; mkdir -m 700 -p {path}; chown {owner} {path}
+if [ -f {path}/member ]; then rm {path}/member; fi"""
+_EXISTING: Final = 'for path in {paths}; do if [ -e "$path" ]; then echo "$path"; fi; done'
+_HAS_DATA: Final = 'for path in {paths}; do if [ -d "$path" ] && ls -A "$path" | grep -q .; then echo "$path"; fi; done'
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Installation:
+    host: MemberHost
+    model: MemberHost
+    settings: Mapping[str, str | None]
+    """The settings that differ from the model's."""
+    copies_program: bool = False
+    ca_files: Mapping[str, str]
+    """PEM by path."""
+    orders: tuple[CertificateOrder, ...] = ()
+    replaced: tuple[str, ...] = ()
+    """The files that the host already has, and that will be overwritten."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NewMember:
+    name: str
+    ssh: str
+    peer_urls: tuple[str, ...]
+    cluster: Mapping[str, Sequence[str]]
+    """The peer URLs of all members by name, including this one."""
+
+    @property
+    def machine(self) -> Machine:
+        return Machine(self.ssh, self.name)
+
+
+def can_be_model(member: InspectedMember) -> bool:
+    """Whether a systemd unit runs the member directly."""
+    host, server = member.host, member.server
+    is_unit = server is not None and bool(server.unit and server.peer_urls) and not server.container
+    return member.problem is None and is_unit and not host.manifest and not host.start
+
+
+def plan_installation(
+    new: NewMember, model: MemberHost, inventory: Inventory, ca_keys: Sequence[KeyFile], journal: Journal
+) -> Installation:
+    """Changes nothing on any host."""
+    if model.name in inventory.failures:
+        raise inventory.failures[model.name]
+    settings, machine = _model_settings(model), new.machine
+    values, names = settings.values, _Names(model, new)
+    changes: dict[str, str | None] = {name: None for name in _BOOTSTRAP_ONLY if name in values}
+    changes |= addresses.readdressed(values, new.peer_urls, machine, is_new_host=True)
+    changes |= {name: names.path(values[name]) for name in _OWN_PATHS if name in values}
+    changes |= {
+        "name": new.name,
+        "data-dir": names.path(model.data_dir),
+        "initial-cluster": addresses.initial_cluster(new.cluster),
+        "initial-cluster-state": "existing",
+    }
+    host = MemberHost(
+        name=new.name,
+        peer_urls=new.peer_urls,
+        client_urls=tuple(addresses.split_urls({**values, **changes}.get(addresses.CLIENT_URLS) or "")),
+        ssh=new.ssh,
+        data_dir=names.path(model.data_dir),
+        wal_dir=names.path(model.wal_dir),
+        service=model.service,
+        user=model.user,
+        is_certain=True,
+        quota_bytes=model.quota_bytes,
+    )
+    require_vacant(host)
+    addresses.require_free(machine, addresses.listen_urls({**values, **changes}))
+    installation = Installation(
+        host=host,
+        model=model,
+        settings=changes,
+        copies_program=_plan_program(settings, model, machine, journal),
+        ca_files=_plan_ca_files(inventory, model, machine),
+        orders=tuple(_plan_certificates(inventory, model, host, new, names, values, ca_keys)),
+    )
+    _require_other_files(settings, installation)
+    paths = [_target_path(settings, path) for path in _edited_files(settings, installation, journal.stamp)]
+    paths += [order.path for order in installation.orders]
+    return replace(installation, replaced=tuple(existing_files(machine, paths)))
+
+
+def existing_files(machine: Machine, paths: Sequence[str]) -> list[str]:
+    return machine.run(_EXISTING.format(paths=shlex.join(paths))).splitlines()
+
+
+def report_replaced(context: Context, host: MemberHost, paths: Sequence[str]) -> None:
+    """Warn about these files before the plan is confirmed."""
+    for path in paths:
+        context.output.find("file-replaced", about=host.name, host=host.place, path=path)
+
+
+class _Names:
+    """Replaces the model's member name and host name with the new member's."""
+
+    def __init__(self, model: MemberHost, new: NewMember) -> None:
+        old_hostname, hostname = (machine.run("uname -n") for machine in (model.machine, new.machine))
+        self._new = {old_hostname: hostname, model.name: new.name}
+        self._new |= {addresses.host_of(url): addresses.host_of(new.peer_urls[0]) for url in model.peer_urls}
+
+    def name(self, name: str) -> str:
+        return self._new.get(name, name)
+
+    def path(self, path: str) -> str:
+        """Only the last part changes, as in kubespray's `member-HOST.pem`."""
+        directory, base = os.path.split(path)
+        alternatives = "|".join(map(re.escape, sorted(self._new, key=len, reverse=True)))
+        return os.path.join(
+            directory, re.sub(rf"(?<![^\W_])({alternatives})(?![^\W_])", lambda m: self._new[m[1]], base)
+        )
+
+
+def require_vacant(host: MemberHost) -> None:
+    """Refuse a host without systemd, and one where the new member would displace another server or its data."""
+    machine = host.machine
+    if not machine.run("test ! -d /run/systemd/system || echo systemd"):
+        raise Problem("host-without-systemd", code=REFUSED, host=host.place)
+    ports = {urlsplit(url).port for url in (*host.peer_urls, *host.client_urls)}
+    paths = [f"{host.data_dir}/member", *filter(None, [host.wal_dir])]
+    for server in machine.servers(host.service):
+        is_replaced = server.unit == host.service or server.data_dir.rstrip("/") == host.data_dir
+        has_port = any(urlsplit(url).port in ports for url in (*server.peer_urls, *server.endpoints))
+        if server.pid and (is_replaced or has_port):
+            raise Problem("host-has-server", code=REFUSED, host=host.place, name=server.name, source=server.source)
+        if is_replaced:
+            paths.append(f"{server.data_dir}/member")
+    if output := machine.run(_HAS_DATA.format(paths=shlex.join(paths))):
+        raise Problem("host-has-data", code=REFUSED, host=host.place, path=output.splitlines()[0])
+
+
+def require_separate(hosts: Sequence[MemberHost]) -> None:
+    """Refuse two members with one data directory, as when two addresses belong to the same machine."""
+    locations = on_all(hosts, lambda host: host.machine.run(_LOCATE.format(path=shlex.quote(host.data_dir))))
+    seen: dict[tuple[str, str], MemberHost] = {}
+    for host, location in zip(hosts, locations, strict=True):
+        first = seen.setdefault((location or host.ssh, host.data_dir), host)
+        if first is not host:
+            facts = {"member": host.name, "host": host.place, "other": first.name, "other_host": first.place}
+            raise Problem("data-dir-shared", code=REFUSED, path=host.data_dir, **facts)
+
+
+def _model_settings(model: MemberHost) -> MemberSettings:
+    # The copies belong to no package, so they are edited in place.
+    return replace(read_settings(model), is_packaged=lambda path: False)
+
+
+def _plan_program(settings: MemberSettings, model: MemberHost, target: Machine, journal: Journal) -> bool:
+    """Whether the model's program must be copied."""
+    command = list(takewhile(lambda word: not word.startswith("--"), settings.command))
+    version = version_of(model.machine, command)
+    if version and version == version_of(target, command):
+        return False
+    program.require_same_architecture(model.machine, target)
+    if len(command) > 1 or not program.pack_from_host(model.machine, command[0], journal):
+        facts = {"host": target.place, "model": model.name, "program": shlex.join(command)}
+        raise Problem("program-not-copyable", code=REFUSED, **facts)
+    return True
+
+
+def _plan_ca_files(inventory: Inventory, model: MemberHost, target: Machine) -> dict[str, str]:
+    """The model's CA files that the host lacks. An existing one may be used by other programs, and is not replaced."""
+    files = {}
+    for file in inventory.files:
+        if any(use.member == model.name and use.role is Role.CA for use in file.uses):
+            if not file.certificates:
+                raise Problem("cert-file-unreadable", code=REFUSED, file=str(file), reason=file.error)
+            existing = certificates.existing_chain(target, file.path)
+            if not existing:
+                files[file.path] = pem.encode(file.certificates)
+            elif not set(file.certificates) <= set(existing):
+                raise Problem("other-ca-file", code=REFUSED, host=target.place, path=file.path, model=model.name)
+    return files
+
+
+def _plan_certificates(
+    inventory: Inventory,
+    model: MemberHost,
+    host: MemberHost,
+    new: NewMember,
+    names: _Names,
+    values: Mapping[str, str],
+    ca_keys: Sequence[KeyFile],
+) -> Iterator[CertificateOrder]:
+    peers = [url for name, urls in new.cluster.items() if name != new.name for url in urls]
+    # A certificate that all members share has all their addresses.
+    others = {addresses.host_of(url) for url in (*peers, *model.client_urls) if addresses.is_host_specific(url)}
+    others |= set(addresses.source_addresses(model.machine, new.peer_urls))
+    pinned = {name for key, value in values.items() if "-cert-allowed-" in key for name in value.split(",")}
+    for file in inventory.files:
+        if not certificates.is_transferable(file, model.name):
+            continue
+        if not file.certificates:
+            raise Problem("cert-file-unreadable", code=REFUSED, file=str(file), reason=file.error)
+        leaf, path, key = file.certificates[0], names.path(file.path), KeyFile(host.ssh, names.path(file.key_path))
+        needed = certificates.required_names(leaf, file.roles, NewUrls(peer=host.peer_urls, client=host.client_urls))
+        if certificates.is_usable(inventory, file, key, path, needed):
+            continue
+        key.public_key()  # reports a missing openssl
+        renamed = {name: names.name(name) for name in (*pem.names(leaf), pem.common_name(leaf)) if name not in pinned}
+        removed = [name for name in pem.names(leaf) if name in renamed and (name in others or renamed[name] != name)]
+        added = [*needed, *(renamed[name] for name in removed if renamed[name] != name)]
+        if needed and Role.PEER_CLIENT in file.roles:
+            added += addresses.source_addresses(host.machine, peers)
+        yield CertificateOrder(
+            ssh=host.ssh,
+            path=path,
+            key_path=key.path,
+            template=pem.encode(file.certificates),
+            issuer=certificates.require_issuer(inventory, file, f"{host.place}:{path}", needed, ca_keys),
+            add_names=tuple(dict.fromkeys(added)),
+            remove_names=tuple(removed),
+            common_name=renamed.get(pem.common_name(leaf), ""),
+            owner=host.user,
+        )
+
+
+def _require_other_files(settings: MemberSettings, installation: Installation) -> None:
+    """Refuse if the host lacks a file that the settings name and balsadm does not create, such as a JWT key."""
+    values = {name: value for name, value in {**settings.values, **installation.settings}.items() if value}
+    paths = [value for name, value in values.items() if name.endswith("-file")]
+    paths += re.findall(r"(?:pub|priv)-key=([^,]+)", values.get("auth-token", ""))
+    created = {
+        *installation.ca_files,
+        *(path for order in installation.orders for path in (order.path, order.key_path)),
+    }
+    host = installation.host
+    for path in dict.fromkeys(map(settings.host_path, paths)):
+        if path not in created and not host.machine.run(f"test ! -e {shlex.quote(path)} || echo present"):
+            raise Problem("host-lacks-file", code=REFUSED, host=host.place, path=path, model=installation.model.name)
+
+
+def _edited_files(settings: MemberSettings, installation: Installation, stamp: str) -> dict[str, str]:
+    """The text of the new member's settings files, by their paths on the model's host."""
+    files = dict(settings.files)
+    path = program.installed_path(stamp) if installation.copies_program else ""
+    for change in settings.edit(installation.settings, program=path):
+        files[change.path] = change.patched(files.get(change.path, ""))
+    return files
+
+
+def install(installation: Installation, journal: Journal) -> None:
+    """May be repeated after an interruption."""
+    host, stamp = installation.host, journal.stamp
+    if installation.copies_program:
+        program.install_program(host.machine, journal)
+    create_directories(host)
+    for path, text in installation.ca_files.items():
+        put_file(host.machine, path, text, stamp)
+    for order in installation.orders:
+        certificates.issue(order, stamp)
+    settings = _model_settings(installation.model)
+    for path, text in _edited_files(settings, installation, stamp).items():
+        _copy_settings_file(installation, settings, path, text, stamp)
+    enable(host)
+    expected = {
+        name: value for name, value in {**settings.values, **installation.settings}.items() if value is not None
+    }
+    actual = read_settings(host).values
+    if differing := sorted(name for name in {*expected, *actual} if expected.get(name) != actual.get(name)):
+        raise Problem("settings-overridden", host=host.place, service=host.service, names=", ".join(differing))
+
+
+def _target_path(settings: MemberSettings, path: str) -> str:
+    """Where the new host gets one of the model's settings files."""
+    return f"{UNIT_DIRECTORY}/{path.rpartition('/systemd/system/')[2]}" if path in settings.unit_paths else path
+
+
+def _copy_settings_file(installation: Installation, settings: MemberSettings, path: str, text: str, stamp: str) -> None:
+    host = installation.host
+    mode, user, group = installation.model.machine.run(f"stat -L -c '%a %u %g' {shlex.quote(path)}").split()
+    if path in settings.unit_paths:
+        for directory in unit.directives(text, "WorkingDirectory"):
+            if directory.value.startswith("/"):
+                host.machine.run(f"mkdir -p {shlex.quote(directory.value.strip())}")
+    path = _target_path(settings, path)
+    put_file(host.machine, path, text, stamp, mode=int(mode, 8))
+    if host.user and (user, group) != ("0", "0"):
+        owner = f"{'0' if user == '0' else shlex.quote(host.user)}:$(id -g {shlex.quote(host.user)})"
+        host.machine.run(f"chown {owner} {shlex.quote(path)}")
+
+
+def put_file(machine: Machine, path: str, text: str, stamp: str, *, mode: int = 0o644) -> None:
+    """Write a file unless it has this text already."""
+    if read_file(machine, path) != text:
+        write_file(machine, path, text, stamp, mode=mode)
+
+
+def create_directories(host: MemberHost) -> None:
+    """Create the member's user and the directories for its data."""
+    if host.user:
+        host.machine.run(_CREATE_USER.format(user=shlex.quote(host.user)))
+    owner = shlex.quote(f"{host.user or 'root'}:")
+    host.machine.run(_CREATE_DIRECTORY.format(path=shlex.quote(host.data_dir), owner=owner))
+    if host.wal_dir and not host.wal_dir.startswith(f"{host.data_dir}/"):
+        # etcd creates the WAL directory by renaming a temporary one beside it.
+        parent = shlex.quote(os.path.dirname(host.wal_dir))
+        host.machine.run(f"test -d {parent} || {{ mkdir -m 700 -p {parent} && chown {owner} {parent}; }}")
+
+
+def enable(host: MemberHost) -> None:
+    """Have the member start at boot."""
+    host.machine.run(f"systemctl daemon-reload && systemctl enable {shlex.quote(host.service)}")
+
+
+def installation_step(installation: Installation, journal: Journal) -> Step:
+    host = installation.host
+    paths = [*([program.installed_path(journal.stamp)] if installation.copies_program else []), *installation.ca_files]
+    paths += [path for order in installation.orders for path in (order.key_path, order.path)]
+    places = {"member": host.name, "host": host.place, "model": installation.model.name}
+    places["files"] = ", ".join([*paths, host.service, host.data_dir])
+    return Step(f"member-install:{host.name}", lambda: install(installation, journal), places)

@@ -1,0 +1,278 @@
+"""`member move`: gives one member another address on the same host, with the same data.
+
+    reissue its certificates -> restart it with the new URLs -> another member connects to it -> `member update`
+
+etcd's `member update` checks nothing, so it comes last, when the new peer URL is known to work. If it does not, the
+old settings are restored. The member may be down at the start, because its host has lost the old address.
+"""
+
+from __future__ import annotations
+
+import shlex
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts import service
+from balsad.balsadm.hosts.files import apply_change
+from balsad.balsadm.hosts.host import MemberHost, noted_host
+from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.machine import on_all, ssh_to
+from balsad.balsadm.hosts.settings import read_settings
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.certs.defects import require_startable
+from balsad.balsadm.operations.certs.inventory import take_inventory
+from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.installed_program import check_installed_program
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember, inspect_member
+from balsad.balsadm.operations.engine.rolling import BACKUP, MemberChange, announce, await_healthy, transfer_leadership
+from balsad.balsadm.operations.engine.steps import Outcome, Step
+from balsad.balsadm.operations.membership import addresses
+from balsad.balsadm.operations.membership.certificates import (
+    CertificateOrder,
+    NewUrls,
+    order_for_addresses,
+    reissue_steps,
+)
+from balsad.balsadm.operations.membership.change import (
+    MembershipChange,
+    require_healthy,
+    require_unused,
+    select_member,
+    working_endpoints,
+)
+from balsad.balsadm.operations.recover.replace_member import refuse_host_of_another
+from balsad.balsadm.texts import Note
+
+_RESTARTED = "has_restarted"
+"""The journal fact that the member may have been stopped."""
+_SETTLE_S: Final = 3.0
+"""etcd opens its peer port first, so a member that fails during its start accepts connections for a moment."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MovePlan:
+    change: MemberChange
+    """Its host has the old URLs."""
+    member_id: int
+    peer_urls: tuple[str, ...]
+    client_urls: tuple[str, ...]
+    orders: tuple[CertificateOrder, ...]
+    witness: MemberHost | None
+    """The host of another member, from which the new peer URL is tried."""
+    endpoints: tuple[str, ...]
+    new_ssh: str = ""
+    """Replaces the member's `ssh` in the cluster file, where that has the old address."""
+    old_source: str = ""
+    """The old address, if the host still connects to the other members from it."""
+
+
+def plan_move(context: Context, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float) -> MovePlan:
+    """Changes nothing. Raises Problem."""
+    session = context.session
+    members = session.look()
+    member = select_member(members, name)
+    others = [other for other in members if other is not member]
+    _require_movable(member, others)
+    old_host = addresses.host_of(member.member.peerURLs[0])
+    if old_host == address:
+        raise Problem("same-address", code=REFUSED, name=member.name, address=address)
+    urls = (
+        addresses.with_host(url, address) if addresses.host_of(url) == old_host else url
+        for url in member.member.peerURLs
+    )
+    peer_urls = tuple(dict.fromkeys(urls))
+    require_unused(others, member.name, peer_urls)
+    moved, new_ssh = _inspect_moved(context, member, address)
+    host = moved.require_control(Task.MOVE_MEMBER)
+    refuse_host_of_another(host, member, others)
+    check_installed_program(context, host, member.status.version if member.status else "")
+    settings = read_settings(host)
+    changes = addresses.readdressed(settings.values, peer_urls, host.machine)
+    addresses.require_free(host.machine, addresses.listen_urls(changes), own=addresses.listen_urls(settings.values))
+    if "initial-cluster" in settings.values:
+        everyone = {other.name: peer_urls if other is member else other.member.peerURLs for other in members}
+        changes["initial-cluster"] = addresses.initial_cluster(everyone)
+    client_urls = tuple(addresses.split_urls({**settings.values, **changes}.get(addresses.CLIENT_URLS) or ""))
+    change = MemberChange(host=host, files=settings.edit(changes), timeout_s=timeout_s)
+    rest = on_all(others, lambda other: inspect_member(session, _known(other)))
+    reachable = [other.host for other in rest if other.server is not None]
+    if rest and not reachable:
+        rest[0].require_control(Task.MOVE_MEMBER)
+    peers = [url for other in others for url in other.member.peerURLs]
+    inventory = take_inventory([moved, *rest], session.connection)
+    require_startable(inventory, [member.name])
+    orders = order_for_addresses(inventory, {member.name: NewUrls(peer=peer_urls, client=client_urls)}, peers, ca_keys)
+    if moved.installer.reverts_settings:
+        context.output.find("installer-reverts", about=member.name, installer=moved.installer.value)
+    announce(context, members, [change])
+    return MovePlan(
+        change=replace(change, host=replace(host, client_urls=tuple(member.member.clientURLs))),
+        member_id=member.member.ID,
+        peer_urls=peer_urls,
+        client_urls=client_urls,
+        orders=tuple(orders),
+        witness=next(iter(reachable), None),
+        endpoints=working_endpoints(others) or (member.endpoint, *client_urls),
+        new_ssh=new_ssh,
+        old_source=old_host if old_host in addresses.source_addresses(host.machine, peers) else "",
+    )
+
+
+def _known(member: MemberStatus) -> KnownMember:
+    return KnownMember(name=member.name, peer_urls=tuple(member.member.peerURLs))
+
+
+def _require_movable(member: MemberStatus, others: Sequence[MemberStatus]) -> None:
+    """An unhealthy member may move if the others have a quorum without it. Otherwise all must be healthy."""
+    if member.is_healthy or not member.member.name or member.member.isLearner:
+        require_healthy([member, *others])
+    elif 2 * len(working_endpoints(others)) <= 1 + sum(not other.member.isLearner for other in others):
+        raise Problem("move-no-quorum", code=REFUSED, name=member.name)
+
+
+def _inspect_moved(context: Context, member: MemberStatus, address: str) -> tuple[InspectedMember, str]:
+    """The member's host, reached at the new address, and its new `ssh` setting. Raises Problem."""
+    settings = context.session.connection.host_settings(member.name)
+    user, at, destination = settings.get("ssh", "").rpartition("@")
+    new_ssh = f"{user}{at}{address}" if destination == addresses.host_of(member.member.peerURLs[0]) else ""
+    if member.is_healthy:
+        # Ask the old address first, so that a mistyped address is never contacted.
+        old = noted_host(member.name, member.member.peerURLs, settings)
+        if _listens_on_address(inspect_member(context.session, _known(member))):
+            addresses.listen_address_for(old.machine, address)
+    ssh = new_ssh or settings.get("ssh", ssh_to(address))
+    moved = inspect_member(context.session, _known(member), ssh=ssh)
+    host = moved.require_control(Task.MOVE_MEMBER)
+    has_data = host.machine.run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present")
+    if not has_data or (member.is_alive and not service.running_pid(host)):
+        raise Problem("move-other-host", code=REFUSED, name=member.name, host=host.place)
+    return moved, new_ssh
+
+
+def _listens_on_address(member: InspectedMember) -> bool:
+    """False for a member that listens on all addresses: it may be behind address translation."""
+    listed = member.server.flags.get("listen-peer-urls", "") if member.server else ""
+    return any(map(addresses.is_host_specific, addresses.split_urls(listed)))
+
+
+class MoveMember(MembershipChange[MovePlan]):
+    KIND = "member-move"
+    PLAN = MovePlan
+
+    @property
+    def endpoints(self) -> Sequence[str]:
+        return self.plan.endpoints
+
+    @property
+    def locks(self) -> Sequence[HostLock]:
+        return [HostLock(self.plan.change.host, self.journal.stamp)]
+
+    def steps(self) -> list[Step]:
+        plan = self.plan
+        places = {"member": plan.change.host.name, "url": ", ".join(plan.peer_urls)}
+        return [
+            Step("member-backup", self._save_snapshot, {"path": self.journal.path(BACKUP)}),
+            *reissue_steps(plan.orders, self.journal.stamp),
+            Step("move-restart", self._restart, places),
+            Step("move-update", self._update, places),
+            Step("member-verify", self._verify, places),
+        ]
+
+    def outcome(self) -> Outcome:
+        plan, name = self.plan, self.plan.change.host.name
+        result = {"member": name, "id": f"{plan.member_id:x}"}
+        urls = {"peer_urls": list(plan.peer_urls), "client_urls": list(plan.client_urls)}
+        done = Note("membership.moved", {"member": name, "urls": ", ".join(plan.client_urls)})
+        # etcd notices only after minutes that the source address of its connections is gone.
+        facts, remedy = {"address": plan.old_source}, plan.change.host.restart_command
+        return Outcome(
+            result={**result, **urls},
+            sentences=(done, Note("roll.files-kept", {"stamp": self.journal.stamp})),
+            findings=(Finding(id="move-old-source", about=name, remedy=remedy, facts=facts),)
+            if plan.old_source
+            else (),
+        )
+
+    def _save_snapshot(self) -> None:
+        self.cluster.save(self.cluster.leader(), self.journal.path(BACKUP))
+
+    def _restart(self) -> None:
+        plan, host = self.plan, self.plan.change.host
+        if not self.journal.facts.get(_RESTARTED):
+            self._prepare_restart()
+            self.journal.write("move-restart", "begun", **{_RESTARTED: True})
+
+        def change_files(manifest_at: str) -> None:
+            for file in plan.change.files:
+                at = manifest_at if file.path == host.manifest else ""
+                apply_change(host.machine, file, self.journal.stamp, at=at)
+
+        try:
+            service.restart(host, change_files)
+            self._await_reachable()
+        except Problem as problem:
+            if problem.id == "host-unreachable":
+                raise
+            self._recover_from(plan.change)
+            raise self.stop_roll(problem) from None
+
+    def _prepare_restart(self) -> None:
+        members = self.cluster.until("members", self.cluster.look)
+        try:
+            member = select_member(members, f"{self.plan.member_id:x}")
+            _require_movable(member, [other for other in members if other is not member])
+        except Problem as problem:
+            raise self.stop_roll(problem) from None
+        self.window.restarting(member.name, duration_s=2 * self.plan.change.timeout_s + 300, outage=len(members) < 3)
+        transfer_leadership(self.cluster, member.name)
+
+    def _await_reachable(self) -> None:
+        plan, url = self.plan, self.plan.peer_urls[0]
+        source = plan.witness or plan.change.host
+
+        def stays_reachable() -> bool | None:
+            if not addresses.can_connect(source.machine, url) or not (pid := service.running_pid(plan.change.host)):
+                return None
+            time.sleep(_SETTLE_S)
+            return (addresses.can_connect(source.machine, url) and service.running_pid(plan.change.host) == pid) or None
+
+        try:
+            self.cluster.until("members", stays_reachable, plan.change.timeout_s)
+        except Problem as problem:
+            if problem.id != "not-in-time":
+                raise
+            raise Problem("peer-url-unreachable", url=url, host=source.place, member=plan.change.host.name) from problem
+
+    def _update(self) -> None:
+        plan, cluster, host = self.plan, self.cluster, self.plan.change.host
+        cluster.until(
+            "member update",
+            lambda: cluster.run(
+                cluster.client.cluster.update(plan.member_id, plan.peer_urls, timeout=cluster.timeout_s)
+            ),
+        )
+        is_listed = self.is_listed_endpoint(host.client_urls)
+        self.update_cluster_file(host.name, host.client_urls, plan.client_urls[:1] if is_listed else (), plan.new_ssh)
+
+    def _verify(self) -> None:
+        plan = self.plan
+
+        def has_new_urls() -> bool | None:
+            wanted = (plan.member_id, set(plan.peer_urls), set(plan.client_urls))
+            return (
+                any((member.ID, set(member.peerURLs), set(member.clientURLs)) == wanted for member in self.listed())
+                or None
+            )
+
+        try:
+            await_healthy(self.cluster, plan.change)
+            self.cluster.until("members", has_new_urls)
+        except Problem as problem:
+            raise self.stop_roll(problem) from None  # an open journal would block `recover member`

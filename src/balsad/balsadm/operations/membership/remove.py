@@ -1,0 +1,147 @@
+"""`member remove`: takes a member out of the cluster for good.
+
+    save a snapshot -> transfer leadership and remove the member -> stop it and move its data aside -> check the rest
+
+The member is removed before it is stopped: with two voters, the removal needs its vote.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.installers import Installer, Task
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.member_hosts import inspect_member
+from balsad.balsadm.operations.engine.rolling import BACKUP, transfer_leadership
+from balsad.balsadm.operations.engine.steps import Outcome, Step
+from balsad.balsadm.operations.membership.change import (
+    MembershipChange,
+    decommission,
+    select_member,
+    tolerance_note,
+    working_endpoints,
+)
+from balsad.balsadm.operations.recover.replace_member import refuse_host_of_another
+from balsad.balsadm.texts import Note
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RemovePlan:
+    member: str
+    member_id: int
+    client_urls: tuple[str, ...]
+    host: MemberHost | None
+    """None if the host is lost, or the member has never started."""
+    endpoints: tuple[str, ...]
+    voters: int
+    """After the removal."""
+
+
+def plan_remove(context: Context, name: str, *, is_gone: bool) -> RemovePlan:
+    """Changes nothing. `is_gone`: the member's host is lost and is not contacted. Raises Problem."""
+    members = context.session.look()
+    member = select_member(members, name)
+    others = [other for other in members if other is not member]
+    require_quorum_without(members, member.member.ID, member.name)
+    if is_gone and member.is_alive:
+        raise Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
+    host = None if is_gone or not member.member.name else _find_host(context, member, others)
+    return RemovePlan(
+        member=member.name,
+        member_id=member.member.ID,
+        client_urls=tuple(member.member.clientURLs),
+        host=host,
+        endpoints=working_endpoints(others),
+        voters=sum(not other.member.isLearner for other in others),
+    )
+
+
+def require_quorum_without(members: Sequence[MemberStatus], member_id: int, name: str) -> None:
+    """Raises Problem unless a majority of the remaining voters is healthy."""
+    voters = [member for member in members if not member.member.isLearner and member_id != member.member.ID]
+    if not voters:
+        raise Problem("last-member", code=REFUSED, name=name)
+    unhealthy = [member.name for member in voters if not member.is_healthy]
+    if 2 * len(unhealthy) >= len(voters):
+        raise Problem("quorum-would-be-lost", code=REFUSED, name=name, silent=", ".join(unhealthy))
+
+
+def _find_host(context: Context, member: MemberStatus, others: Sequence[MemberStatus]) -> MemberHost:
+    inspected = inspect_member(context.session, KnownMember(name=member.name, peer_urls=tuple(member.member.peerURLs)))
+    if inspected.problem is not None and inspected.problem.id == "host-unreachable" and not member.is_alive:
+        raise Problem("remove-unreachable", code=REFUSED, **inspected.problem.facts)
+    host = inspected.require_control(Task.REMOVE_MEMBER)
+    refuse_host_of_another(host, member, others)
+    if inspected.installer is Installer.KUBEADM:
+        context.output.find("kubeadm-node-remains", about=member.name, host=host.place)
+    elif inspected.installer.reverts_settings:
+        context.output.find("installer-reverts", about=member.name, installer=inspected.installer.value)
+    return host
+
+
+class RemoveMember(MembershipChange[RemovePlan]):
+    KIND = "member-remove"
+    PLAN = RemovePlan
+
+    @property
+    def endpoints(self) -> Sequence[str]:
+        return self.plan.endpoints
+
+    @property
+    def locks(self) -> Sequence[HostLock]:
+        return [] if self.plan.host is None else [HostLock(self.plan.host, self.journal.stamp)]
+
+    @property
+    def _aside(self) -> str:
+        return "" if self.plan.host is None else HostWork(self.plan.host, self.journal.stamp).old_data_dir
+
+    def steps(self) -> list[Step]:
+        host, places = self.plan.host, {"member": self.plan.member}
+        steps = [
+            Step("member-backup", self._save_snapshot, {"path": self.journal.path(BACKUP)}),
+            Step("member-remove", self._remove, places),
+        ]
+        if host is not None:
+            places = places | {"host": host.place, "aside": self._aside}
+            steps.append(Step("member-stop", lambda: decommission(host, self.journal.stamp), places))
+        return [*steps, Step("member-verify-rest", self._verify)]
+
+    def outcome(self) -> Outcome:
+        plan = self.plan
+        if plan.host is None:
+            done = Note("membership.removed-only", {"member": plan.member})
+        else:
+            done = Note("membership.removed", {"member": plan.member, "host": plan.host.place, "aside": self._aside})
+        result = {"member": plan.member, "id": f"{plan.member_id:x}", "aside": self._aside, "voters": plan.voters}
+        return Outcome(result=result, sentences=(done, tolerance_note(plan.voters)))
+
+    def _save_snapshot(self) -> None:
+        self.cluster.save(self.cluster.leader(), self.journal.path(BACKUP))
+
+    def _remove(self) -> None:
+        plan = self.plan
+        self.window.restarting(plan.member)
+        members = self.cluster.until("members", self.cluster.look)
+        if any(plan.member_id == member.member.ID for member in members):
+            try:
+                require_quorum_without(members, plan.member_id, plan.member)
+            except Problem as problem:
+                raise self.stop_roll(problem) from None
+            transfer_leadership(self.cluster, plan.member)
+        self.remove_member(plan.member_id)
+        self.update_cluster_file(plan.member, plan.client_urls, (), None)
+
+    def _verify(self) -> None:
+        def check() -> bool | None:
+            healthy = working_endpoints(self.cluster.look())
+            is_removed = all(self.plan.member_id != member.ID for member in self.listed())
+            return (is_removed and 2 * len(healthy) > self.plan.voters) or None
+
+        self.cluster.until("members", check)

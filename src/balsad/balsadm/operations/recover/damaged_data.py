@@ -1,0 +1,97 @@
+"""`balsadm recover data`: salvages one member's damaged data dir on this machine, and reports what cannot be saved."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from dataclasses import asdict
+from typing import Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.history.log_entries import export_entries, operation_of, store_request, written_keys
+from balsad.balsadm.history.salvage import Loss, Salvaged, salvage
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.recover.new_cluster import SALVAGED
+from balsad.server.offline.wal_scan import scan_log
+from balsad.server.storage import DataDir
+
+UNAPPLIED: Final = "unapplied.jsonl"
+_SHOWN: Final = 20
+
+
+def salvage_member(context: Context, host: HostWork, journal: Journal) -> str:
+    """Copy and salvage a member's data, and print the report. Returns the db file. Raises Problem.
+
+    A loss needs a confirmation at the terminal or `--accept-loss`: `--yes` was given before it was known.
+    """
+    copy, path = journal.path("copy"), journal.path(SALVAGED)
+    host.fetch_data_dir(copy)
+    try:
+        result = salvage(copy, journal.path("work"), path)
+    except Problem as problem:
+        if problem.id != "does-not-restore":
+            raise
+        reason = str(problem.facts["reason"]).replace(f"{copy}/", "")
+        raise Problem("nothing-to-salvage", code=REFUSED, member=host.name, reason=reason) from problem
+    _report(context, host.name, result)
+    if result.loss.unapplied:
+        _report_unapplied(context, result.loss, DataDir(copy).wal, journal.path(UNAPPLIED))
+    shutil.rmtree(copy)  # the original stays on the host
+    is_accepted = "accept-loss" in context.flags.flags and context.flags.on("accept-loss")
+    if result.loss and context.flags.on("yes") and not context.flags.on("dry-run") and not is_accepted:
+        arguments = ["recover", "data", *context.given("from", "members", "only", "gone"), "--yes", "--accept-loss"]
+        command = context.session.for_this_cluster(command_line("balsadm", *arguments))
+        raise Problem("salvage-loss", code=REFUSED, member=host.name, command=command)
+    return path
+
+
+def _report(context: Context, member: str, result: Salvaged) -> None:
+    output, loss = context.output, result.loss
+    output.result["source"] = member
+    output.result["salvage"] = {
+        "base": str(result.base),
+        "replayed": result.replayed,
+        "index": result.index,
+        "revision": result.revision,
+        "stray_rows": result.stray_rows,
+        "damage": list(result.damage),
+        "is_complete": not loss,
+        "lost": asdict(loss),
+    }
+    output.say("salvage.damage" if result.damage else "salvage.no-damage", member=member)
+    for line in result.damage[:_SHOWN]:
+        output.line(f"  {line}")
+    if len(result.damage) > _SHOWN:
+        output.say("restore.more", count=len(result.damage) - _SHOWN)
+    output.say(f"salvage.base-{result.base}", count=result.replayed, revision=result.revision)
+    if not loss:
+        output.say("salvage.complete")
+    if loss.entries:
+        output.find("lost-entries", about=member, ranges=_ranges(loss.entries))
+    if loss.is_end_unknown:
+        output.find("lost-log-end", about=member, revision=result.revision)
+    if loss.revisions:
+        output.find("lost-revisions", about=member, ranges=_ranges(loss.revisions), count=result.stray_rows)
+    if loss.buckets:
+        output.find("lost-buckets", about=member, buckets=", ".join(loss.buckets))
+
+
+def _report_unapplied(context: Context, loss: Loss, wal_dir: str, path: str) -> None:
+    rows = []
+    with scan_log(wal_dir) as log:
+        export_entries(log.entries(loss.unapplied), path)
+        for entry in log.entries(loss.unapplied[:_SHOWN]):
+            request = store_request(entry)
+            assert request is not None
+            keys = ", ".join(key.decode(errors="backslashreplace") for key in written_keys(request))
+            rows.append((str(entry.index), operation_of(request), keys))
+    context.output.find("unapplied-entries", count=len(loss.unapplied), path=os.path.abspath(path))
+    context.output.table(("entry", "operation", "key"), rows, header=True)
+
+
+def _ranges(ranges: tuple[tuple[int, int], ...]) -> str:
+    """`3, 7-9, 12-`: the last range has no known end."""
+    return ", ".join(str(first) if first == last else f"{first}-{last or ''}" for first, last in ranges)

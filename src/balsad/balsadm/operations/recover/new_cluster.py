@@ -1,0 +1,229 @@
+"""One new cluster out of one source: the files of the most advanced survivor, or a snapshot.
+
+    a survivor   stop all -> fetch its data -> apply its whole log -> a data dir for each member, with a new token
+    a snapshot   a data dir for each member, with a new token -> stop all
+                 -> old data aside, new data there, start -> all members have the same keys
+
+The new token gives the members new IDs, so a forgotten old member cannot join. Revisions continue far above the old
+ones.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from typing import Any, Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.history.verifier import prepared_source
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.host_script import archive_name
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.journal import END, Journal
+from balsad.balsadm.operations.engine.same_keys import check_same_keys
+from balsad.balsadm.operations.engine.steps import Outcome, Repair, Step
+from balsad.balsadm.operations.membership import program
+from balsad.balsadm.operations.membership.relocation import Relocation
+from balsad.balsadm.operations.recover.new_data import write_archives
+from balsad.balsadm.operations.recover.survivors import choose, db_of, survey
+from balsad.balsadm.texts import Note
+from balsad.errors import RequestError
+from balsad.server.offline.errors import OpsError
+from balsad.server.offline.v2_content import find_v2_content
+
+SNAPSHOT: Final = "source.db"
+SALVAGED: Final = "salvaged.db"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterPlan:
+    """All `hosts` are stopped; those of `members` make the new cluster."""
+
+    hosts: tuple[MemberHost, ...]
+    members: tuple[str, ...]
+    stamp: str
+    token: str
+    source: str = ""
+    """The member whose data is taken; empty for a snapshot, whose data was made before anything was stopped."""
+    is_fixed: bool = False
+    """Whether the user chose the source; else it is looked up again once all have stopped."""
+    cluster_id: str = ""
+    """The recorded ID, by which the right logs are known."""
+    known: tuple[KnownMember, ...] = ()
+    """The members as they were, with the addresses at which they served."""
+    revision: int = 0
+    made_id: str = ""
+    """The id of the new cluster, once its data is made."""
+    new_cluster_id: str = ""
+    """The same, once it serves."""
+    tail: int | None = None
+    """Entries of the source's log after those that were known as committed."""
+    has_v2_keys: bool = False
+    was_corrupt: bool = False
+    """Whether the source had the alarm CORRUPT."""
+    relocation: Relocation = field(default_factory=Relocation)
+    """What the hosts need to serve at the addresses of --members."""
+
+
+def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str) -> ClusterPlan:
+    """Verify a source and write an archive for each new member; returns the updated plan. Raises Problem."""
+    hosts = [host for host in plan.hosts if host.name in plan.members]
+    quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=0)
+    # A survivor's data was within reach of the quota before; a full cluster is better than none.
+    with prepared_source(snapshot, name, 0 if plan.source else quota_bytes) as source:
+        on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
+        restored = write_archives(source, hosts, directory, plan.token)
+    return replace(plan, revision=restored.revision, made_id=f"{restored.cluster_id:x}")
+
+
+class NewCluster(Repair[ClusterPlan]):
+    """The repair."""
+
+    KIND = "rebuild"
+    PLAN = ClusterPlan
+    CLUSTER_MAY_BE_DOWN = True
+
+    def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
+        super().__init__(cluster, journal)
+        self._all = [HostWork(host, self.plan.stamp) for host in self.plan.hosts]
+        self._hosts = [host for host in self._all if host.name in self.plan.members]
+
+    @property
+    def locks(self) -> list[HostLock]:
+        return [HostLock(host, self.plan.stamp) for host in self.plan.hosts]
+
+    def steps(self) -> list[Step]:
+        plan = self.plan
+        moved_dirs = ", ".join(dict.fromkeys(host.old_data_dir for host in self._all))
+        make = [
+            Step("fetch-source", self._fetch, {"member": plan.source, "path": self.journal.path("copy")}),
+            Step("apply-log", self._apply, {"member": plan.source}),
+            Step("make-all", self._make, {"members": ", ".join(plan.members)}),
+        ]
+        return [
+            *plan.relocation.steps_before_stop(self.journal),
+            Step("stop-all", self._stop, {"hosts": ", ".join(host.place for host in self._all)}),
+            *(make if plan.source else []),
+            *plan.relocation.steps_after_stop(plan.stamp),
+            Step("place-all", self._place, {"aside": moved_dirs}),
+            Step("compare-all", self._compare),
+        ]
+
+    def outcome(self) -> Outcome:
+        plan = self.plan
+        result: dict[str, Any] = {"revision": plan.revision, "members": plan.members, "cluster_id": plan.new_cluster_id}
+        sentences, findings = [], []
+        if plan.tail is not None:
+            result |= {"source": plan.source, "tail": plan.tail}
+            sentences.append(Note("rebuild.tail", {"member": plan.source, "count": plan.tail}))
+        if plan.has_v2_keys:
+            copy = {"path": self.journal.path("copy")}
+            findings.append(Finding(id="v2-left", severity="info", about=plan.source, remedy="", facts=copy))
+        if plan.was_corrupt:
+            findings.append(Finding(id="source-was-corrupt", remedy="balsadm diff --from backup:latest"))
+        is_full = not self.cluster.accepts_writes()
+        if is_full:
+            findings.append(Finding(id="restored-over-quota", severity="error", remedy="balsadm recover space"))
+        misconfigured = plan.relocation.misconfigured([work.host for work in self._hosts])
+        findings += misconfigured
+        text_id = "rebuild.read-only" if is_full else "rebuild.misconfigured" if misconfigured else "rebuild.done"
+        places = {"name": self.journal.cluster, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
+        return Outcome(
+            result=result,
+            sentences=(*sentences, Note(text_id, places)),
+            findings=tuple(findings),
+            cluster_id=plan.new_cluster_id,
+            known=(*plan.known, *plan.relocation.former),
+        )
+
+    def _stop(self) -> None:
+        on_all(self._all, lambda host: host.stop())
+
+    def _fetch(self) -> ClusterPlan:
+        """The whole data dir of the best survivor. A log may have grown until its member stopped."""
+        plan, source = self.plan, self.plan.source
+        if not plan.is_fixed:
+            survivors = survey(self._all, self.journal.folder)
+            # The best log that was known must still be readable: another one may lack what was acknowledged.
+            choose(survivors, source)
+            survivors.sort(
+                key=lambda survivor: survivor.name != plan.source
+            )  # of equal logs, keep the one that was verified
+            source = choose(survivors, "", plan.cluster_id).name
+        next(host for host in self._all if host.name == source).fetch_data_dir(self.journal.path("copy"))
+        return replace(plan, source=source)
+
+    def _apply(self) -> ClusterPlan:
+        copy = self.journal.path("copy")
+        with self._ending_on_broken_source():
+            tail = db_of(copy, self.journal.path("work"), self.journal.path(SNAPSHOT))
+        try:
+            has_v2_keys = bool(find_v2_content(copy).problem)
+        except OpsError:  # a damaged .snap file, which the v3 data does not need
+            has_v2_keys = False
+        return replace(self.plan, tail=tail, has_v2_keys=has_v2_keys)
+
+    def _make(self) -> ClusterPlan:
+        with self._ending_on_broken_source():
+            return make_data(self.plan, self.journal.path(SNAPSHOT), self.plan.source, self.journal.folder)
+
+    @contextmanager
+    def _ending_on_broken_source(self) -> Iterator[None]:
+        """A good log may have a broken db. To resume would not help, and no data was replaced: the repair is over."""
+        try:
+            yield
+        except Problem as problem:
+            if problem.id != "does-not-restore":
+                raise
+            self.journal.write(END, "done")
+            raise Problem("source-broken", member=self.plan.source, reason=problem.facts["reason"]) from problem
+
+    def _place(self) -> None:
+        if others := [host for host in self._all if host not in self._hosts]:
+            on_all(others, lambda host: host.retire())
+        # All at once: a service that counts as started only when it serves waits for the others.
+        on_all(self._hosts, lambda host: host.replace(self.journal.path(archive_name(host.name))))
+
+    def _compare(self) -> ClusterPlan:
+        """Raises Problem if not all serve the same keys."""
+        cluster, names, made_id = self.cluster, set(self.plan.members), self.plan.made_id
+        old_endpoints = list(cluster.client.endpoints)
+
+        def reach() -> bool | None:
+            """Members may have moved, and servers of the old cluster may still respond at its addresses."""
+            with suppress(RequestError):
+                # A cluster with users accepts no request without a token, and could not issue one until now.
+                cluster.run(cluster.client.connect())
+            responses = cluster.memberships(cluster.client.endpoints)
+            if own := [membership.source for membership in responses if made_id in ("", membership.cluster_id)]:
+                cluster.follow(own)
+                return True
+            if (problem := cluster.credentials_problem()) is not None:
+                raise Problem("restored-unverified", reason=problem.facts["reason"]) from problem
+            client_urls = on_all(self._hosts, lambda host: host.serves_at())
+            cluster.follow([*(url for urls in client_urls for url in urls), *old_endpoints])
+            return None
+
+        def all_serve() -> list[MemberStatus] | None:
+            members = cluster.look()
+            ready = {member.name for member in members if member.status is not None and member.status.leader}
+            return members if names <= ready and made_id in ("", f"{members[0].cluster_id:x}") else None
+
+        cluster.until("clients", reach)
+        members = cluster.until("members", all_serve)
+        for member in members:
+            if member.role != "leader":
+                check_same_keys(cluster, cluster.caught_up(member.member.ID))
+        # The source brought its alarms along. All have the same keys, so this one would only refuse every write.
+        was_corrupt = "CORRUPT" in cluster.alarms().values()
+        cluster.clear_alarm("CORRUPT")
+        self.journal.discard(SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))
+        return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}", was_corrupt=was_corrupt)

@@ -1,0 +1,115 @@
+"""Data of a new cluster out of one snapshot: for each host an archive with its data dir.
+
+All members start as one new cluster, with their names and peer URLs. Revisions continue far above the old ones, which
+count as compacted, so a client that holds an old revision must read again and cannot mistake stale data for current
+data.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import tarfile
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.files import create_private
+from balsad.balsadm.base.problem import REFUSED, Problem, reason
+from balsad.balsadm.cluster.member_records import KnownMember, Membership, member_of_json
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.host_script import archive_name
+from balsad.server.env.real import UnsyncedDisk
+from balsad.server.offline.db_store import open_buckets
+from balsad.server.offline.errors import OpsError
+from balsad.server.offline.restore import Restored, RestoreOptions, snapshot_restore
+from balsad.server.raft.messages import ConfState
+from balsad.server.storage import schema
+
+REVISIONS_AHEAD: Final = 1_000_000_000
+
+
+def membership_in(path: str) -> Membership:
+    """The members that a db file or a snapshot knows, without zombies. Raises Problem."""
+    return members_and_zombies(path)[0]
+
+
+def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
+    """The members in a db file, and those of its member list that raft's configuration lacks. Raises Problem."""
+    try:
+        with open_buckets(path) as buckets:
+            listed = [member_of_json(json.loads(value)) for _, value in buckets.scan(schema.MEMBERS, b"", None)]
+            removed = {key.decode() for key, _ in buckets.scan(schema.MEMBERS_REMOVED, b"", None)}
+            index, _ = schema.read_consistent_index(buckets)
+            stored = buckets.get(schema.META, schema.CONF_STATE)  # from etcd 3.5 on
+            state = ConfState() if stored is None else schema.decode_conf_state(stored)
+    except (OpsError, ValueError, KeyError, TypeError) as error:
+        raise Problem("does-not-restore", code=REFUSED, member=path, reason=str(error)) from error
+    named = sorted((member for member in listed if member.name and member.peer_urls), key=lambda member: member.name)
+    in_raft = {f"{member_id:x}" for member_id in (*state.voters, *state.learners)}
+    is_comparable = any(member.id in in_raft for member in named)
+    zombies = [member for member in named if member.id in removed or (is_comparable and member.id not in in_raft)]
+    members = tuple(member for member in named if member not in zombies)
+    return Membership(index=index, members=members, source=path), zombies
+
+
+def restore_options(snapshot: str, name: str, members: Mapping[str, Sequence[str]], data_dir: str) -> RestoreOptions:
+    """The options for one of the members, whose peer URLs are given by name."""
+    return RestoreOptions(
+        snapshot_path=snapshot,
+        name=name,
+        data_dir=data_dir,
+        initial_cluster=",".join(f"{member}={url}" for member, urls in members.items() for url in urls),
+        initial_advertise_peer_urls=",".join(members[name]),
+        # A snapshot ends with a hash. The db file of a data dir does not: all its pages are checked instead.
+        skip_hash_check=os.path.getsize(snapshot) % 512 != 32,
+    )
+
+
+def write_archives(snapshot: str, hosts: Sequence[MemberHost], directory: str, token: str) -> Restored:
+    """Write an archive for each host into `directory`; returns what the new cluster is. Raises Problem."""
+    members = {host.name: host.peer_urls for host in hosts}
+    require_space(directory, (len(hosts) + 1) * os.path.getsize(snapshot))
+    try:
+        for name in members:
+            with packed(os.path.join(directory, archive_name(name))) as data_dir:
+                options = restore_options(snapshot, name, members, data_dir)
+                options = replace(
+                    options, initial_cluster_token=token, bump_revision=REVISIONS_AHEAD, mark_compacted=True
+                )
+                done = snapshot_restore(options, disk=UnsyncedDisk())
+    except OSError as error:
+        raise Problem("system", path=error.filename or directory, reason=reason(error)) from error
+    except OpsError as error:
+        raise Problem("does-not-restore", member=snapshot, reason=str(error)) from error
+    return done
+
+
+@contextmanager
+def packed(archive: str) -> Iterator[str]:
+    """A path for a data dir, which the block makes; it is packed then, and removed."""
+    data_dir = f"{archive}.data"
+    shutil.rmtree(data_dir, ignore_errors=True)  # of a run that was killed
+    try:
+        yield data_dir
+        pack(data_dir, archive)
+    finally:
+        shutil.rmtree(data_dir, ignore_errors=True)
+
+
+def pack(data_dir: str, path: str) -> None:
+    """Pack a data dir, its files without an owner: the script gives them to the owner of the old ones."""
+
+    def anonymous(info: tarfile.TarInfo) -> tarfile.TarInfo:
+        info.uid = info.gid = 0
+        info.uname = info.gname = "root"
+        return info
+
+    with (
+        create_private(path) as file,
+        tarfile.open(fileobj=file, mode="w:gz", compresslevel=1) as archive,
+    ):
+        archive.add(os.path.join(data_dir, "member"), ".", filter=anonymous)

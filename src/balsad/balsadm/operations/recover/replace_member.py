@@ -1,0 +1,282 @@
+"""Replace one member: it comes back under its name and address, with the flags it always had.
+
+backup -> stop -> member remove -> member add -> a data dir out of a snapshot that knows the new member
+    -> old data aside, new data there, start -> the same keys as the leader's
+
+One that no member list knows is added with its peer URL, as a learner that is promoted once it has all keys: a voter
+that does not respond yet would take the quorum from a cluster of one.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Final
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.host_script import archive_name, script_name
+from balsad.balsadm.operations.engine.cluster_client import is_in_quorum
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.same_keys import check_same_keys
+from balsad.balsadm.operations.engine.steps import Outcome, Repair, Step
+from balsad.balsadm.operations.recover.new_data import packed
+from balsad.balsadm.operations.recover.survivors import term_at
+from balsad.balsadm.texts import Note
+from balsad.client.messages import Member
+from balsad.errors import MemberNotFoundError, MemberNotLearnerError
+from balsad.server.env.real import real_env
+from balsad.server.offline.errors import OpsError
+from balsad.server.offline.seed import NotYetMemberError, seed_member
+from balsad.server.storage import StorageError
+
+BACKUP: Final = "before.db"
+_SEED: Final = "seed.db"
+
+
+def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> tuple[MemberStatus, list[MemberStatus]]:
+    """The selected member and all others. Raises Problem where it cannot be replaced safely."""
+    matches = [other for other in seen if name in (other.member.name, f"{other.member.ID:x}")]
+    if not matches and peer_url:
+        matches = [MemberStatus(Member(name=name), error="-")]
+    if not matches:
+        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(other.name for other in seen))
+    member = matches[0]
+    others = [other for other in seen if other is not member]
+    # One that was added at this address and never started is taken for the member.
+    rest = [other for other in others if other.member.name or peer_url not in other.member.peerURLs]
+    for other in rest:
+        # The repair would stop that member's etcd and mistake it for the new member.
+        if peer_url.partition("://")[2] in (url.partition("://")[2] for url in other.member.peerURLs):
+            raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=other.name)
+    _remaining_voters(seen, member.member.ID, member.name)
+    silent = [other for other in rest if not is_in_quorum(other) and not other.member.isLearner]
+    if silent and (old := next((other for other in others if _adds_only_if_all_respond(other)), None)):
+        facts = {"version": _version(old), "other": silent[0].name, "other_id": f"{silent[0].member.ID:x}"}
+        facts["command"] = command_line(
+            "balsadm", "recover", "member", silent[0].name, "--peer-url", silent[0].member.peerURLs[0]
+        )
+        raise Problem("second-member-silent", code=REFUSED, name=member.name, url=silent[0].member.peerURLs[0], **facts)
+    return member, others
+
+
+def _remaining_voters(seen: Sequence[MemberStatus], id: int, name: str) -> list[MemberStatus]:
+    """The other voters that take part in the quorum. Raises Problem unless they are a majority."""
+    voters = [member for member in seen if not member.member.isLearner]
+    others = [member for member in voters if id != member.member.ID]
+    alive = [member for member in others if is_in_quorum(member)]
+    if not others:
+        raise Problem("only-member", code=REFUSED, name=name)
+    if len(alive) <= len(voters) // 2:
+        silent = ", ".join(member.name for member in others if not is_in_quorum(member)) or "-"
+        raise Problem("quorum-would-be-lost", code=REFUSED, name=name, silent=silent)
+    return alive
+
+
+def refuse_host_of_another(host: MemberHost, member: MemberStatus, others: Sequence[MemberStatus]) -> None:
+    """Raises Problem if the etcd that was found is another member: a line of the cluster file may be a copy."""
+    foreign_urls = set(host.client_urls) - set(member.member.clientURLs)
+    for other in others:
+        if foreign_urls.intersection(other.member.clientURLs):
+            facts = {"member": member.name, "host": host.place, "path": host.data_dir, "other": other.name}
+            raise Problem("host-of-another", code=REFUSED, **facts)
+
+
+def _version(seen: MemberStatus) -> str:
+    return "" if seen.status is None else seen.status.version
+
+
+def _adds_only_if_all_respond(seen: MemberStatus) -> bool:
+    """Source: etcd mayAddMember, which is content with a majority from 3.5.30 and 3.6.11 on."""
+    version = tuple(map(int, re.findall(r"\d+", _version(seen))))
+    return () < version < (3, 5, 30) or (3, 6) <= version < (3, 6, 11)
+
+
+def old_version(seen: MemberStatus) -> str:
+    """Its version, if its snapshots lack the term of their last entry, which must then be read from its log."""
+    return _version(seen) if _version(seen).startswith(("3.4.", "3.3.")) else ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberPlan:
+    """The member as it was, and its host: neither can be looked up once the old member is gone."""
+
+    member: str
+    old_id: int
+    """0 for one that no member list knew."""
+    is_learner: bool
+    host: MemberHost
+    stamp: str
+    print: str = ""
+    """A directory: the host's archive and script go there, for the operator to copy there."""
+    old_hosts: tuple[MemberHost, ...] = ()
+    """Hosts of members whose snapshots do not hold all that a data dir needs."""
+    new_id: int = 0
+    """The id of the new member, once it is added."""
+
+    @property
+    def peer_urls(self) -> tuple[str, ...]:
+        return self.host.peer_urls
+
+
+class ReplaceMember(Repair[MemberPlan]):
+    """The steps of this repair."""
+
+    KIND = "member"
+    PLAN = MemberPlan
+
+    @property
+    def _host(self) -> HostWork:
+        return HostWork(self.plan.host, self.plan.stamp)
+
+    @property
+    def locks(self) -> Sequence[HostLock]:
+        return () if self.plan.print else (HostLock(self.plan.host, self.plan.stamp),)
+
+    def refuse_outdated(self) -> None:
+        self._others()
+        plan, members = self.plan, self._members()
+        is_there = any(plan.old_id == member.ID if plan.old_id else member.name == plan.member for member in members)
+        if is_there != bool(plan.old_id):
+            raise Problem("member-replaced", code=REFUSED, name=plan.member)
+
+    @property
+    def _archive(self) -> str:
+        return self.journal.path(archive_name(self.plan.member))
+
+    def steps(self) -> list[Step]:
+        host, plan, places = self._host, self.plan, {"member": self.plan.member}
+        back_up = Step("save-backup", self._back_up, {"path": self.journal.path(BACKUP)})
+        exchange = Step("exchange" if plan.old_id else "add-member", self._exchange, places)
+        make = Step("make-data", self._make_data, places)
+        if plan.print:
+            places |= {"path": plan.print}
+            write = Step("print-data", lambda: host.write_files(self._archive, plan.print), places)
+            return [back_up, exchange, make, write]
+        return [
+            back_up,
+            Step("stop-member", self._stop, places | {"host": host.place}),
+            exchange,
+            make,
+            Step("place-data", lambda: host.replace(self._archive), places | {"aside": host.old_data_dir}),
+            *([] if plan.old_id else [Step("promote", self._promote, places)]),
+            Step("compare", self._compare, places),
+        ]
+
+    def outcome(self) -> Outcome:
+        plan, host = self.plan, self._host
+        done = Note("member.done", {"name": plan.member, "aside": host.old_data_dir, "host": host.place})
+        if plan.print:
+            script = shlex.quote(script_name(plan.member))
+            done = Note("member.printed", {"name": plan.member, "path": plan.print, "script": script})
+        return Outcome(
+            result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.old_data_dir}, sentences=(done,)
+        )
+
+    def _others(self) -> list[MemberStatus]:
+        """Raises Problem if another member has failed since the plan was made."""
+        return _remaining_voters(self.cluster.look(), self.plan.old_id, self.plan.member)
+
+    def _back_up(self) -> None:
+        source = min(self._others(), key=lambda member: (not member.is_healthy, member.role == "leader"))
+        self.cluster.save(source, self.journal.path(BACKUP))
+
+    def _stop(self) -> None:
+        self._others()
+        self._host.stop()
+
+    def _members(self) -> list[Member]:
+        cluster = self.cluster
+        return list(cluster.run(cluster.client.cluster.members(timeout=cluster.timeout_s)).members)
+
+    def _new(self) -> Member | None:
+        """The member that replaces it."""
+        own = set(self.plan.peer_urls)
+        return next(
+            (member for member in self._members() if self.plan.old_id != member.ID and own & set(member.peerURLs)), None
+        )
+
+    def _exchange(self) -> MemberPlan:
+        """Remove the old member and add the new one.
+
+        Either may time out and still be applied, so the result is looked up.
+        """
+        cluster, api = self.cluster, self.cluster.client.cluster
+
+        def remove() -> bool | None:
+            if any(self.plan.old_id == member.ID for member in self._members()):
+                with suppress(MemberNotFoundError):
+                    cluster.run(api.remove(self.plan.old_id, timeout=cluster.timeout_s))
+            return True
+
+        def add() -> int | None:
+            # Refused until the others have been connected for five seconds.
+            if (added := self._new()) is None:
+                plan = self.plan
+                cluster.run(api.add(plan.peer_urls, is_learner=plan.is_learner, timeout=cluster.timeout_s))
+                added = self._new()
+            return added.ID if added else None
+
+        cluster.until("member remove", remove)
+        return replace(self.plan, new_id=cluster.until("member add", add))
+
+    def _make_data(self) -> None:
+        """A data dir out of the leader's snapshot, packed."""
+        snapshot = self.journal.path(_SEED)
+
+        def make() -> int | None:
+            leader = self.cluster.leader()
+            self.cluster.save(leader, snapshot)
+            try:
+                with packed(self._archive) as data_dir:
+                    term_of = partial(self._read_term, leader.name)
+                    return seed_member(snapshot, data_dir, self.plan.new_id, leader.cluster_id, term_of=term_of)
+            except NotYetMemberError:
+                return None
+            except OpsError as error:
+                raise Problem("does-not-restore", member=leader.name, reason=str(error)) from error
+
+        self.cluster.until("snapshot", make)
+        self.journal.discard(_SEED)
+
+    def _read_term(self, leader: str, index: int) -> int:
+        """The term of an entry, from the log on the leader's host; 0 where that host is not known."""
+        leader_hosts = [host for host in self.plan.old_hosts if host.name == leader]
+        if not leader_hosts:
+            return 0
+        directory = self.journal.path("leader.wal")
+        try:
+            HostWork(leader_hosts[0], self.plan.stamp).fetch("wal", directory)
+            return term_at(real_env().disk, directory, index)
+        except StorageError as error:
+            raise OpsError(str(error)) from error
+        finally:
+            shutil.rmtree(directory, ignore_errors=True)
+
+    def _promote(self) -> None:
+        cluster, new_id = self.cluster, self.plan.new_id
+
+        def promote() -> bool:
+            with suppress(MemberNotLearnerError):  # done by a run that was killed
+                cluster.run(cluster.client.cluster.promote(new_id, timeout=cluster.timeout_s))
+            return True
+
+        cluster.until("promote", promote)
+
+    def _compare(self) -> None:
+        """Raises Problem if the new member has other keys than the leader."""
+        new = self.cluster.caught_up(self.plan.new_id)
+        if new.role != "learner":  # etcd does not let a learner be asked for its hash
+            check_same_keys(self.cluster, new)
+        # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
+        # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
+        self.cluster.clear_alarm("CORRUPT", 0, self.plan.old_id)
+        self.journal.discard(archive_name(self.plan.member))

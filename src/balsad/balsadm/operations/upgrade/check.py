@@ -1,0 +1,194 @@
+"""The read-only check before an upgrade. Each finding has its fix; what cannot be checked is an error too."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cluster.member_records import membership_of
+from balsad.balsadm.cluster.zombies import find_zombies
+from balsad.balsadm.hosts.installers import Task, own_command
+from balsad.balsadm.hosts.release import Release, numbers, series_name, series_of
+from balsad.balsadm.hosts.settings import MemberSettings, variable_name
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.rolling import check_ready
+from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, downgrade_target
+from balsad.balsadm.operations.upgrade.stored_data import read_stored_state, read_v2_content
+from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
+from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_unsupported
+from balsad.errors import RequestError
+
+_OLDEST, _NEWEST = (3, 4), (3, 7)
+_MINIMUM_BEFORE: Final[dict[tuple[int, ...], str]] = {(3, 6): "3.5.32", (3, 7): "3.6.11"}
+"""By series: the release that every member needs before the upgrade to it, according to etcd's upgrade guides."""
+_CLEANS_ZOMBIES: Final = (3, 5, 32)
+"""This release is known to remove zombies from its db when it starts."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpgradeCheck:
+    context: Context
+    cluster: ClusterClient
+    members: Sequence[SurveyedMember]
+    target: Release
+    scratch: str
+    """A private directory for copies of the members' files."""
+
+    def findings(self, selected: Sequence[SurveyedMember], *, will_translate: bool) -> list[Finding]:
+        """The findings for a change of these members. With `will_translate`, replaceable settings are not reported."""
+        found = [*self._readiness(), *self._version_path()]
+        for member in selected:
+            found += self._installation(member)
+            if member.settings is not None:
+                found += self._settings(member, member.settings, will_translate)
+            if member.status is not None and () < series_of(member.version) < self.target.series:
+                found += self._stored_members(member)
+                found += self._v2_content(member)
+        return list({(finding.key, str(finding.facts)): finding for finding in found}.values())
+
+    def _readiness(self) -> Iterator[Finding]:
+        statuses = self.cluster.look()
+        zombies = find_zombies(statuses, self.context.session.noted)
+        for zombie in zombies:
+            member_id = f"{zombie.member.ID:x}"
+            remedy = self.context.session.etcdctl("member", "remove", member_id)
+            yield _error("member-zombie", member_id, remedy, name=zombie.name)
+        try:
+            check_ready(self.cluster)
+        except Problem as problem:
+            if not zombies:
+                yield Finding(id=problem.id, severity="error", remedy="balsadm doctor", facts=problem.facts)
+
+    def _version_path(self) -> Iterator[Finding]:
+        wanted, lowest = self.target.series, lowest_series(self.members)
+        highest = max(series_of(member.version) for member in self.members)
+        if not _OLDEST <= wanted <= _NEWEST or lowest < _OLDEST or wanted < min(highest, OLDEST_DOWNGRADE):
+            yield _error("upgrade-unsupported", "", "", found=series_name(highest), wanted=series_name(wanted))
+        elif wanted[1] > lowest[1] + 1 or wanted[1] < highest[1] - 1:
+            start, step = (lowest, 1) if wanted > lowest else (highest, -1)
+            following = series_name((start[0], start[1] + step))
+            facts = {"found": series_name(start), "wanted": series_name(wanted), "following": following}
+            yield _error("upgrade-skips", "", f"balsadm upgrade --check --to {following}", **facts)
+        elif wanted > lowest and (minimum := _MINIMUM_BEFORE.get(wanted)):
+            for member in self.members:
+                if member.version and numbers(member.version) < numbers(minimum):
+                    remedy = f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz"
+                    yield _error("upgrade-patch-first", member.name, remedy, found=member.version, minimum=minimum)
+        pending = downgrade_target([member.status for member in self.members if member.status is not None])
+        if pending and wanted != pending:
+            remedy = self.context.session.etcdctl("downgrade", "cancel")
+            yield _error("upgrade-downgrading", "", remedy, version=series_name(pending))
+
+    def _installation(self, member: SurveyedMember) -> Iterator[Finding]:
+        installer, installed = member.inspected.installer, member.installed
+        if installer.owns_files:
+            remedy = own_command(installer, Task.UPGRADE)
+            yield Finding(
+                id="upgrade-by-installer", about=member.name, remedy=remedy, facts={"installer": installer.value}
+            )
+        elif member.problem is not None:
+            yield self._unchecked(member, "settings", member.problem)
+        elif names := member.hidden_settings:
+            yield self._unchecked(member, "settings", Problem("upgrade-other-settings", names=", ".join(names)))
+        elif installed is not None and not (installed.balsad or installed.image):
+            if member.version not in ("", installed.version):
+                facts = {"found": installed.version, "running": member.version}
+                yield _error("upgrade-program-replaced", member.name, "", **facts)
+
+    def _settings(self, member: SurveyedMember, settings: MemberSettings, will_translate: bool) -> Iterator[Finding]:
+        is_yaml = bool(settings.config_path)
+        unsupported = find_unsupported(settings.values, self.target, is_yaml=is_yaml)
+        for setting in unsupported:
+            if setting.loses_function or not will_translate:
+                yield self._setting_finding(member, settings, setting, unsupported)
+        if is_yaml:  # flags beside --config-file have no effect, but an unknown one is still fatal
+            for setting in find_unsupported(settings.flags, self.target):
+                facts = {"name": setting.name, "release": str(self.target)}
+                yield _error("upgrade-flag-beside-config", member.name, "", **facts)
+        if self.target.series == (3, 6) and not will_translate:
+            later = find_unsupported(settings.values, Release(version="3.7", balsad=self.target.balsad))
+            if names := sorted({setting.name for setting in later} - {setting.name for setting in unsupported}):
+                facts = {"names": ", ".join(names)}
+                yield Finding(id="upgrade-setting-deprecated", about=member.name, remedy="", facts=facts)
+
+    def _setting_finding(
+        self, member: SurveyedMember, settings: MemberSettings, setting: Unsupported, unsupported: list[Unsupported]
+    ) -> Finding:
+        if settings.config_path:
+            state, spelled = "yaml", f"{setting.name} ({settings.config_path})"
+        elif setting.name in settings.flags:
+            state, spelled = "flag", f"--{setting.name}"
+        else:
+            state, spelled = "variable", variable_name(setting.name)
+        facts = {"name": setting.name, "setting": spelled, "release": str(self.target), "state": state}
+        # Settings that merge into one, such as feature gates, must be replaced together.
+        related = [other for other in unsupported if other.replacement.keys() & setting.replacement.keys()]
+        changes = changes_for([setting] if setting.loses_function else related or [setting])
+        words = [f"--unset={name}" if value is None else f"--set={name}={value}" for name, value in changes.items()]
+        remedy = f"balsadm restart {quote(member.name)} {shlex.join(words)}"
+        if setting.loses_function:
+            return _error("upgrade-feature-removed", member.name, remedy, **facts)
+        if find_unsupported(setting.replacement, member.release):  # the running release would reject the new name
+            remedy = "balsadm upgrade --to PATH"
+        return _error("upgrade-setting-removed", member.name, remedy, **facts, replacement=dict(setting.replacement))
+
+    def _stored_members(self, member: SurveyedMember) -> Iterator[Finding]:
+        assert member.status is not None
+        try:
+            stored = read_stored_state(self.cluster, member.status, self.scratch)
+        except (Problem, RequestError, OSError) as error:
+            yield self._unchecked(member, "members", error)
+            return
+        if self.target.series == (3, 5):  # 3.5 does not use the db's member list
+            if stored.has_auth:
+                yield _error("upgrade-auth", "", self.context.session.etcdctl("auth", "disable"))
+            return
+        live = membership_of(self.cluster.look(), "upgrade").members
+        replace_data = f"balsadm recover member {quote(member.name)}"
+        for zombie in stored.zombies(live):
+            is_cleaned = _CLEANS_ZOMBIES <= numbers(member.version) < (3, 6)
+            yield Finding(
+                id="upgrade-zombie",
+                about=member.name,
+                severity="error",
+                remedy=f"balsadm restart {quote(member.name)}" if is_cleaned else replace_data,
+                otherwise=replace_data if is_cleaned else "",
+                facts={"name": zombie.name or "-", "member_id": zombie.id},
+            )
+        if wrong := stored.misrecorded(live):
+            names = ", ".join(other.name or other.id for other in wrong)
+            yield _error("upgrade-member-list", member.name, replace_data, members=names)
+
+    def _v2_content(self, member: SurveyedMember) -> Iterator[Finding]:
+        if not series_of(member.version) < (3, 6) <= self.target.series:
+            return
+        try:
+            content = read_v2_content(member.inspected.host_with_data(), self.scratch)
+        except (Problem, OSError) as error:
+            yield self._unchecked(member, "v2", error)
+            return
+        if content.in_snapshot or content.in_log:
+            count = None if member.settings is None else member.settings.values.get("snapshot-count")
+            reset = "--unset snapshot-count" if count is None else f"--set snapshot-count={quote(count)}"
+            state = "snapshot" if content.in_snapshot else "wal"
+            commands = ("balsadm restart --set snapshot-count=1", f"balsadm restart {reset}")
+            remedy = " && ".join(map(self.context.session.for_this_cluster, commands))
+            yield _error("upgrade-v2-content", member.name, remedy, state=state)
+
+    def _unchecked(self, member: SurveyedMember, state: str, error: Exception) -> Finding:
+        if isinstance(error, OSError):
+            cause = reason(error)
+        else:
+            problem = self.context.session.problem_of(error)
+            cause = self.context.text(f"problem.{problem.id}", **problem.facts)
+        return _error("upgrade-unchecked", member.name, "", state=state, reason=cause)
+
+
+def _error(finding_id: str, about: str, remedy: str, /, **facts: object) -> Finding:
+    return Finding(id=finding_id, about=about, severity="error", remedy=remedy, facts=facts)

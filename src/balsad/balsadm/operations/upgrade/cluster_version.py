@@ -1,0 +1,84 @@
+"""The cluster version, which decides which releases may open the members' data. All functions raise Problem.
+
+From 3.6 on, each member's storage version follows the cluster version, and the Status call reports it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final
+
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.release import series_name, series_of
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.client.messages import DowngradeRequest
+from balsad.errors import DowngradeInProcessError, InvalidDowngradeTargetVersionError
+
+Series = tuple[int, ...]
+OLDEST_DOWNGRADE: Final = (3, 5)
+
+
+def downgrade_target(members: Sequence[MemberStatus]) -> Series:
+    """The series of the downgrade that is in progress; empty without one."""
+    infos = (member.status.downgradeInfo for member in members if member.status is not None)
+    return next((series_of(info.targetVersion) for info in infos if info is not None and info.enabled), ())
+
+
+def has_risen_above(members: Sequence[MemberStatus], series: Series) -> bool:
+    """Whether a member's data is already too new for this series."""
+    return any(member.status is not None and series_of(member.status.storageVersion) > series for member in members)
+
+
+def await_storage_version(cluster: ClusterClient, series: Series, timeout_s: float) -> None:
+    """Wait until every member stores its data in the format of this series."""
+
+    def is_reached(member: MemberStatus) -> bool:
+        if member.status is None:
+            return False
+        return series_of(member.status.version) < (3, 6) or series_of(member.status.storageVersion) == series
+
+    cluster.until(
+        f"storage version {series_name(series)}", lambda: all(map(is_reached, cluster.look())) or None, timeout_s
+    )
+
+
+def begin_downgrade(cluster: ClusterClient, series: Series, timeout_s: float) -> None:
+    """Lower the cluster version, so that members of the previous series can start. May be repeated."""
+
+    def enable() -> bool:
+        with suppress(DowngradeInProcessError):
+            if downgrade_target(cluster.look()) != series:
+                _request(cluster, DowngradeRequest.VALIDATE, series)
+                _request(cluster, DowngradeRequest.ENABLE, series)
+        return True
+
+    cluster.until("downgrade enable", enable, timeout_s)
+    await_storage_version(cluster, series, timeout_s)
+
+
+def cancel_downgrade(cluster: ClusterClient, timeout_s: float) -> None:
+    """Let the cluster version rise again, if a downgrade is enabled."""
+
+    def cancel() -> bool | None:
+        if series := downgrade_target(cluster.look()):
+            _request(cluster, DowngradeRequest.CANCEL, series)
+            return None
+        return True
+
+    cluster.until("downgrade cancel", cancel, timeout_s)
+
+
+def await_end_of_downgrade(cluster: ClusterClient, series: Series, timeout_s: float) -> None:
+    """The leader ends a downgrade once all members run its target. Until then it refuses to validate another."""
+
+    def has_ended() -> bool:
+        with suppress(InvalidDowngradeTargetVersionError):
+            _request(cluster, DowngradeRequest.VALIDATE, (series[0], series[1] - 1))
+        return True
+
+    cluster.until("end of downgrade", has_ended, timeout_s)
+
+
+def _request(cluster: ClusterClient, action: int, series: Series) -> None:
+    cluster.run(cluster.client.maintenance.downgrade(action, series_name(series), timeout=cluster.timeout_s))

@@ -1,0 +1,59 @@
+"""Earlier upgrades of a cluster, read from their journals in the state directory."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
+from balsad.balsadm.operations.engine.steps import plan_of
+from balsad.balsadm.operations.upgrade.plan import KIND, LAST_STEP, Action, UpgradePlan
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    journal: Journal
+    plan: UpgradePlan
+
+    @property
+    def is_interrupted(self) -> bool:
+        return END not in self.journal.done
+
+    @property
+    def has_succeeded(self) -> bool:
+        return LAST_STEP in self.journal.done
+
+
+def read_records(cluster: str) -> list[Record]:
+    """All upgrade journals of a cluster, the oldest first. Raises Problem."""
+    repairs = state_dir(os.environ, "repairs")
+    records = []
+    for name in sorted(os.listdir(repairs)):
+        journal = Journal(os.path.join(repairs, name))
+        if not os.path.exists(journal.path(FILE)) or PLAN not in journal.read().done:
+            continue
+        if (journal.cluster, journal.facts.get("kind")) == (cluster, KIND):
+            if journal.is_damaged:
+                raise Problem("journal-damaged", code=REFUSED, repair=journal.id, path=journal.folder)
+            records.append(Record(journal, plan_of(UpgradePlan, journal)))
+    return records
+
+
+def upgrades_in_effect(records: list[Record]) -> list[list[Record]]:
+    """The upgrades that were not rolled back, the oldest first.
+
+    Consecutive commands for one release are one upgrade: single members, a second attempt, and finalizing.
+    """
+    upgrades: list[list[Record]] = []
+    for record in records:
+        continues = bool(upgrades) and upgrades[-1][0].plan.release == record.plan.release
+        if record.plan.action == Action.ROLLBACK:
+            if continues and record.has_succeeded and not record.plan.is_partial:
+                upgrades.pop()
+        elif continues:
+            upgrades[-1].append(record)
+        else:
+            upgrades.append([record])
+    return upgrades

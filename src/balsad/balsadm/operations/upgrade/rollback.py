@@ -1,0 +1,140 @@
+"""Plans `upgrade --rollback`, which undoes the most recent upgrade. Nothing is changed here. Raises Problem.
+
+The journals say what each member ran before, and the hosts say which members were switched. Files that nobody has
+edited since are restored exactly; otherwise the upgrade's edits are reversed and later edits are preserved.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts import service
+from balsad.balsadm.hosts.files import is_reversible
+from balsad.balsadm.hosts.release import series_name
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.rolling import announce, check_ready, print_diffs, restarting_member
+from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, has_risen_above
+from balsad.balsadm.operations.upgrade.plan import Action, Setup, Switch, UpgradePlan, plan_switch
+from balsad.balsadm.operations.upgrade.planner import downgrade_needed, select
+from balsad.balsadm.operations.upgrade.records import Record
+from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
+from balsad.balsadm.operations.upgrade.translation import LEVEL, changes_for, changes_to_reverse, find_unsupported
+
+
+def plan_rollback(
+    context: Context,
+    cluster: ClusterClient,
+    members: Sequence[SurveyedMember],
+    upgrade: Sequence[Record],
+    names: Sequence[str],
+    timeout_s: float,
+) -> UpgradePlan:
+    """`upgrade` has the journals of the upgrade to undo; `names` are those of `--only`."""
+    touched = {switch.name for record in upgrade for switch in record.plan.switches}
+    switches = []
+    for member in select(members, names):
+        if member.name in touched and (applied := _applied(member, upgrade)) is not None:
+            switch = _reverse(context, member, *applied, timeout_s)
+            switches.append(replace(switch, is_down=_is_down(member, members)))
+    plan = UpgradePlan(
+        action=Action.ROLLBACK,
+        release=upgrade[-1].plan.release,
+        switches=tuple(switches),
+        timeout_s=timeout_s,
+        downgrade_to=_downgrade_for(switches, members),
+        cancels_downgrade=not names and any(record.plan.downgrade_to for record in upgrade),
+        is_partial=bool(names),
+        supersedes=upgrade[-1].journal.id if upgrade[-1].is_interrupted else "",
+    )
+    _check_remaining(context, plan, members)
+    changes = [switch.change for switch in switches]
+    if changes and not any(switch.is_down for switch in switches):
+        announce(context, check_ready(cluster), changes)
+    else:
+        print_diffs(context, changes)
+    return plan
+
+
+def _check_remaining(context: Context, plan: UpgradePlan, members: Sequence[SurveyedMember]) -> None:
+    """Report the members that stay on a newer series, such as one that was upgraded by hand or added later."""
+    if not plan.switches:
+        return
+    series = min(switch.new.release.series for switch in plan.switches)
+    names = {member.name for member in members if member.release.series > series}
+    names -= {switch.name for switch in plan.switches}
+    if not names:
+        return
+    remaining, version = ", ".join(sorted(names)), series_name(series)
+    if not plan.downgrade_to:
+        context.output.find("upgrade-members-remain", members=remaining, version=version)
+    elif plan.is_partial:
+        context.output.find("upgrade-downgrade-open", members=remaining, version=version)
+    else:
+        raise Problem("upgrade-rollback-incomplete", code=REFUSED, members=remaining, version=version)
+
+
+def _applied(member: SurveyedMember, upgrade: Sequence[Record]) -> tuple[Record, Switch] | None:
+    """The switch that is in effect on a member, or that was interrupted there."""
+    settings = member.require_settings()
+    for record in reversed(upgrade):
+        for switch in record.plan.switches:
+            if switch.name != member.name:
+                continue
+            # One image serves all levels of balsad.
+            has_level = switch.new.settings.get(LEVEL) in (None, settings.values.get(LEVEL))
+            is_interrupted = record.is_interrupted and restarting_member(record.journal) == member.name
+            if is_interrupted or (switch.new.is_configured_in(settings) and has_level):
+                return record, switch
+    return None
+
+
+def _reverse(context: Context, member: SurveyedMember, record: Record, switch: Switch, timeout_s: float) -> Switch:
+    settings, host, old = member.require_settings(), member.inspected.host, switch.old
+    if old.program and not old.is_installed_on(host.machine):
+        facts = {"member": member.name, "path": old.program, "release": str(old.release)}
+        raise Problem("upgrade-old-missing", code=REFUSED, **facts)
+    changes = changes_to_reverse(old.settings, switch.new.settings, settings.values, switch.new.release)
+    values = {name: value for name, value in {**settings.values, **changes}.items() if value is not None}
+    # A later edit may be in a file that the upgrade did not change.
+    unsupported = find_unsupported(values, old.release, is_yaml=bool(settings.config_path))
+    if lost := [setting.name for setting in unsupported if setting.loses_function]:
+        context.output.find("upgrade-setting-lost", about=member.name, names=", ".join(lost), release=str(old.release))
+    is_unedited = not unsupported and all(values.get(name) == value for name, value in old.settings.items())
+    if is_unedited and all(
+        is_reversible(host.machine, file, record.journal.stamp, settings.files) for file in switch.change.files
+    ):
+        change = replace(switch.change, host=host, version=old.release.version, timeout_s=timeout_s)
+        return Switch(change=replace(change, reverses=record.journal.stamp), old=switch.new, new=old)
+    setup = Setup(release=old.release, program=old.program, settings={**changes, **changes_for(unsupported)})
+    return plan_switch(host, settings, switch.new.release, setup, timeout_s)
+
+
+def _is_down(member: SurveyedMember, members: Sequence[SurveyedMember]) -> bool:
+    """Whether the cluster does not depend on the member. That it does not respond to this machine is no proof."""
+    if member.is_healthy:
+        return False
+    has_quorum_without = 2 * sum(other.is_healthy for other in members) > len(members)
+    return has_quorum_without or not service.running_pid(member.inspected.host)
+
+
+def _downgrade_for(switches: Sequence[Switch], members: Sequence[SurveyedMember]) -> str:
+    lowered = [
+        switch.new.release.series for switch in switches if switch.new.release.series < switch.old.release.series
+    ]
+    if not lowered:
+        return ""
+    series = min(lowered)
+    is_held = any(member.is_running and () < member.release.series <= series for member in members)
+    if series < OLDEST_DOWNGRADE and not is_held:
+        raise Problem("upgrade-irreversible", code=REFUSED, version=series_name(series))
+    silent = [member.name for member in members if not member.version]
+    if not silent:
+        return downgrade_needed(members, series)
+    # The leader changes the cluster version only while all members respond.
+    statuses = [member.status for member in members if member.status is not None]
+    if not is_held and (not lowest_series(members) or has_risen_above(statuses, series)):
+        raise Problem("upgrade-downgrade-blocked", code=REFUSED, members=", ".join(silent), version=series_name(series))
+    return ""

@@ -1,0 +1,173 @@
+"""The steps of an upgrade, its finalization and its rollback, on the rolling engine."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from functools import partial
+from typing import Final
+
+from balsad.balsadm.base.problem import FAILED, Problem
+from balsad.balsadm.hosts.release import series_name, series_of
+from balsad.balsadm.hosts.settings import read_settings
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.journal import END, PLAN, Journal
+from balsad.balsadm.operations.engine.rolling import BACKUP, MemberChange, RollingRepair
+from balsad.balsadm.operations.engine.steps import Outcome, Step, plan_of
+from balsad.balsadm.operations.membership import program
+from balsad.balsadm.operations.upgrade import cluster_version
+from balsad.balsadm.operations.upgrade.plan import KIND, LAST_STEP, Action, Switch, UpgradePlan
+from balsad.balsadm.operations.upgrade.rehearsal import PortableSettings, RehearsalError, rehearse
+from balsad.balsadm.operations.upgrade.release import unpacked_program
+from balsad.balsadm.texts import Note
+
+_REHEARSAL_LOG: Final = "rehearsal.log"
+
+
+class Rollout(RollingRepair[UpgradePlan]):
+    KIND = KIND
+    PLAN = UpgradePlan
+    _has_superseded = False
+
+    @property
+    def locks(self) -> Sequence[HostLock]:
+        if self.plan.supersedes and not self._has_superseded and PLAN not in self.journal.done:
+            return ()  # the interrupted upgrade holds them until the rollback is confirmed
+        return _locks(self.plan, self.journal)
+
+    def begin(self, **facts: object) -> None:
+        if self.plan.supersedes:
+            with closing(Journal(os.path.join(os.path.dirname(self.journal.folder), self.plan.supersedes))) as earlier:
+                earlier.resume()
+                earlier.write(END, "done")
+                earlier.discard(program.ARCHIVE)
+                for lock in _locks(plan_of(UpgradePlan, earlier), earlier):
+                    lock.release()
+            self._has_superseded = True
+        super().begin(**facts)
+
+    @contextmanager
+    def running(self, context: Context) -> Iterator[None]:
+        with super().running(context):
+            try:
+                yield
+            except Problem:
+                if PLAN in self.journal.done and self.plan.action != Action.ROLLBACK and self._has_switched():
+                    context.output.note("upgrade.may-roll-back")
+                raise
+            finally:
+                if END in self.journal.done:
+                    self.journal.discard(program.ARCHIVE)
+
+    def steps(self) -> list[Step]:
+        plan = self.plan
+        down = [switch.change for switch in plan.switches if switch.is_down]
+        running = [switch.change for switch in plan.switches if not switch.is_down]
+        steps = [self.revive_step(down)] if down else []
+        if running or plan.held is not None:
+            steps.append(self.backup_step())
+        if plan.action == Action.UPGRADE and not plan.release.image:
+            steps.append(Step("upgrade-rehearse", self._rehearse, {"release": str(plan.release)}))
+            hosts = ", ".join(switch.change.host.place for switch in plan.prepared)
+            path = program.installed_path(self.journal.stamp)
+            steps.append(Step("upgrade-install", self._install, {"path": path, "hosts": hosts}))
+        if plan.downgrade_to:
+            steps.append(Step("upgrade-downgrade", self._begin_downgrade, {"version": plan.downgrade_to}))
+        steps += self.roll_steps(running)
+        return [*steps, Step(LAST_STEP, self._verify)]
+
+    def can_undo(self, change: MemberChange) -> bool:
+        old = next(switch.old.release for switch in self.plan.switches if switch.name == change.host.name)
+        return self.plan.action != Action.FINALIZE or not cluster_version.has_risen_above(
+            self.cluster.look(), old.series
+        )
+
+    def outcome(self) -> Outcome:
+        plan = self.plan
+        sentences = [_switched(switch) for switch in plan.switches]
+        has_backup = "roll-backup" in self.journal.done
+        if has_backup:
+            sentences.append(Note("upgrade.backup", {"path": self.journal.path(BACKUP)}))
+        facts = {"release": str(plan.release), "version": series_name(plan.release.series)}
+        if plan.action == Action.ROLLBACK:
+            sentences.append(Note("upgrade.rolled-back" if plan.switches else "upgrade.not-switched", facts))
+        elif plan.action == Action.FINALIZE:
+            sentences.append(Note("upgrade.finalized", facts))
+        elif plan.held is not None:
+            sentences.append(Note("upgrade.held", {"member": plan.held.name, "release": str(plan.held.old.release)}))
+        else:
+            sentences.append(Note("upgrade.done", facts))
+        result = {
+            "switched": [
+                {"member": switch.name, "from": str(switch.old.release), "to": str(switch.new.release)}
+                for switch in plan.switches
+            ],
+            "held": "" if plan.held is None else plan.held.name,
+            "downgraded_to": plan.downgrade_to,
+            "backup": self.journal.path(BACKUP) if has_backup else "",
+        }
+        return Outcome(result=result, sentences=tuple(sentences))
+
+    def _has_switched(self) -> bool:
+        return END not in self.journal.done or any(step.startswith("roll-change") for step in self.journal.done)
+
+    def _rehearse(self) -> None:
+        """Once for each distinct set of settings."""
+        plan, log = self.plan, self.journal.path(_REHEARSAL_LOG)
+        rehearsed: list[PortableSettings] = []
+        with self._closing_on_failure(), unpacked_program(self.journal) as path:
+            for switch in plan.prepared:
+                settings = PortableSettings.of(read_settings(switch.change.host).edited(switch.new.settings))
+                if settings in rehearsed:
+                    continue
+                try:
+                    rehearse(path, plan.release, settings, self.verified_backup, log, plan.timeout_s)
+                except RehearsalError as error:
+                    facts = {"release": str(plan.release), "member": switch.name, "reason": str(error), "path": log}
+                    raise Problem("upgrade-rehearsal", code=FAILED, **facts) from error
+                rehearsed.append(settings)
+
+    def _install(self) -> None:
+        with self._closing_on_failure():
+            for switch in self.plan.prepared:
+                program.install_program(switch.change.host.machine, self.journal)
+
+    def _begin_downgrade(self) -> None:
+        self._wait(partial(cluster_version.begin_downgrade, self.cluster, series_of(self.plan.downgrade_to)))
+
+    def _verify(self) -> None:
+        plan = self.plan
+        if plan.cancels_downgrade:
+            self._wait(partial(cluster_version.cancel_downgrade, self.cluster))
+        if not plan.switches:
+            return
+        series = {series_of(member.status.version) for member in self.await_ready() if member.status is not None}
+        if plan.action == Action.FINALIZE:
+            self._wait(partial(cluster_version.await_storage_version, self.cluster, plan.release.series))
+        elif plan.downgrade_to and series == {series_of(plan.downgrade_to)}:
+            self._wait(partial(cluster_version.await_end_of_downgrade, self.cluster, series_of(plan.downgrade_to)))
+
+    def _wait(self, action: Callable[[float], None]) -> None:
+        with self._closing_on_failure():
+            action(self.plan.timeout_s)
+
+    @contextmanager
+    def _closing_on_failure(self) -> Iterator[None]:
+        """A failure ends the upgrade, unless a host is merely unreachable: then it can be resumed."""
+        try:
+            yield
+        except Problem as problem:
+            if problem.id == "host-unreachable":
+                raise
+            raise self.stop_roll(problem) from None
+
+
+def _locks(plan: UpgradePlan, journal: Journal) -> list[HostLock]:
+    return [HostLock(switch.change.host, journal.stamp) for switch in plan.prepared]
+
+
+def _switched(switch: Switch) -> Note:
+    facts = {"member": switch.name, "old": str(switch.old.release), "new": str(switch.new.release)}
+    return Note("upgrade.switched", facts)

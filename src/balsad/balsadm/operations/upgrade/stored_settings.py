@@ -1,0 +1,212 @@
+"""Checks whether a running member would start with the settings that are now in its files.
+
+A manual edit takes effect at the next start, and a restart that fails on it has no previous files to restore. Only
+certain errors are reported. Whatever systemd, kubelet or a start script resolves at startup is assumed to be valid.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem, ignored
+from balsad.balsadm.hosts import unit
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.release import Release
+from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.balsadm.hosts.settings import PARSE_ERRORS, Changes, MemberSettings, read_unparsed_settings, variable_name
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+from balsad.balsadm.operations.upgrade.translation import find_unsupported
+from balsad.server.config.checks import check
+from balsad.server.config.config_file import read_config
+from balsad.server.config.flag_table import FLAGS
+from balsad.server.config.log_settings import check_log_settings
+from balsad.server.config.server_config import ConfigError, FileValueError, ServerConfig
+
+_UNRESOLVED: Final = re.compile(r"[%$]")
+_PREPARES_START: Final = re.compile(
+    r"(?m)^\s*((ExecStartPre|Bind\w*Paths|Root(Directory|Image)|UnsetEnvironment|LoadCredential\w*)\s*=|initContainers:)"
+)
+"""With these, the member may see other files and variables than its host shows."""
+_VALIDATED: Final = (
+    *("heartbeat-interval", "election-timeout", "auto-compaction-mode", "log-level"),
+    *("listen-client-urls", "listen-peer-urls"),
+)
+"""Settings to which every etcd release applies the same rules as balsad."""
+_TLS_FILES: Final = ("cert-file", "key-file", "trusted-ca-file")
+_MISSING: Final = "LC_ALL=C ls -dL -- {paths} 2>&1 | grep -c 'No such file' || :"
+# With --version, etcd parses all flags and exits before it opens a file or a port.
+_PARSE_FLAGS: Final = "out=$({command} 2>&1) || printf '%s\\n' \"$out\" | grep -m 1 -E {pattern} || :"
+_FLAG_ERROR: Final = "^(flag provided but not defined|invalid .*value|flag needs an argument|bad flag syntax)"
+
+
+def check_stored_settings(member: InspectedMember, changes: Changes, release: Release) -> None:
+    """Raises Problem if the member's settings are invalid, unless `changes` correct them."""
+    host = member.host
+    if member.server is None or (host.start and not host.manifest):
+        return
+    with ignored("settings-unreadable"):
+        stored = _StartCheck(host, member.server, read_unparsed_settings(host), release)
+        if not stored.starts_server_directly():
+            return
+        stored.check_config_syntax()
+        try:
+            stored.run()
+        except Problem as problem:
+            if not changes or problem.code != REFUSED:
+                raise
+            replace(stored, settings=stored.settings.edited(changes)).run()
+
+
+@dataclass(frozen=True, slots=True)
+class _StartCheck:
+    host: MemberHost
+    running: EtcdServer
+    settings: MemberSettings
+    release: Release
+
+    def starts_server_directly(self) -> bool:
+        """A start script or a container runtime has arguments of its own."""
+        program, *arguments = self._command or [""]
+        if os.path.basename(program) not in ("etcd", "balsad") or (arguments and not arguments[0].startswith("-")):
+            return False
+        if self.settings.manifest or not self.release.balsad or program == "balsad":
+            return True
+        launcher = f"head -c 1024 {shlex.quote(program)} 2> /dev/null | grep -ac balsad || :"
+        return self.host.machine.run(launcher) not in ("", "0")
+
+    def check_config_syntax(self) -> None:
+        """Errors in the YAML file that prevent an edit too."""
+        path = self.settings.config_path
+        if not path or _UNRESOLVED.search(path):
+            return
+        if path not in self.settings.files:
+            self._require_path("config-file", path)
+        elif (error := self._config_error()).startswith("error converting YAML"):
+            raise self._invalid(error, path)
+
+    def run(self) -> None:
+        self._check_flags()
+        if self.settings.config_path:
+            if error := self._config_error():
+                raise self._invalid(error, self.settings.config_path)
+            try:
+                values = self.settings.values
+            except PARSE_ERRORS:  # the file is elsewhere, or etcd accepts YAML that PyYAML does not
+                return
+        else:
+            self._check_variables()
+            values = self.settings.values
+        self._check_rules(values)
+        self._check_paths(values)
+
+    def _config_error(self) -> str:
+        text = self.settings.files.get(self.settings.config_path, "")
+        # Unlike PyYAML, etcd accepts tabs in JSON and within a line.
+        if text.lstrip().startswith("{") or not re.search(r"(?m)^ *\t\s*?[^\s#]", text):
+            text = text.replace("\t", " ")
+        try:
+            read_config(text.encode(errors="replace"))
+        except (ConfigError, FileValueError) as error:
+            keys = dict.fromkeys(re.findall(r"(?m)^([\w-]+):", text), "")
+            # A release ignores a key that it does not know, whatever its value.
+            if not any(setting.name in str(error) for setting in find_unsupported(keys, self.release, is_yaml=True)):
+                return str(error)
+        return ""
+
+    def _check_flags(self) -> None:
+        command = self._command
+        known = []
+        for name, value, first, last in unit.flags(command):
+            is_bool = name in FLAGS and FLAGS[name].kind.is_bool
+            lacks_value = first == last and "=" not in command[first] and not is_bool
+            if is_bool and first != last and not _UNRESOLVED.search(value) and value:
+                raise self._invalid(f"'{value}' is not a valid flag: write --{name}={value}")
+            # The value may come from a variable that only systemd or kubelet knows.
+            if not _UNRESOLVED.search(value) and value and not (lacks_value and name in self.running.flags):
+                known.append((name, value, command[first : last + 1]))
+        for word in unit.positional(command)[1:]:
+            if word and not _UNRESOLVED.search(word):
+                raise self._invalid(f"'{word}' is not a valid flag")
+        if self.settings.manifest or self.release.balsad:
+            for name, value, _ in known:
+                if name not in FLAGS and name not in self.running.flags:
+                    raise self._invalid(f"flag provided but not defined: -{name}")
+                self._check_value(name, value, f"flag -{name}")
+            return
+        words = [word for name, _, words in known if name != "version" for word in words]
+        parse = shlex.join([command[0], "--version", *words])
+        if error := self.host.machine.run(_PARSE_FLAGS.format(command=parse, pattern=shlex.quote(_FLAG_ERROR))):
+            raise self._invalid(error)
+
+    def _check_variables(self) -> None:
+        environ, flags = self.settings.environ, self.settings.flags
+        values = {name: environ[variable_name(name)] for name in FLAGS if environ.get(variable_name(name))}
+        values.pop("version", None)
+        for setting in find_unsupported(values, self.release):  # only a warning in the member's log
+            del values[setting.name]
+        for name, value in values.items():
+            if name in flags and not self._prepares_start:
+                raise self._invalid(f"{variable_name(name)} conflicts with the flag --{name}: remove one of them")
+            if not _UNRESOLVED.search(value):
+                self._check_value(name, value, variable_name(name))
+
+    def _check_value(self, name: str, value: str, spelled: str) -> None:
+        if name in FLAGS and self.running.flags.get(name) != value:
+            try:
+                FLAGS[name].kind.parse(value)
+            except ValueError as error:
+                raise self._invalid(f'invalid value "{value}" for {spelled}: {error}') from error
+
+    def _check_rules(self, values: Mapping[str, str]) -> None:
+        fields: dict[str, Any] = {}
+        for name in _VALIDATED:
+            if _UNRESOLVED.search(values.get(name, "")) or values.get(name) == "":
+                if name in ("heartbeat-interval", "election-timeout"):
+                    return  # each limits the other
+            elif name in values and (name != "log-level" or self.release.series >= (3, 5)):
+                with suppress(ValueError):  # the checks of flags and variables have accepted it
+                    fields[FLAGS[name].field] = FLAGS[name].kind.parse(values[name])
+        config = replace(ServerConfig(), **fields)
+        try:
+            check(config)
+            check_log_settings(config)
+        except ConfigError as error:
+            raise self._invalid(str(error), self.settings.config_path) from error
+
+    def _check_paths(self, values: Mapping[str, str]) -> None:
+        if data_dir := values.get("data-dir"):
+            self._require_path("data-dir", f"{data_dir.rstrip('/')}/member")
+        for prefix, urls in (("", "listen-client-urls"), ("peer-", "listen-peer-urls")):
+            if "https://" in values.get(urls, ""):
+                for name in _TLS_FILES:
+                    self._require_path(prefix + name, values.get(prefix + name, ""))
+
+    def _require_path(self, name: str, path: str) -> None:
+        """A path counts as missing only if neither the host nor the running process has it."""
+        if not os.path.isabs(path) or _UNRESOLVED.search(path) or self._prepares_start or not self.running.pid:
+            return
+        paths = [self.settings.host_path(path), f"/proc/{self.running.pid}/root{path}"]
+        if self.host.machine.run(_MISSING.format(paths=shlex.join(paths))) == str(len(paths)):
+            raise Problem("restart-path-missing", code=REFUSED, name=name, path=path, **self._location())
+
+    @property
+    def _command(self) -> list[str]:
+        """The command line, without the interpreter of `python -m balsad`."""
+        command = self.settings.command
+        return command[2:] if command[1:3] == ["-m", "balsad"] else command
+
+    @property
+    def _prepares_start(self) -> bool:
+        return any(_PREPARES_START.search(text) for text in self.settings.files.values())
+
+    def _invalid(self, reason: str, path: str = "") -> Problem:
+        return Problem("restart-settings-invalid", code=REFUSED, reason=reason, **self._location(path))
+
+    def _location(self, path: str = "") -> dict[str, Any]:
+        return {"member": self.host.name, "host": self.host.place, "paths": path or ", ".join(self.settings.files)}

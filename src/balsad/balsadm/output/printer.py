@@ -1,0 +1,200 @@
+"""`Output`: what one command prints, as text or as a JSON object, and its exit code."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any, Final, Protocol
+
+from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.problem import FAILED, Problem
+from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
+from balsad.balsadm.output.columns import boxed, column_lines
+from balsad.balsadm.output.progress import ProgressMeter
+from balsad.balsadm.output.terminal import Color, Colored, paint, printable, printable_json, wants_color
+from balsad.balsadm.texts import Note, Texts
+from balsad.ctl.console import Console
+
+_SEVERITY_COLORS: Final = {"error": Color.ERROR, "warning": Color.WARNING}
+FORMAT: Final = 1
+"""The version of the JSON object. Fields are added, never renamed."""
+
+
+class SelectedCluster(Protocol):
+    """What the output needs to know about the cluster that a command works on."""
+
+    cluster_name: str
+
+    def for_this_cluster(self, command: str) -> str: ...
+
+
+class Output:
+    """Messages, tables and findings of one command. With `-w json`, `finish` prints `result` and the findings."""
+
+    def __init__(self, console: Console, texts: Texts, *, format: str, command: str, session: SelectedCluster) -> None:
+        self.console = console
+        self.text = texts
+        self.format = format
+        self.code = 0
+        self.result: dict[str, object] = {}
+        self.findings: list[dict[str, object]] = []
+        self._command = command
+        self._session = session
+        self._is_terminal = console.is_terminal
+        self._has_color = wants_color(self._is_terminal, os.environ)
+        self._meter: ProgressMeter | None = None
+
+    def say(self, text_id: str, /, **facts: object) -> None:
+        """Print a line of the result. With `-w json` nothing is printed, because `result` has the same content."""
+        self.line(redact_passwords(self.text(text_id, **facts)))
+
+    def say_in(self, color: Color, text_id: str, /, **facts: object) -> None:
+        """`say`, in colour on a terminal."""
+        self.line(redact_passwords(self.text(text_id, **facts)), color)
+
+    def line(self, text: str = "", color: Color | None = None) -> None:
+        """Print text that needs no translation, such as a value. It is escaped but not redacted."""
+        if self.format != "json":
+            self._print(self._paint(printable(text), color))
+
+    def note(self, text_id: str, /, **facts: object) -> None:
+        """Print a message on standard error, in every format."""
+        self.log(self.text(text_id, **facts))
+
+    def log(self, text: str) -> None:
+        """`note` for text that is already translated."""
+        self._clear_progress()
+        self.console.error(printable(redact(text)))
+
+    def table(self, names: Sequence[str], rows: Sequence[Sequence[str]], *, header: bool = False) -> None:
+        """Print rows in columns. `names` select the headers `column.NAME`. A cell may be `Colored`."""
+        if self.format == "json" or not rows:
+            return
+        titles = [self.text(f"column.{name}") for name in names]
+        cells = [tuple(map(self._cell, row)) for row in rows]
+        lines: Iterable[str]
+        if self.format == "table":
+            lines = boxed(titles, cells)
+        else:
+            headers = [[self._paint(title, Color.HEADING) for title in titles]] if header else []
+            lines = ("  " + line for line in column_lines([*headers, *cells]))
+        for line in lines:
+            self._print(line)
+
+    @contextmanager
+    def progress(self, text_id: str, total_bytes: int = 0, /, **facts: object) -> Iterator[ProgressMeter]:
+        """A progress line on standard error, if that is a terminal. Pass `meter.advance` to the code that transfers."""
+        is_shown = self.format != "json" and self.console.is_error_terminal and os.environ.get("TERM") != "dumb"
+        label = printable(redact(self.text(text_id, **facts)), keep="")
+        outer = self._meter
+        self._meter = ProgressMeter(label, total_bytes, self.text, self.console.write_error if is_shown else None)
+        try:
+            yield self._meter
+        finally:
+            self._clear_progress()
+            self._meter = outer
+
+    def _cell(self, cell: str) -> str:
+        return self._paint(printable(cell, keep=""), cell.color if isinstance(cell, Colored) else None)
+
+    def _paint(self, text: str, color: Color | None) -> str:
+        return paint(text, color) if self._has_color else text
+
+    def _print(self, line: str) -> None:
+        self._clear_progress()
+        self.console.print(line)
+        if self._is_terminal:
+            self.console.flush()
+
+    def _clear_progress(self) -> None:
+        if self._meter is not None:
+            self._meter.clear()
+
+    def find(
+        self, finding: str, /, *, severity: str = "warning", about: str = "", remedy: str = "", **facts: object
+    ) -> None:
+        """Something is wrong or soon will be; `remedy` is the command that fixes it."""
+        self.report(Finding(id=finding, severity=severity, about=about, remedy=remedy, facts=facts))
+
+    def find_errors(self, failures: Iterable[tuple[str, Mapping[str, Any]]], about: str = "") -> None:
+        """Report findings for which the command fails, each with its facts."""
+        for finding, facts in failures:
+            self.find(finding, severity="error", about=about, **facts)
+
+    def report(self, *findings: Finding) -> None:
+        """Print findings and add them to the JSON object. A finding of severity `error` makes the command fail."""
+        for finding in findings:
+            remedy, otherwise = self._record(finding)
+            text = self.text.finding(finding.id, printable(finding.about, keep=""), finding.facts)
+            self.line(f"! {redact(text)}", _SEVERITY_COLORS.get(finding.severity))
+            if remedy:
+                self.line(f"    {redact_passwords(remedy)}")
+            if otherwise:
+                self.line("    " + redact(self.text("finding.otherwise", command=otherwise)))
+            for symptom in finding.symptoms:
+                self._record(symptom, cause={"id": finding.id, "about": finding.about})
+                text = self.text.finding(symptom.id, printable(symptom.about, keep=""), symptom.facts)
+                self.line(f"    - {redact(without_advice(text))}")
+
+    def _record(self, finding: Finding, **more: object) -> tuple[str, str]:
+        """Add a finding to the JSON object. Returns its remedy and its fallback, for the selected cluster."""
+        if finding.severity == "error":
+            self.code = self.code or FAILED
+        remedy = self._session.for_this_cluster(finding.remedy)
+        otherwise = self._session.for_this_cluster(finding.otherwise)
+        fields = {"id": finding.id, "severity": finding.severity, "about": finding.about, "facts": finding.facts}
+        self.findings.append({**fields, "remedy": remedy, **({"otherwise": otherwise} if otherwise else {}), **more})
+        return remedy, otherwise
+
+    def fail(self, problem: Problem) -> None:
+        self.code = problem.code
+        self.findings.append(
+            {"id": problem.id, "severity": "error", "about": "", "facts": problem.facts, "remedy": ""},
+        )
+        self.note(f"problem.{problem.id}", **problem.facts)
+
+    def finish(self) -> None:
+        if self.format == "json":
+            whole = {
+                "format": FORMAT,
+                "command": self._command,
+                "cluster": self._session.cluster_name,
+                "code": self.code,
+                "result": self.result,
+                "findings": redact_all(self.findings),
+            }
+            self.console.print(printable_json(json.dumps(whole, default=_plain, ensure_ascii=False)))
+
+
+class RecordingOutput(Output):
+    """Prints nothing. The caller reads `messages`, `notes`, `result` and `findings`."""
+
+    def __init__(self, console: Console, texts: Texts, *, command: str, session: SelectedCluster) -> None:
+        super().__init__(console, texts, format="json", command=command, session=session)
+        self.notes: list[Note] = []
+        self.messages: list[Note] = []
+
+    def say(self, text_id: str, /, **facts: object) -> None:
+        self.messages.append(Note(text_id, facts))
+
+    def say_in(self, color: Color, text_id: str, /, **facts: object) -> None:
+        self.say(text_id, **facts)
+
+    def note(self, text_id: str, /, **facts: object) -> None:
+        self.notes.append(Note(text_id, facts))
+
+
+def _plain(value: object) -> object:
+    """A value that JSON does not have: bytes that are not UTF-8 as {"base64": ...}, sets as lists."""
+    if isinstance(value, bytes):
+        try:
+            return value.decode()
+        except UnicodeDecodeError:
+            return {"base64": base64.b64encode(value).decode()}
+    if isinstance(value, set | frozenset):
+        return sorted(value)
+    assert isinstance(value, Mapping), value
+    return dict(value)

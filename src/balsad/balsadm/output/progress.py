@@ -1,0 +1,62 @@
+"""A progress line for long transfers: amount, rate and remaining time."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Final
+
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.texts import Texts
+
+_FIRST_S: Final = 1.0
+"""A transfer that ends sooner shows nothing."""
+_REFRESH_S: Final = 0.25
+_CLEAR_LINE: Final = "\r\x1b[K"
+
+
+class ProgressMeter:
+    """Redraws one line of a terminal. `total_bytes` is 0 while the size is unknown, and may be set later."""
+
+    def __init__(
+        self,
+        label: str,
+        total_bytes: int,
+        texts: Texts,
+        write: Callable[[str], None] | None,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        """`write` is None where standard error is not a terminal."""
+        self.total_bytes = total_bytes
+        self.done_bytes = 0
+        self._label = label
+        self._texts = texts
+        self._write = write
+        self._clock = clock
+        self._started = clock()
+        self._next_draw = self._started + _FIRST_S
+        self._is_drawn = False
+
+    def advance(self, count_bytes: int) -> None:
+        self.done_bytes += count_bytes
+        if self._write is None or not self.done_bytes or (now := self._clock()) < self._next_draw:
+            return
+        self._next_draw, self._is_drawn = now + _REFRESH_S, True
+        self._write(_CLEAR_LINE + self._line(self.done_bytes / (now - self._started)))
+
+    def clear(self) -> None:
+        if self._is_drawn and self._write is not None:
+            self._is_drawn = False
+            self._write(_CLEAR_LINE)
+
+    def _line(self, bytes_per_s: float) -> str:
+        fields = {
+            "label": self._label,
+            "done": humanize_bytes(self.done_bytes),
+            "rate": humanize_bytes(int(bytes_per_s)),
+        }
+        if self.total_bytes < self.done_bytes:
+            return self._texts("progress.size-unknown", **fields)
+        minutes, seconds = divmod(round((self.total_bytes - self.done_bytes) / bytes_per_s), 60)
+        total = humanize_bytes(self.total_bytes)
+        return self._texts("progress.size-known", **fields, total=total, remaining=f"{minutes}:{seconds:02}")
