@@ -127,6 +127,8 @@ MODULES: dict[str, str] = {
     # balsadm: changes
     "balsad.balsadm.backup.changes.follower": "balsad.balsadm.backup.changes.archiver",
     "balsad.balsadm.backup.changes.keeper": "balsad.balsadm.backup.changes.scheduler",
+    "balsad.balsadm.backup.changes.service": "balsad.balsadm.invocation.archiving",
+    "balsad.balsadm.backup.changes.history": "balsad.balsadm.history.segments",
     "balsad.balsadm.backup.changes.moments": "balsad.balsadm.backup.timelines.resolver",
     "balsad.balsadm.backup.changes.turns": "balsad.balsadm.backup.changes.leadership",
     # balsadm: history

@@ -37,6 +37,8 @@ class Keep:
     weekly: int = 0
     monthly: int = 0
     within: timedelta = timedelta()
+    changes: timedelta = timedelta()
+    """How far back any point in time stays restorable."""
 
     @property
     def is_set(self) -> bool:

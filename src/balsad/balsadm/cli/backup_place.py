@@ -6,7 +6,6 @@ import os
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.claims import probe_target
 from balsad.balsadm.backup.run import Outcome
@@ -21,8 +20,8 @@ KEEP: Final = {"within": "1d", "daily": 14, "weekly": 8}
 
 def check(context: Context) -> None:
     """Write, read, list and remove a small file in the target, and report missing features."""
-    archive = settings.archive_of(context)
-    target, spool = archive.target, spool_of(context, archive)
+    archive = context.backups.archive()
+    target, spool = archive.target, spool_of(context.backups, archive)
     target.check(is_new=spool.is_new)
     capabilities = probe_target(target, datetime.now(UTC))
     # Running this command confirms that an empty target is intended.
@@ -31,7 +30,7 @@ def check(context: Context) -> None:
         target=target.url, exclusive=capabilities.is_exclusive, removes=not capabilities.delete_error
     )
     context.output.say("backup.check-works", url=target.url)
-    report_capabilities(context, target.url, capabilities)
+    report_capabilities(context.output, target.url, capabilities)
     if capabilities.is_exclusive and not capabilities.delete_error:
         context.output.say("backup.check-all")
 
@@ -52,7 +51,7 @@ def save_settings(context: Context, archive: Archive, made: Outcome) -> None:
     if asked and not known:
         notes["target"] = url
     is_first = made.kept == 1 and not made.removed
-    if is_first and "keep" not in cluster.backup and not known and not settings.keep_of(context).is_set:
+    if is_first and "keep" not in cluster.backup and not known and not context.backups.keep().is_set:
         # Existing backups must not expire because of a default.
         notes["keep"] = KEEP
     if asked and known and url not in (known, os.path.abspath(known)) and not is_scheduled(context):

@@ -11,9 +11,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import Archive, Backup
-from balsad.balsadm.backup.changes.service import describe_reason
 from balsad.balsadm.backup.manifest import Manifest, format_time
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
@@ -36,6 +34,7 @@ from balsad.balsadm.cli import backup_place
 from balsad.balsadm.cli.changes import print_timelines, verify_changes, verify_latest, verify_segments
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.console import Exit
 from balsad.ctl.go_text import humanize_bytes
@@ -59,7 +58,7 @@ def run(context: Context) -> None:
 def _run_once(context: Context, once_per_s: int = 0) -> None:
     begin = time.monotonic()
     try:
-        archive = settings.archive_of(context)
+        archive = context.backups.archive()
         outcome = _take_backup(context, archive, once_per_s)
     except FAILURES as error:
         if context.session.problem_of(error).id == "runs-here":
@@ -80,9 +79,9 @@ def _run_once(context: Context, once_per_s: int = 0) -> None:
 
 
 def _take_backup(context: Context, archive: Archive, once_per_s: int) -> Outcome:
-    session, spool = context.session, spool_of(context, archive)
+    session, spool = context.session, spool_of(context.backups, archive)
     try:
-        check_new_target(context, archive, spool)
+        check_new_target(context.output, archive, spool)
         source = Source(session.client, session.loop, session.timeout_s, page_tls(session.connection))
         outcome = BackupRun(source, archive, spool, _options(context, once_per_s), _Progress(context)).run()
     except Problem as problem:
@@ -94,7 +93,7 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int) -> Outcome
 
 
 def _options(context: Context, once_per_s: int) -> Options:
-    connection, recipients = context.session.connection, settings.recipients_of(context)
+    connection, recipients = context.session.connection, context.backups.recipients()
     members = context.session.look()
     urls = [*connection.endpoints, *(url for status in members for url in status.member.clientURLs)]
     running = [status.endpoint for status in members if status.is_alive]
@@ -107,13 +106,13 @@ def _options(context: Context, once_per_s: int) -> Options:
         clock_offset_ms=MemberHttp(running, page_tls(connection)).clock_offset_ms() or 0,
         packer=make_packer(recipients),
         recipients=recipients,
-        identities=settings.identities_of(context),
+        identities=context.backups.identities(),
         member=context.flags.text("from"),
         once_per_s=once_per_s,
         prove=not context.flags.on("no-proof"),
         read_all=context.flags.on("read-all"),
-        expect=settings.settings_of(context).get("expect", {}),
-        keep=settings.keep_of(context),
+        expect=context.backups.table.get("expect", {}),
+        keep=context.backups.keep(),
     )
 
 
@@ -180,7 +179,7 @@ def _report(context: Context, archive: Archive, outcome: Outcome) -> None:
     _report_target(context, archive, outcome)
     if manifest.left_out:
         context.output.find("v2-keys", severity="info", member=manifest.member.name)
-    if not settings.setting(context, "target") and os.path.isdir(archive.target.url):
+    if not context.backups.text("target") and os.path.isdir(archive.target.url):
         remedy = f"balsadm backup run --target s3://BUCKET/{context.session.connection.name or 'NAME'}"
         context.output.find("backup-same-disk", remedy=remedy, path=archive.target.url)
 
@@ -214,7 +213,7 @@ def _step_duration(outcome: Outcome, step: str) -> str:
 
 
 def _write_metrics(context: Context, outcome: Outcome | None, seconds: float) -> None:
-    path = settings.setting(context, "metrics-file")
+    path = context.backups.text("metrics-file")
     if not path:
         return
     values: dict[str, float] = {"last_run_timestamp_seconds": time.time(), "duration_seconds": seconds}
@@ -232,8 +231,8 @@ def _write_metrics(context: Context, outcome: Outcome | None, seconds: float) ->
 
 
 def list_all(context: Context) -> None:
-    archive = settings.archive_of(context)
-    revision = cluster_revision(context)
+    archive = context.backups.archive()
+    revision = cluster_revision(context.session)
     catalog = load_catalog(archive)
     clusters, own = sorted(catalog.clusters(), key=lambda history: history.name), _own_history(context, catalog)
     now = datetime.now(UTC)
@@ -253,7 +252,7 @@ def list_all(context: Context) -> None:
     context.output.table(columns, rows, header=True)
     if not listed:
         context.output.say("backup.none", url=archive.target.url)
-    is_full, current = is_target_full(context, archive), own.current if own else None
+    is_full, current = is_target_full(context.backups, archive), own.current if own else None
     health = [
         assess(history, revision if history.current is current else 0, now.timestamp(), is_target_full=is_full)
         for history in clusters
@@ -276,7 +275,7 @@ def _as_warning(finding: Finding) -> Finding:
 
 def _own_history(context: Context, catalog: Catalog) -> ClusterHistory | None:
     with ignored("several-clusters"):
-        return select_history(context, catalog)
+        return select_history(context.backups, catalog)
     return None
 
 
@@ -317,8 +316,8 @@ def _row(context: Context, backup: Backup, now: datetime) -> tuple[str, ...]:
 
 
 def show(context: Context) -> None:
-    archive = settings.archive_of(context)
-    _, backup = find_backup(context, archive, context.args[0])
+    archive = context.backups.archive()
+    _, backup = find_backup(context.backups, archive, context.args[0])
     manifest = backup.manifest
     verification = archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") if backup.verdicts else None
     context.output.result.update(manifest.facts, name=backup.name, target=archive.target.url, state=backup.state)
@@ -366,22 +365,22 @@ def by_hand(packed: Sequence[str]) -> str:
 
 def verify(context: Context) -> None:
     """Check a backup's parts and its timeline's segments; with --drill or --read-all, also restore it."""
-    archive = settings.archive_of(context)
+    archive = context.backups.archive()
     name = context.args[0] if context.args else "latest"
-    history, backup = find_backup(context, archive, name)
+    history, backup = find_backup(context.backups, archive, name)
     stored = history.timeline_of(backup.name)
     assert stored is not None
     if context.flags.on("changes"):
         context.output.result.update(name=backup.name, drilled=True, parts=0)
         verify_changes(context, archive, stored, backup)
         return
-    identities = settings.identities_of(context)
+    identities = context.backups.identities()
     archive.check_contents(backup)
     is_drill = context.flags.on("drill") or context.flags.on("read-all")
     context.output.result.update(name=backup.name, drilled=is_drill, parts=len(backup.manifest.parts))
     if is_drill:
         _drill(context, archive, backup, identities)
-        history, _ = find_backup(context, archive, name)
+        history, _ = find_backup(context.backups, archive, name)
     else:
         with context.output.progress("restore.progress", backup.manifest.file.size) as meter:
             archive.read(backup, identities, None, meter.advance)
@@ -395,7 +394,7 @@ def verify(context: Context) -> None:
 
 
 def _drill(context: Context, archive: Archive, backup: Backup, identities: Sequence[object]) -> None:
-    expect = settings.settings_of(context).get("expect", {})
+    expect = context.backups.table.get("expect", {})
     read_all, now = context.flags.on("read-all"), datetime.now(UTC)
     with scratch_dir(os.environ, "drills") as scratch:
         verdict, failures = drill_backup(
@@ -408,8 +407,12 @@ def _drill(context: Context, archive: Archive, backup: Backup, identities: Seque
 
 
 def prune(context: Context) -> None:
-    archive = settings.archive_of(context)
-    keep, keep_changes_s, now = settings.keep_of(context), settings.keep_changes(context), datetime.now(UTC)
+    archive = context.backups.archive()
+    keep, keep_changes_s, now = (
+        context.backups.keep(),
+        context.backups.keep().changes.total_seconds(),
+        datetime.now(UTC),
+    )
     history = _prunable(context, load_catalog(archive))
     expired = expired_backups(history, keep, now)
     kept = {backup.name for backup in history.backups} - {backup.name for backup in expired}
@@ -432,7 +435,7 @@ def prune(context: Context) -> None:
 
 def _prunable(context: Context, catalog: Catalog) -> ClusterHistory:
     """Without a cluster name, the backups of a named cluster are not removed."""
-    history = select_history(context, catalog)
+    history = select_history(context.backups, catalog)
     if not context.session.connection.name and any(stored.names for stored in history.timelines):
         return replace(history, timelines=())
     return history

@@ -6,9 +6,7 @@ import os
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import Archive, Backup
-from balsad.balsadm.backup.changes.service import describe_reason
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.timelines.health import BackupHealth, TimelineSummary, range_fields, range_note
@@ -16,6 +14,7 @@ from balsad.balsadm.backup.timelines.resolver import Refusal, Request, resolve
 from balsad.balsadm.base.problem import ignored
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.sources import BackupSource, advising, time_text
+from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
 
 
@@ -99,12 +98,12 @@ def verify_latest(context: Context, archive: Archive, history: ClusterHistory, v
     """
     request = Request(timeline=context.flag("timeline"))
     try:
-        with advising(context, ""):
+        with advising(context.sources, ""):
             chain = resolve(history, request).chain
             if not context.output.code and (chain.segments or chain.base.name != verified.name):
                 with (
                     ignored("no-identity", "changes-encrypted"),
-                    BackupSource(context, archive, history).built(request),
+                    BackupSource(context.sources, archive, history).built(request),
                 ):
                     pass
     except Refusal as refusal:
@@ -118,7 +117,7 @@ def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) 
 
     if not stored.segments:
         return
-    store = ChangeStore(archive.target, stored.timeline.directory, settings.identities_of(context))
+    store = ChangeStore(archive.target, stored.timeline.directory, context.backups.identities())
     failures = damaged_segments(store, stored.segments) + missing_segments(stored)
     context.output.result["changes"] = len(stored.segments)
     context.output.find_errors(failures)
@@ -138,7 +137,7 @@ def verify_changes(context: Context, archive: Archive, stored: StoredTimeline, b
     if not stored.usable_segments:
         context.output.say("changes.none")
         return
-    identities = settings.identities_of(context)
+    identities = context.backups.identities()
     with scratch_dir(os.environ, "drills") as scratch:
         verdict = verify_chain(archive, stored, backup, before, identities, scratch, datetime.now(UTC))
     context.output.find_errors(verdict.failures)

@@ -9,9 +9,9 @@ from typing import Final
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
-from balsad.balsadm.backup.changes.service import export_metrics, log_event, make_archiver
 from balsad.balsadm.base.problem import FAILED
 from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.invocation.archiving import export_metrics, log_event, make_archiver
 from balsad.balsadm.invocation.context import Context
 
 _RETRY_S: Final = 2.0

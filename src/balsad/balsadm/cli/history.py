@@ -19,7 +19,7 @@ from balsad.ctl.go_text import bytes_of
 
 def get(context: Context) -> None:
     key = _key_of(context)
-    with open_state(context, context.flags.text("at"), key) as state:
+    with open_state(context.sources, context.flags.text("at"), key) as state:
         kv = context.session.call(state.load([key])).get(key)
         context.output.result.update(key=key, revision=state.revision)
         if kv is None:
@@ -33,7 +33,7 @@ def get(context: Context) -> None:
 def ls(context: Context) -> None:
     prefix, is_prefix = name_of(context)
     limit = limit_of(context)
-    with open_state(context, context.flags.text("at"), prefix) as state:
+    with open_state(context.sources, context.flags.text("at"), prefix) as state:
         if not is_prefix:
             check_is_key(context, prefix, state)
         found = context.session.call(state.keys(prefix))
@@ -56,10 +56,10 @@ def history(context: Context) -> None:
     """All versions of a key that can still be read, the newest first; with their times where changes are stored."""
     key = _key_of(context)
     limit = limit_of(context) or sys.maxsize - 1
-    with open_state(context, context.flags.text("at"), key) as state:
+    with open_state(context.sources, context.flags.text("at"), key) as state:
         found = context.session.call(state.history(key, limit + 1))
         if not context.flags.text("at").startswith((BACKUP, FILE)):
-            found = with_stored(context, key, found, state.revision, limit + 1)
+            found = with_stored(context.sources, key, found, state.revision, limit + 1)
         context.output.result.update(key=key, revision=state.revision, more=len(found) > limit)
         if not found:
             _suggest_prefix(context, state, key)
@@ -105,8 +105,8 @@ def diff(context: Context) -> None:
         raise Problem("diff-since", code=USAGE, prefix=shown(prefix), quoted=quote(prefix))
     limit = limit_of(context)
     with (
-        open_state(context, context.flags.text("from"), prefix) as old,
-        open_state(context, context.flags.text("to"), prefix) as new,
+        open_state(context.sources, context.flags.text("from"), prefix) as old,
+        open_state(context.sources, context.flags.text("to"), prefix) as new,
     ):
         context.output.result.update(prefix=prefix, **{"from": old.revision, "to": new.revision})
         if not is_prefix:

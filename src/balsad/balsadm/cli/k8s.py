@@ -142,7 +142,7 @@ def opened(context: Context, when: str, kind: str) -> Iterator[State]:
     """The state that `when` means, to look for a kind in it."""
     with ExitStack() as files:
         with needs_kind(context, kind) as about:
-            state = state_in(files, context, when, about)
+            state = state_in(files, context.sources, when, about)
         yield state
 
 

@@ -29,7 +29,7 @@ def rollback(context: Context) -> None:
     if txn_ops < 1:
         raise Problem("max-txn-ops", code=USAGE, count=txn_ops)
     context.session.check_cluster()
-    with open_state(context, when, name) as old:
+    with open_state(context.sources, when, name) as old:
         if not is_prefix:
             check_is_key(context, name, old, context.session.call(LiveState.at(context.session.client, name)))
             _warn_if_terminating(context, name, old)

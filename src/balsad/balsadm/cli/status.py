@@ -133,7 +133,7 @@ def _show_backups(context: Context, report: Report) -> None:
         return
     with suppress(Problem):  # the target responded just now
         health = backup_health(
-            context, max((member.revision for member in report.members if member.is_alive), default=0)
+            context.backups, max((member.revision for member in report.members if member.is_alive), default=0)
         )
         if (backup := health.last_verified) is not None:
             context.output.result["last_proven_backup"] = backup.manifest.facts["taken"]

@@ -23,9 +23,8 @@ def member_names(context: Context) -> list[str]:
 def backup_names(context: Context) -> list[str]:
     """The newest first."""
     from balsad.balsadm.backup.manifest import FILE_NAME
-    from balsad.balsadm.backup.settings import target_of
 
-    files = (item.name.partition("/") for item in target_of(context, patient=False).list())
+    files = (item.name.partition("/") for item in context.backups.target(patient=False).list())
     return ["latest", *sorted((backup for backup, _, name in files if name == FILE_NAME), reverse=True)]
 
 

@@ -274,7 +274,6 @@ def report_hidden(context: Context, statuses: Sequence[MemberStatus]) -> None:
 
 
 def _gather_backups(context: Context, gatherer: Gatherer) -> None:
-    from balsad.balsadm.backup.settings import archive_of
     from balsad.balsadm.backup.timelines.health import backup_health
     from balsad.balsadm.doctor.gather import BACKUPS_READ
 
@@ -282,10 +281,10 @@ def _gather_backups(context: Context, gatherer: Gatherer) -> None:
     if connection.cluster is None:
         gatherer.unread("backups", connection.title, context.text("doctor.no-cluster"), is_fault=False)
         return
-    archive = archive_of(context, patient=False)
+    archive = context.backups.archive(patient=False)
     revision = max((member.revision for member in gatherer.facts.members if member.is_alive), default=0)
     try:
-        health = backup_health(context, revision, archive)
+        health = backup_health(context.backups, revision, archive)
     except Problem as problem:
         gatherer.unread("backups", archive.target.url, context.text.reason(problem.id, problem.facts))
         return

@@ -13,7 +13,6 @@ import os
 from contextlib import suppress
 from typing import Any, Final
 
-from balsad.balsadm.backup.settings import target_of
 from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -31,7 +30,7 @@ def open_action_log(context: Context, cluster_id: str = "") -> ActionLog:
     """The cluster need not respond if its ID is recorded. Raises Problem."""
     cluster_id = cluster_id or known_cluster_id(context) or context.session.cluster_id()
     numbers = state.read(ActionState, state.path_of(ActionState, context.session.connection.title)).numbers
-    return ActionLog(target_of(context, patient=False), cluster_id, numbers.get(cluster_id, 0))
+    return ActionLog(context.backups.target(patient=False), cluster_id, numbers.get(cluster_id, 0))
 
 
 def recent_entries(context: Context, limit: int) -> list[Entry]:

@@ -186,7 +186,7 @@ def _compaction_obstacles(context: Context, due: Decision) -> Iterator[str]:
         elif (retention := server.flags.get("auto-compaction-retention", "")) not in _NO_AUTO_COMPACTION:
             yield context.text("guard.compacts-itself", member=name, value=retention)
     with closing(SilentContext(context)) as silent:
-        stored = stored_revision(silent)
+        stored = stored_revision(silent.backups)
     if stored < due.revision:
         yield context.text("guard.not-stored", stored=stored, revision=due.revision)
 

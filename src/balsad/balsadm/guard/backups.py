@@ -10,14 +10,13 @@ from typing import Final
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
-from balsad.balsadm.backup.changes.service import export_metrics, log_event, make_archiver
-from balsad.balsadm.backup.settings import identities_of, recipients_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.guard.alerts import ERROR, Alert
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.messages import problem_text
+from balsad.balsadm.invocation.archiving import export_metrics, log_event, make_archiver
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
 
@@ -143,7 +142,7 @@ class Backups:
                 continue
             try:
                 # Without an identity the backups are unreadable here. Each was tested before it was encrypted.
-                if identities_of(context) or not recipients_of(context):
+                if context.backups.identities() or not context.backups.recipients():
                     run_backup(context, "verify", CONNECTION, "--drill")
             except Problem as problem:
                 self._failures[_RESTORE_TEST] = context.text.reason(problem.id, problem.facts)

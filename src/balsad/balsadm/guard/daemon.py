@@ -21,7 +21,6 @@ from typing import Final
 
 from balsad.balsadm.backup.changes.archiver import load_runner
 from balsad.balsadm.backup.metrics import write_metrics
-from balsad.balsadm.backup.settings import setting
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.guard import checks, state
@@ -158,7 +157,7 @@ class Guard:
         try:
             alerts = self._notifier.tracker.alerts
             state.write(self._path, AlertState(looked=now, drilled=self._backups.tested_at, troubles=alerts))
-            if path := setting(self._context, "metrics-file"):
+            if path := self._context.backups.text("metrics-file"):
                 values = {"guard_last_look_timestamp_seconds": now, "guard_stopped": bool(self._actions.failures)}
                 write_metrics(path, self._name, values)
         except Problem as problem:

@@ -9,7 +9,6 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeVar
 
-from balsad.balsadm.backup.settings import target_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.session import of_cluster
 from balsad.balsadm.guard import state
@@ -154,7 +153,7 @@ class Notifier:
         cluster_id = known_cluster_id(self._context)
         if not cluster_id:
             return None
-        target = target_of(self._context, patient=False)
+        target = self._context.backups.target(patient=False)
         return ClaimStore(target, cluster_id, self._guard, self._timings.claim_s)
 
 

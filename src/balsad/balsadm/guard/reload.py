@@ -12,7 +12,6 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from balsad.balsadm.backup import settings as backup_settings
 from balsad.balsadm.backup.packing import make_packer
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
@@ -113,12 +112,11 @@ class ConfigWatcher:
 
 def _validate_backup_settings(context: Context) -> None:
     """Raises Problem."""
-    backup_settings.target_of(context, patient=False)
-    make_packer(backup_settings.recipients_of(context))
-    backup_settings.identities_of(context)
-    backup_settings.keep_of(context)
-    backup_settings.keep_changes(context)
-    if lag := backup_settings.setting(context, "max-lag"):
+    context.backups.target(patient=False)
+    make_packer(context.backups.recipients())
+    context.backups.identities()
+    context.backups.keep()
+    if lag := context.backups.text("max-lag"):
         parse_duration(lag)
 
 

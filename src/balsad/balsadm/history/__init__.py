@@ -7,6 +7,7 @@
     sources.py        resolves a backup or file to a snapshot; `verifier.py` checks it
     points.py         parses a point in history: a revision or a time
     moments.py        finds the revision of a time from Kubernetes Lease objects
+    segments.py       the versions of a key in the continuous backup
     changes.py        the differences between two states
     rollback.py       restores a prefix to an earlier state, guarded by revisions
     copies.py         copies of keys that a command is about to delete

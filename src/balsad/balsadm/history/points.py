@@ -18,17 +18,15 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.backup.changes.history import History
 from balsad.balsadm.backup.timelines.resolver import Request, RestorePoint
 from balsad.balsadm.base.problem import USAGE, Problem, ignored
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history import FileState, LiveState, State, Version
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead
 from balsad.balsadm.history.moments import revision_at
-from balsad.balsadm.history.objects import ROOT
+from balsad.balsadm.history.segments import History
 from balsad.balsadm.history.snapshot_file import check_hash
-from balsad.balsadm.history.sources import BackupSource, advising, report_log_beside, report_notes, time_text
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.history.sources import BackupSource, Sources, advising, report_log_beside, report_notes, time_text
 from balsad.client.messages import ResponseHeader
 
 BACKUP: Final = "backup:"
@@ -39,39 +37,37 @@ _NO_LIVE_READ: Final = ("not-permitted", "user-wanted", "unreachable", "no-answe
 
 
 @contextmanager
-def open_state(context: Context, when: str, about: bytes) -> Iterator[State]:
+def open_state(sources: Sources, when: str, about: bytes) -> Iterator[State]:
     """The selected state; `about` is a key that will be read. Raises Problem."""
     with ExitStack() as files:
-        yield state_in(files, context, when, about)
+        yield state_in(files, sources, when, about)
 
 
-def state_in(files: ExitStack, context: Context, when: str, about: bytes) -> State:
+def state_in(files: ExitStack, sources: Sources, when: str, about: bytes) -> State:
     """Like `open_state`; the files that the state is read from exist until `files` is closed."""
     if when.startswith(FILE):
-        return _file(files, context, when)
+        return _file(files, sources, when)
     if not when or when == "now":
-        if context.flag("timeline") and not any(map(context.flag, ("at", "from", "to"))):
-            raise Problem("timeline-without-point", code=USAGE)
-        return context.session.call(LiveState.at(context.session.client, about))
-    with advising(context, when):
+        return sources.session.call(LiveState.at(sources.session.client, about))
+    with advising(sources, when):
         if when.startswith(BACKUP):
             name, revision = _split(when.removeprefix(BACKUP))
-            source, request = BackupSource.open(context, name)
+            source, request = BackupSource.open(sources, name)
             return _stored_state(files, source, replace(request, revision=revision))
         if when.isdecimal():
-            return _at_revision(files, context, int(when), about)
-        return _at_time(files, context, parse_past_time(when, datetime.now(UTC)), about)
+            return _at_revision(files, sources, int(when), about)
+        return _at_time(files, sources, parse_past_time(when, datetime.now(UTC)), about)
 
 
-def _at_revision(files: ExitStack, context: Context, revision: int, about: bytes) -> State:
+def _at_revision(files: ExitStack, sources: Sources, revision: int, about: bytes) -> State:
     """From the running cluster; a compacted revision comes from the backup target. Raises Problem."""
-    if context.flag("timeline"):
-        source, request = BackupSource.open(context)
+    if sources.backups.timeline:
+        source, request = BackupSource.open(sources)
         return _stored_state(files, source, replace(request, revision=revision))
     try:
-        return context.session.call(LiveState.at(context.session.client, about, revision))
+        return sources.session.call(LiveState.at(sources.session.client, about, revision))
     except Problem as problem:
-        archived = continued_source(context) if problem.id == "compacted" else None
+        archived = continued_source(sources) if problem.id == "compacted" else None
         if archived is None or not any(stored.segments for stored in archived.history.timelines):
             raise
         with ignored("no-chain"):
@@ -79,22 +75,22 @@ def _at_revision(files: ExitStack, context: Context, revision: int, about: bytes
         raise
 
 
-def _at_time(files: ExitStack, context: Context, at: datetime, about: bytes) -> State:
+def _at_time(files: ExitStack, sources: Sources, at: datetime, about: bytes) -> State:
     """From the running cluster if the revision of that time is known and not compacted; else from the target."""
     time_ms = int(at.timestamp() * 1000)
-    session, live, revision = context.session, None, 0
-    if not context.flag("timeline"):
+    session, live, revision = sources.session, None, 0
+    if not sources.backups.timeline:
         with ignored(*_NO_LIVE_READ):
             live = session.call(
                 session.client.kv.get(about or b"\0", count_only=True, timeout=session.timeout_s)
             ).header
-            revision = _archived_revision(context, time_ms, live) or _by_leases(context, at, about)
+            revision = _archived_revision(sources, time_ms, live) or _by_leases(sources, at, about)
     if revision:
         with ignored("compacted"):
             state = session.call(LiveState.at(session.client, about, revision))
-            context.output.note("past.moment", time=_local(at), revision=revision)
+            sources.output.note("past.moment", time=_local(at), revision=revision)
             return state
-    source, request = BackupSource.open(context)
+    source, request = BackupSource.open(sources)
     request = replace(request, time_ms=time_ms)
     point = _resolve_time(source, request, at)
     base = point.chain.base
@@ -104,9 +100,9 @@ def _at_time(files: ExitStack, context: Context, at: datetime, about: bytes) -> 
     is_last_stored = point.revision == point.stored.reached
     source.check_open_end(request, may_read_cluster=live is not None)
     if point.chain.segments or point.revision != base.revision:
-        context.output.note("past.moment", time=_local(at), revision=point.revision)
+        sources.output.note("past.moment", time=_local(at), revision=point.revision)
         if live is not None and continues and is_last_stored and live.revision > point.revision:
-            context.output.note("restore.time-uncertain", revision=point.revision, unsure=live.revision)
+            sources.output.note("restore.time-uncertain", revision=point.revision, unsure=live.revision)
         return _stored_state(files, source, request)
     if live is not None and continues:
         with ignored("compacted"):
@@ -114,9 +110,9 @@ def _at_time(files: ExitStack, context: Context, at: datetime, about: bytes) -> 
             later = [(one.revision, one.time_ms) for one in point.stored.bases if one.time_ms > time_ms]
             upper, until_ms = min(later, default=(live.revision, int(time.time() * 1000)))
             until = _local_ms(until_ms)
-            context.output.note("past.moment-sample", revision=point.revision, upper=upper, until=until, **fields)
+            sources.output.note("past.moment-sample", revision=point.revision, upper=upper, until=until, **fields)
             return state
-    context.output.note("past.moment-backup", **fields)
+    sources.output.note("past.moment-backup", **fields)
     return _stored_state(files, source, request)
 
 
@@ -132,16 +128,16 @@ def _resolve_time(source: BackupSource, request: Request, at: datetime) -> Resto
         raise Problem("no-moment", code=USAGE, time=_local(at), oldest=_local(backups[-1].manifest.taken)) from problem
 
 
-def _by_leases(context: Context, at: datetime, about: bytes) -> int:
+def _by_leases(sources: Sources, at: datetime, about: bytes) -> int:
     """The revision of a time by Kubernetes' leases; 0 where there are none, or none that the user may read."""
-    root = (context.flags.text("etcd-prefix") if "etcd-prefix" in context.flags.flags else ROOT).rstrip("/")
+    root = sources.kubernetes_root
     try:
-        return context.session.call(revision_at(context.session.client, at, root))
+        return sources.session.call(revision_at(sources.session.client, at, root))
     except Problem as problem:
         if problem.id != "not-permitted":
             raise
         if about.startswith(f"{root}/".encode()):
-            context.output.note("past.no-leases", user=problem.facts["user"], prefix=f"{root}/leases/")
+            sources.output.note("past.no-leases", user=problem.facts["user"], prefix=f"{root}/leases/")
         return 0
 
 
@@ -159,7 +155,7 @@ def _split(text: str) -> tuple[str, int]:
     return (name, int(revision)) if at and revision.isdecimal() and not os.path.exists(text) else (text, 0)
 
 
-def _file(files: ExitStack, context: Context, when: str) -> State:
+def _file(files: ExitStack, sources: Sources, when: str) -> State:
     """A db file or a data dir. For a killed member it includes the changes that only its WAL has."""
     path, revision = _split(when.removeprefix(FILE))
     if not path:
@@ -167,16 +163,16 @@ def _file(files: ExitStack, context: Context, when: str) -> State:
     defect = None
     if not os.path.isdir(path):
         check_hash(path, path)
-        report_log_beside(context, path)
+        report_log_beside(sources, path)
     else:
         FileState(path).close()  # refuses a data dir that is in use
         if (count := log_ahead(path)) != 0:
             try:
                 path = files.enter_context(db_of_data_dir(path))
                 if count:
-                    context.output.note("past.log-applied", count=count)
+                    sources.output.note("past.log-applied", count=count)
             except Problem as problem:
-                context.output.note("past.log-ahead", path=path)
+                sources.output.note("past.log-ahead", path=path)
                 defect = problem
     state = files.enter_context(closing(FileState(path, revision)))
     state.defect = defect
@@ -191,25 +187,25 @@ def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> S
     point, path = files.enter_context(source.built(request))
     base = point.chain.base
     name = base.name if point.revision == base.revision else f"{base.name}@{point.revision}"
-    source.context.output.result["backup"] = name
+    source.sources.output.result["backup"] = name
     report_notes(
-        source.context, replace(point, notes=tuple(note for note in point.notes if "users" not in note.text_id))
+        source.sources, replace(point, notes=tuple(note for note in point.notes if "users" not in note.text_id))
     )
     return files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
 
 
-def continued_source(context: Context) -> BackupSource | None:
+def continued_source(sources: Sources) -> BackupSource | None:
     """The backups of the running cluster; None if it has diverged from them, or if the target is slow to respond."""
     try:
-        source, _ = BackupSource.open(context, patient=False)
+        source, _ = BackupSource.open(sources, patient=False)
         return source if any(stored.segments for stored in source.history.timelines) and source.is_continued() else None
     except Problem:
         return None
 
 
-def _archived_revision(context: Context, time_ms: int, live: ResponseHeader) -> int:
+def _archived_revision(sources: Sources, time_ms: int, live: ResponseHeader) -> int:
     """The running cluster's revision at a time, if the segments give it exactly; else 0."""
-    source = continued_source(context)
+    source = continued_source(sources)
     if source is None:
         return 0
     try:
@@ -223,9 +219,9 @@ def _archived_revision(context: Context, time_ms: int, live: ResponseHeader) -> 
     return 0 if stored.segments_end <= point.revision < live.revision else point.revision
 
 
-def with_stored(context: Context, key: bytes, found: Sequence[Version], revision: int, limit: int) -> list[Version]:
+def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision: int, limit: int) -> list[Version]:
     """Add to versions of a key of the running cluster their times, and older versions from the segments."""
-    source = continued_source(context)
+    source = continued_source(sources)
     versions = list(found)
     if source is None:
         return versions
@@ -239,8 +235,8 @@ def with_stored(context: Context, key: bytes, found: Sequence[Version], revision
                 older = history.versions(key, before, limit - len(versions), lambda: time.monotonic() > deadline)
                 versions += older.versions
                 if older.ended_ms:
-                    context.output.note("past.looked-back", time=time_text(older.ended_ms))
+                    sources.output.note("past.looked-back", time=time_text(older.ended_ms))
             times |= history.times([version.revision for version in versions if version.revision not in times])
     except Problem as problem:
-        context.output.note(f"problem.{problem.id}", **problem.facts)
+        sources.output.note(f"problem.{problem.id}", **problem.facts)
     return [replace(version, time_ms=times.get(version.revision, 0)) for version in versions]

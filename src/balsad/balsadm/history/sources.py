@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import LATEST, Archive
 from balsad.balsadm.backup.changes.continuity import has_diverged
 from balsad.balsadm.backup.changes.member import read_position
 from balsad.balsadm.backup.changes.segment import Moment, Segment
 from balsad.balsadm.backup.changes.store import ChangeStore, SegmentDamagedError, SegmentGoneError
 from balsad.balsadm.backup.changes.times import time_of_revision
+from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.timelines.resolver import (
     Refusal,
@@ -31,14 +31,13 @@ from balsad.balsadm.backup.timelines.resolver import (
 from balsad.balsadm.backup.timelines.selection import find_backup, load_history
 from balsad.balsadm.backup.timelines.store import newest_anchor
 from balsad.balsadm.base.problem import USAGE, Problem, ignored
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import format_local_time, parse_past_time
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_dir
 from balsad.balsadm.history.file import db_path, reading
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
-from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.invocation.subcommand import CONNECTION
+from balsad.balsadm.output.printer import Output
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import open_db
 
@@ -47,8 +46,18 @@ _RELOADS_MAX: Final = 3
 ARCHIVER_WAIT_S: Final = 20.0
 """How long a request for a time waits for an active archiver to store the changes around it."""
 _ARCHIVER_POLL_S: Final = 0.5
-_NOT_REPEATED: Final = ("timeline", "yes", "password")
-"""Flags that are left out of the command that accepts a loss."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """Where a command finds earlier states of a cluster, and where it reports what it found."""
+
+    session: ClusterSession
+    backups: BackupSettings
+    output: Output
+    command_for: Callable[[RestorePoint, str], str]
+    """The command that names a point, in place of the text by which the user requested another."""
+    kubernetes_root: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,23 +71,23 @@ class _LiveCluster:
 class BackupSource:
     """The backups of one cluster, and the resolution of a request to a db file."""
 
-    context: Context
+    sources: Sources
     archive: Archive
     history: ClusterHistory
     _live: _LiveCluster | None = None
 
     @classmethod
-    def open(cls, context: Context, name: str = LATEST, *, patient: bool = True) -> tuple[BackupSource, Request]:
+    def open(cls, sources: Sources, name: str = LATEST, *, patient: bool = True) -> tuple[BackupSource, Request]:
         """The selected cluster's backups, or those of the cluster that has the backup `name`. Raises Problem."""
-        archive = settings.archive_of(context, patient=patient)
-        request = Request(timeline=context.flag("timeline"))
+        archive = sources.backups.archive(patient=patient)
+        request = Request(timeline=sources.backups.timeline)
         if name in ("", LATEST):
-            return cls(context, archive, load_history(context, archive)), request
-        history, backup = find_backup(context, archive, name)
-        return cls(context, archive, history), replace(request, backup=backup.name)
+            return cls(sources, archive, load_history(sources.backups, archive)), request
+        history, backup = find_backup(sources.backups, archive, name)
+        return cls(sources, archive, history), replace(request, backup=backup.name)
 
     def store_of(self, stored: StoredTimeline) -> ChangeStore:
-        return ChangeStore(self.archive.target, stored.timeline.directory, settings.identities_of(self.context))
+        return ChangeStore(self.archive.target, stored.timeline.directory, self.sources.backups.identities())
 
     def resolve(self, request: Request) -> RestorePoint:
         """Raises Problem, Refusal."""
@@ -91,7 +100,7 @@ class BackupSource:
 
     def is_continued(self) -> bool:
         """Whether the running cluster's revision numbers are those of the current timeline. Raises Problem."""
-        session, current = self.context.session, self.history.current
+        session, current = self.sources.session, self.history.current
         if current is None:
             return False
         anchor = newest_anchor(self.store_of(current), current)
@@ -107,7 +116,7 @@ class BackupSource:
             if live.is_replaced or live.revision <= point.revision:
                 return
             time.sleep(_ARCHIVER_POLL_S)
-            self.history = load_history(self.context, self.archive)
+            self.history = load_history(self.sources.backups, self.archive)
 
     def check_open_end(self, request: Request, *, may_read_cluster: bool) -> None:
         """Raises Refusal if a time is after the last stored change, and the cluster may have changed in between."""
@@ -121,7 +130,7 @@ class BackupSource:
             check_archiver_gap(point, request.time_ms, live.revision)
         elif point.revision == point.stored.segments_end:
             check_heartbeat(point, request.time_ms, self.store_of(point.stored).complete_ms())
-            self.context.output.note("restore.time-unconfirmed", revision=point.revision)
+            self.sources.output.note("restore.time-unconfirmed", revision=point.revision)
 
     def _open_end(self, request: Request) -> RestorePoint | None:
         """The point of a request for a time, if nothing later is stored and the user has not chosen the timeline."""
@@ -132,7 +141,7 @@ class BackupSource:
 
     def _read_cluster(self) -> _LiveCluster:
         if self._live is None:
-            session = self.context.session
+            session = self.sources.session
             try:
                 revision = session.call(read_position(session.client, session.timeout_s)).revision
                 self._live = _LiveCluster(revision, not self.is_continued())
@@ -162,7 +171,7 @@ class BackupSource:
         """
         from balsad.balsadm.backup.changes.restore import UNKNOWN_TTL_S, OtherHistoryError, build
 
-        output, identities, reloads = self.context.output, settings.identities_of(self.context), 0
+        output, identities, reloads = self.sources.output, self.sources.backups.identities(), 0
         with scratch_dir(os.environ, "restores") as scratch:
             path = os.path.join(scratch, "snapshot.db")
             while True:
@@ -202,7 +211,7 @@ class BackupSource:
 
     def _recover(self, problem: SegmentGoneError | SegmentDamagedError, reloads: int) -> int:
         if isinstance(problem, SegmentDamagedError):
-            self.context.output.note(f"problem.{problem.id}", **problem.facts)
+            self.sources.output.note(f"problem.{problem.id}", **problem.facts)
             self._exclude([], [problem.segment])
             return reloads
         if reloads == _RELOADS_MAX:
@@ -221,64 +230,41 @@ class BackupSource:
 
 
 @contextmanager
-def advising(context: Context, given: str) -> Iterator[None]:
+def advising(sources: Sources, given: str) -> Iterator[None]:
     """Add to a Refusal the command that accepts the loss. `given` is the text by which the user chose the source."""
     try:
         yield
     except Refusal as refusal:
         point = refusal.alternative
         if point is not None and not refusal.facts["advice"]:
-            command = _command_for(context, point, given)
-            advice = context.text(
+            command = sources.command_for(point, given)
+            advice = sources.output.text(
                 "restore.accept", revision=point.revision, timeline=point.stored.label, command=command
             )
             refusal.facts.update(command=command, advice=advice)
         raise
 
 
-def _command_for(context: Context, point: RestorePoint, given: str) -> str:
-    """This command again with the restore point named explicitly; without `given`, a restore command."""
-    base, is_restore = point.chain.base, context.name == "restore" or not given
-    source = f"backup:{base.name}@{point.revision}"
-    words = ["balsadm", "restore"]
-    names = [name for name in context.flags.flags if name not in _NOT_REPEATED and (given or name in CONNECTION)]
-    if not is_restore:
-        words = ["balsadm", *context.name.split(), *context.args]
-    elif point.revision == base.revision:
-        words.append(base.name)
-    else:
-        words += ["--timeline", point.stored.label, "--at", str(point.revision)]
-    for argument in context.given(*names):
-        flag, _, value = argument.partition("=")
-        if flag == "--user":
-            words.append(f"{flag}={value.partition(':')[0]}")
-        elif flag not in ("--at", "--from", "--to"):
-            words.append(argument)
-        elif not is_restore:
-            words.append(f"{flag}={source if value == given else value}")
-    return command_line(*words)
-
-
-def report_notes(context: Context, point: RestorePoint) -> None:
+def report_notes(sources: Sources, point: RestorePoint) -> None:
     for note in point.notes:
-        context.output.note(note.text_id, **note.facts)
+        sources.output.note(note.text_id, **note.facts)
 
 
 @contextmanager
-def snapshot_file(context: Context, name: str, when: str = "") -> Iterator[str]:
+def snapshot_file(sources: Sources, name: str, when: str = "") -> Iterator[str]:
     """A db file: the named one, that of a stopped member's data dir, or a restore point. Raises Problem.
 
     `when` is a time or a revision.
     """
     given, name = name, name.removeprefix("file:").removeprefix("backup:")
-    context.output.result["backup"] = name
+    sources.output.result["backup"] = name
     is_path = (
         given.startswith("file:") or "/" in name.rstrip("/") or os.path.isfile(name) or member_dir(name) is not None
     )
     if given.startswith("backup:") or not is_path:
-        with advising(context, given), _restore_point(context, name, when) as path:
+        with advising(sources, given), _restore_point(sources, name, when) as path:
             yield path
-    elif when or context.flag("timeline"):
+    elif when or sources.backups.timeline:
         raise Problem("at-of-file", code=USAGE, path=name)
     elif member_dir(name) is not None:
         with db_of_data_dir(name) as path:
@@ -288,43 +274,43 @@ def snapshot_file(context: Context, name: str, when: str = "") -> Iterator[str]:
             with reading(name):
                 open_db(real_env().disk, path).close()
             check_hash(path, name)
-            report_log_beside(context, name)
+            report_log_beside(sources, name)
             yield path
 
 
-def report_log_beside(context: Context, db_file: str) -> None:
+def report_log_beside(sources: Sources, db_file: str) -> None:
     """Warn if a db file was picked out of a data dir whose WAL has later writes."""
     member, count = log_beside(db_file)
     if count:
-        context.output.note("past.log-left-out", count=count, path=member)
+        sources.output.note("past.log-left-out", count=count, path=member)
 
 
 @contextmanager
-def _restore_point(context: Context, name: str, when: str) -> Iterator[str]:
+def _restore_point(sources: Sources, name: str, when: str) -> Iterator[str]:
     backup, at, revision = name.rpartition("@")
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
-    source, request = BackupSource.open(context, name)
+    source, request = BackupSource.open(sources, name)
     if when.isdecimal():
         if not int(when):
             raise Problem("no-chain", revision=0)
         request = replace(request, revision=int(when))
     elif when:
         request = replace(request, time_ms=int(parse_past_time(when, datetime.now(UTC)).timestamp() * 1000))
-        connection = context.session.connection
+        connection = sources.session.connection
         has_endpoints = connection.cluster is not None or connection.is_named
         if has_endpoints:
             source.wait_for_archiver(request)
         source.check_open_end(request, may_read_cluster=has_endpoints)
     with source.built(request) as (point, path):
-        context.output.result.update(backup=point.chain.base.name, revision=point.revision, timeline=point.stored.label)
+        sources.output.result.update(backup=point.chain.base.name, revision=point.revision, timeline=point.stored.label)
         _report_point(source, request, point)
         yield path
 
 
 def _report_point(source: BackupSource, request: Request, point: RestorePoint) -> None:
     """Say what will be restored, and which stored changes come after it."""
-    output, stored = source.context.output, point.stored
+    output, stored = source.sources.output, point.stored
     if len(source.history.timelines) > 1:
         is_current = stored.timeline.id == source.history.timelines[-1].timeline.id
         output.note("restore.timeline-current" if is_current else "restore.timeline-earlier", timeline=stored.label)
@@ -332,7 +318,7 @@ def _report_point(source: BackupSource, request: Request, point: RestorePoint) -
         output.note("restore.moment", revision=point.revision, time=time_text(time_ms))
     else:
         output.note("restore.moment-timeless", revision=point.revision)
-    report_notes(source.context, point)
+    report_notes(source.sources, point)
     end = furthest(stored)
     if end is not None and point.revision < end.revision:
         output.note("restore.moment-after", first=point.revision + 1, last=end.revision, time=time_text(end.time_ms))

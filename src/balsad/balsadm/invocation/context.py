@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession, given_flags
@@ -13,6 +14,10 @@ from balsad.balsadm.output.printer import Output, RecordingOutput
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
 from balsad.ctl.console import Console
+
+if TYPE_CHECKING:
+    from balsad.balsadm.backup.settings import BackupSettings
+    from balsad.balsadm.history.sources import Sources
 
 
 class Done(Exception):
@@ -31,6 +36,19 @@ class Context:
         self.text = Texts(texts.language, self.session.etcdctl)
         output_format = self.flags.text("write-out")
         self.output = Output(console, self.text, format=output_format, command=name, session=self.session)
+
+    @property
+    def backups(self) -> BackupSettings:
+        from balsad.balsadm.backup.settings import OVERRIDES, BackupSettings
+
+        flags = (self.flags.flags.get(name) for name in OVERRIDES)
+        return BackupSettings(self.session, {flag.name: flag.value for flag in flags if flag and flag.changed})
+
+    @property
+    def sources(self) -> Sources:
+        from balsad.balsadm.invocation.points import make_sources
+
+        return make_sources(self)
 
     def check_arguments(self) -> None:
         """As many arguments as the command's use line names. Raises Problem."""

@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, Generic, TypeVar
 
-from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.timelines.health import backup_health, cluster_revision, range_note
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection, page_tls
@@ -142,7 +141,7 @@ class Past:
 
     def _open_now(self, when: str, about: bytes) -> tuple[Opened, ExitStack]:
         with closing(SilentContext(self._context)) as silent, ExitStack() as files:
-            state = state_in(files, silent, when, about)
+            state = state_in(files, silent.sources, when, about)
             place = (
                 f"{BACKUP}{silent.output.result['backup']}" if "backup" in silent.output.result else FILE + state.source
             )
@@ -248,7 +247,7 @@ class ClusterDataSource(Past):
     def _list_backups(self) -> Kept:
         now = datetime.now(UTC)
         with closing(SilentContext(self._context)) as silent:
-            health = backup_health(silent, cluster_revision(silent), settings.archive_of(silent))
+            health = backup_health(silent.backups, cluster_revision(silent.session), silent.backups.archive())
         return Kept(health.target, health.backups, health.expiring, range_note(health), health.timelines, now)
 
     async def stored_versions(
@@ -256,7 +255,7 @@ class ClusterDataSource(Past):
     ) -> Sequence[Version]:
         def look() -> Sequence[Version]:
             with closing(SilentContext(self._context)) as silent:
-                return with_stored(silent, key, found, revision, limit)
+                return with_stored(silent.sources, key, found, revision, limit)
 
         return await asyncio.to_thread(look)
 

@@ -22,7 +22,7 @@ SEARCH_S: Final = 2.0
 
 def latest_changes(context: Context, prefix: bytes) -> list[KeyChange]:
     """Newest first; none if the cluster does not continue the stored history. Raises Problem."""
-    source = continued_source(context)
+    source = continued_source(context.sources)
     if source is None:
         return []
     deadline = time.monotonic() + SEARCH_S

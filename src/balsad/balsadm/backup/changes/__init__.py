@@ -13,7 +13,7 @@ Without I/O:
 
 The archiver:
 
-    service.py      builds one from flags and the cluster file; options.py has its settings
+    options.py      its settings
     archiver.py     the main loop: catalog, election, new timelines
     continuity.py   compares the cluster with the catalog; member.py opens the overlapping watch
     watching.py     the watch, with catching_up.py (from a snapshot) and leases.py (TTLs)
@@ -25,7 +25,6 @@ Reading:
 
     restore.py      full backup + segments -> a db file
     verification.py verification of segments and chains
-    history.py      the versions of one key
 
 Some modules need optional packages, so this package imports none of them.
 """

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.archive import Archive, Backup
 from balsad.balsadm.backup.changes.chain import Span, followed
 from balsad.balsadm.backup.retention import expired_backups
+from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.target_setup import is_target_full
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.timelines.resolver import Refusal, Request, furthest, resolve, restorable_ranges
@@ -20,7 +20,7 @@ from balsad.balsadm.backup.timelines.timeline import Reason
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import format_local_time
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.texts import Note
 
 LAG_WARNING_S: Final = 60.0
@@ -83,24 +83,24 @@ class BackupHealth:
     findings: tuple[Finding, ...] = ()
 
 
-def backup_health(context: Context, revision: int, archive: Archive | None = None) -> BackupHealth:
+def backup_health(settings: BackupSettings, revision: int, archive: Archive | None = None) -> BackupHealth:
     """`revision` is the cluster's current revision, or 0 if that is unknown. Raises Problem if the target fails."""
-    archive = archive or settings.archive_of(context, patient=False)
-    is_full = is_target_full(context, archive)
-    history = load_history(context, archive)
+    archive = archive or settings.archive(patient=False)
+    is_full = is_target_full(settings, archive)
+    history = load_history(settings, archive)
     health = assess(history, revision, time.time(), is_target_full=is_full)
     if health.is_continuous and health.lag_s > LAG_WARNING_S:
         # After an idle period, the first write looks old until the archiver has stored it.
-        time.sleep(max(_RECHECK_S, min(settings.max_lag_s(context, archive.target.url), 5.0)))
-        history = load_history(context, archive)
+        time.sleep(max(_RECHECK_S, min(settings.max_lag_s(archive.target.url), 5.0)))
+        history = load_history(settings, archive)
         health = assess(history, revision, time.time(), is_target_full=is_full)
-    expiring = expired_backups(history, settings.keep_of(context), datetime.now(UTC))
+    expiring = expired_backups(history, settings.keep(), datetime.now(UTC))
     return replace(health, expiring=frozenset(backup.name for backup in expiring))
 
 
-def stored_revision(context: Context) -> int:
+def stored_revision(settings: BackupSettings) -> int:
     """The highest revision of the current timeline that can be restored; 0 if there is none. Raises Problem."""
-    current = load_history(context, settings.archive_of(context, patient=False)).current
+    current = load_history(settings, settings.archive(patient=False)).current
     point = furthest(current) if current else None
     return point.revision if point else 0
 
@@ -230,9 +230,8 @@ def range_fields(health: BackupHealth) -> dict[str, object] | None:
     return {**fields, "behind_s": round(health.lag_s, 1)} if health.revision else fields
 
 
-def cluster_revision(context: Context) -> int:
+def cluster_revision(session: ClusterSession) -> int:
     """The revision of the cluster in the cluster file; 0 if there is none, or if it does not respond."""
-    session = context.session
     if session.connection.cluster is None:
         return 0
     try:

@@ -5,19 +5,19 @@ from __future__ import annotations
 from dataclasses import replace
 
 from balsad.balsadm.backup.archive import LATEST, Archive, Backup
+from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
 from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.invocation.context import Context
 
 
-def select_history(context: Context, catalog: Catalog) -> ClusterHistory:
+def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory:
     """The cluster is contacted only if the cluster file does not settle the question. Raises Problem."""
-    connection = context.session.connection
-    cluster = ClusterIdentity(connection.name, context.session.noted_id, addresses_of(connection.endpoints))
+    connection = settings.session.connection
+    cluster = ClusterIdentity(connection.name, settings.session.noted_id, addresses_of(connection.endpoints))
     clusters = catalog.clusters()
-    if label := context.flag("timeline"):
+    if label := settings.timeline:
         # A timeline number is unique in the target, so it identifies a cluster that has no name here.
         owners = [
             history for history in clusters if any(label in (own.label, own.timeline.id) for own in history.timelines)
@@ -28,12 +28,12 @@ def select_history(context: Context, catalog: Catalog) -> ClusterHistory:
         is_settled = bool(cluster.cluster_id) or all(stored.names for stored in catalog.timelines)
     else:
         is_settled = len(clusters) <= 1
-    return catalog.select(cluster if is_settled else _as_reported(context, cluster))
+    return catalog.select(cluster if is_settled else _as_reported(settings, cluster))
 
 
-def _as_reported(context: Context, cluster: ClusterIdentity) -> ClusterIdentity:
+def _as_reported(settings: BackupSettings, cluster: ClusterIdentity) -> ClusterIdentity:
     """Add the ID and the client URLs that the cluster reports, if it responds."""
-    session = context.session
+    session = settings.session
     try:
         listed = session.call(session.client.cluster.members(linearizable=False, timeout=session.timeout_s))
     except Problem:
@@ -42,12 +42,12 @@ def _as_reported(context: Context, cluster: ClusterIdentity) -> ClusterIdentity:
     return replace(cluster, cluster_id=f"{listed.header.cluster_id:x}", addresses=addresses_of(urls))
 
 
-def load_history(context: Context, archive: Archive) -> ClusterHistory:
+def load_history(settings: BackupSettings, archive: Archive) -> ClusterHistory:
     """Raises Problem."""
-    return select_history(context, load_catalog(archive))
+    return select_history(settings, load_catalog(archive))
 
 
-def find_backup(context: Context, archive: Archive, name: str) -> tuple[ClusterHistory, Backup]:
+def find_backup(settings: BackupSettings, archive: Archive, name: str) -> tuple[ClusterHistory, Backup]:
     """A full backup by its name or a prefix of it, of any cluster; `latest` is the selected cluster's newest one.
 
     The backup may have failed verification. Raises Problem.
@@ -59,8 +59,8 @@ def find_backup(context: Context, archive: Archive, name: str) -> tuple[ClusterH
             if history.timeline_of(backup.name) is not None:
                 return history, backup
     else:
-        history = select_history(context, catalog)
-        label = context.flag("timeline")
+        history = select_history(settings, catalog)
+        label = settings.timeline
         if backups := history.find(label).backups if label else history.backups:
             return history, backups[0]
         if archive.damaged:

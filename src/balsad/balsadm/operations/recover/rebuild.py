@@ -57,7 +57,7 @@ def from_survivors(context: Context, cluster: ClusterClient) -> None:
     """Rebuild from a surviving member, or from the source that --from names: a backup, a file or a data dir."""
     wanted = context.flags.text("from")
     if context.flags.text("print"):
-        with snapshot_file(context, wanted) as path:
+        with snapshot_file(context.sources, wanted) as path:
             print_hosts(context, path)
         return
     with runner.prepared(context) as journal:
@@ -200,7 +200,7 @@ def _refuse_if_repair_is_wrong(context: Context, cluster: ClusterClient, known: 
 def rebuild(context: Context, source: str, when: str = "") -> None:
     """All members get the keys of a backup, a file or a data dir. Raises Problem."""
     try:
-        with snapshot_file(context, source, when) as path:
+        with snapshot_file(context.sources, source, when) as path:
             _from_snapshot(context, path, str(context.output.result["backup"]))
     except Problem as problem:
         if problem.id == "snapshot-damaged":

@@ -9,7 +9,6 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, fields
 from typing import Final
 
-from balsad.balsadm.backup import settings
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.changes.options import Options, Timings
@@ -74,15 +73,15 @@ class _LiveSettings:
             connection = current if current.name == connection.name else connection
         with closing(SilentContext(self._context)) as silent:
             silent.session.connection = connection
-            return _Settings(connection, make_packer(settings.recipients_of(silent)), silent.session.noted_id)
+            return _Settings(connection, make_packer(silent.backups.recipients()), silent.session.noted_id)
 
 
 def make_archiver(context: Context, on_event: events.Listener) -> Archiver:
     """The archiver of the selected cluster. Raises Problem for invalid settings or an unavailable target."""
-    archive = settings.archive_of(context)
-    spool = spool_of(context, archive)
+    archive = context.backups.archive()
+    spool = spool_of(context.backups, archive)
     live = _LiveSettings(context)
-    identities = settings.identities_of(context)
+    identities = context.backups.identities()
     options = Options(
         directory=f"{spool.directory}-changes",
         packer=lambda: live.get().packer,
@@ -90,14 +89,14 @@ def make_archiver(context: Context, on_event: events.Listener) -> Archiver:
         expected_id=lambda: live.get().cluster_id,
         user=context.session.connection.user_name,
         identities=identities,
-        keep_s=settings.keep_changes(context),
+        keep_s=context.backups.keep().changes.total_seconds(),
         every_s=parse_duration(context.flag("every") or FULL_BACKUP_INTERVAL),
-        timings=Timings(segment_s=_SEGMENT_SHARE * settings.max_lag_s(context, archive.target.url)),
+        timings=Timings(segment_s=_SEGMENT_SHARE * context.backups.max_lag_s(archive.target.url)),
         member_http=lambda: MemberHttp(live.get().connection.endpoints, page_tls(live.get().connection)),
     )
     can_read = AGE not in live.get().packer.steps or bool(identities)
     context.session.cluster_id()  # Report wrong credentials now, instead of retrying them forever.
-    check_new_target(context, archive, spool)
+    check_new_target(context.output, archive, spool)
     archive.target.check(was_used=spool.was_used)
 
     def verify_chain(name: str) -> None:
@@ -145,7 +144,7 @@ def log_event(context: Context, event: events.Event) -> None:
 
 def export_metrics(context: Context, archiver: Archiver) -> None:
     """Write the lag to the metrics file, if there is one, in a thread that ends with the archiver."""
-    path, cluster = settings.setting(context, "metrics-file"), context.session.connection.title
+    path, cluster = context.backups.text("metrics-file"), context.session.connection.title
 
     def write() -> None:
         reported = ""

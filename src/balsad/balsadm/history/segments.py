@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from balsad.balsadm.backup.changes.segment import Moment, Segment, SegmentError, moments, whole_changes
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.changes.times import time_of_revision
-from balsad.balsadm.history import Version
+from balsad.balsadm.history.state import Version
 from balsad.base.wire import uvarint
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue

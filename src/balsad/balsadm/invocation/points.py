@@ -1,0 +1,50 @@
+"""Points in history on a command line: the flags that select one, and the command that names another."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from balsad.balsadm.backup.timelines.resolver import RestorePoint
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.history.objects import ROOT
+from balsad.balsadm.history.sources import Sources
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.subcommand import CONNECTION
+
+_POINT_FLAGS: Final = ("at", "from", "to")
+_NOT_REPEATED: Final = ("timeline", "yes", "password")
+"""Flags that are left out of the command that accepts a loss."""
+
+
+def make_sources(context: Context) -> Sources:
+    """Raises Problem if a command would read the running cluster although it selects a timeline."""
+    points = [context.flag(name) for name in _POINT_FLAGS if name in context.flags.flags]
+    if context.flag("timeline") and points and not any(points) and context.name != "restore":
+        raise Problem("timeline-without-point", code=USAGE)
+    root = context.flag("etcd-prefix") if "etcd-prefix" in context.flags.flags else ROOT
+    return Sources(context.session, context.backups, context.output, partial(_command_for, context), root.rstrip("/"))
+
+
+def _command_for(context: Context, point: RestorePoint, given: str) -> str:
+    """This command again with the restore point named explicitly; without `given`, a restore command."""
+    base, is_restore = point.chain.base, context.name == "restore" or not given
+    source = f"backup:{base.name}@{point.revision}"
+    words = ["balsadm", "restore"]
+    names = [name for name in context.flags.flags if name not in _NOT_REPEATED and (given or name in CONNECTION)]
+    if not is_restore:
+        words = ["balsadm", *context.name.split(), *context.args]
+    elif point.revision == base.revision:
+        words.append(base.name)
+    else:
+        words += ["--timeline", point.stored.label, "--at", str(point.revision)]
+    for argument in context.given(*names):
+        flag, _, value = argument.partition("=")
+        if flag == "--user":
+            words.append(f"{flag}={value.partition(':')[0]}")
+        elif flag.removeprefix("--") not in _POINT_FLAGS:
+            words.append(argument)
+        elif not is_restore:
+            words.append(f"{flag}={source if value == given else value}")
+    return command_line(*words)
