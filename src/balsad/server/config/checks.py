@@ -230,6 +230,9 @@ def _difference(left: tuple[Url, ...], right: tuple[Url, ...], resolve: Callable
     """The difference between two lists of URLs by their addresses; empty if there is none."""
     if len(left) != len(right):
         return f"len({_quote_all(left)}) != len({_quote_all(right)})"
+    if sorted(map(str, left)) == sorted(map(str, right)):
+        # Not resolved: the names may exist only inside the cluster, or only once this member runs.
+        return ""
     try:
         pairs = zip(_resolved(left, resolve), _resolved(right, resolve), strict=True)
     except StartError as problem:

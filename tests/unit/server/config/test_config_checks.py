@@ -75,8 +75,8 @@ def test_a_member_that_advertises_more() -> None:
 
 
 def test_a_name_that_does_not_resolve() -> None:
-    assert bootstrap_problem("a", "http://m.example:1", "a=http://m.example:1") == (
-        "failed to resolve http://m.example:1 to match --initial-cluster=a=http://m.example:1 "
+    assert bootstrap_problem("a", "http://m.example:1", "a=http://10.0.0.1:1") == (
+        "--initial-cluster has a=http://10.0.0.1:1 but missing from --initial-advertise-peer-urls=http://m.example:1 "
         '(failed to resolve "http://m.example:1" (lookup m.example:1: no such host))'
     )
 
@@ -89,6 +89,19 @@ def test_a_name_and_its_address_are_the_same() -> None:
     )
 
     check_bootstrap(config, lambda address: address.replace("m.example", "10.0.0.1"))
+
+
+def test_identical_urls_are_not_resolved() -> None:
+    config = member(
+        name="a",
+        initial_advertise_peer_urls=parse_urls(["http://m.example:1", "http://n.example:1"]),
+        initial_cluster="a=http://n.example:1,a=http://m.example:1",
+    )
+    lookups: list[str] = []
+
+    check_bootstrap(config, lambda address: lookups.append(address) or address)
+
+    assert lookups == []
 
 
 def test_duplicate_urls() -> None:

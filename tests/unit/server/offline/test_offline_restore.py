@@ -339,17 +339,13 @@ def test_flags_that_belong_together(tmp_path: Path, snapshot: Path) -> None:
             snapshot_restore(options(snapshot, tmp_path / "data", **fields))
 
 
-def test_an_unresolvable_host(tmp_path: Path, snapshot: Path) -> None:
+def test_a_host_that_resolves_only_inside_the_cluster(tmp_path: Path, snapshot: Path) -> None:
     url = "http://nowhere.invalid:1"
     asked = options(snapshot, tmp_path / "data", initial_cluster=f"default={url}", initial_advertise_peer_urls=url)
 
-    with pytest.raises(OpsError) as caught:
-        snapshot_restore(asked, resolve=no_resolver)
+    snapshot_restore(asked, resolve=no_resolver)
 
-    assert str(caught.value) == (
-        f"failed to resolve {url} to match --initial-cluster=default={url} "
-        f'(failed to resolve "{url}" (lookup nowhere.invalid:1: no such host))'
-    )
+    assert (tmp_path / "data/member/snap/db").is_file()
 
 
 class FailingDisk(RealDisk):
