@@ -39,6 +39,9 @@ providers._get_local_constants = lambda: providers._local_constants
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
+# Operations do not observe their first member, unless a test passes --observe.
+os.environ.setdefault("BALSAD_TIMING", "observe_s=0")
+
 # `make test ARGS=...` must not pass its arguments on to tests that run make themselves.
 for name in ("ARGS", "MAKEFLAGS", "MAKEOVERRIDES"):
     os.environ.pop(name, None)

@@ -115,6 +115,7 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.config_keys": "balsad.balsadm.config.keys",
     "balsad.balsadm.inventory": "balsad.balsadm.hosts",
     "balsad.balsadm.repair": "balsad.balsadm.operations.recover",
+    "balsad.balsadm.operations.recover.damaged_data": "balsad.balsadm.cli.damaged_data",
     "balsad.balsadm.rolling": "balsad.balsadm.operations.restart",
     "balsad.balsadm.hosts.members": "balsad.balsadm.cluster.member_records",
     "balsad.balsadm.hosts.hosts": "balsad.balsadm.hosts.host",

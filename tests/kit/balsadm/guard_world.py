@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard.action_log import ActionLog
 from balsad.balsadm.guard.history import Facts, History, Member, Timings, observe
-from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Journal, Result
+from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, LogState, Result
 from balsad.balsadm.guard.rules import ACTIONS, MEMBER, Decision, Policy, decide, parse_hours
 from tests.kit.fakes.shared_target import SharedTarget
 
@@ -42,7 +42,7 @@ class Guard:
     history: History = field(default_factory=History)
     chosen: Decision | None = None
     """Decided in an earlier step, by this journal."""
-    read: Journal | None = None
+    read: LogState | None = None
     act: ActionRecord | None = None
     left: int = 0
     result: str = Result.DONE
@@ -197,7 +197,7 @@ class World:
         ]
         guard.chosen = next(iter(due), None)
 
-    def without_own(self, guard: Guard, log: ActionLog, journal: Journal, now: float) -> Journal:
+    def without_own(self, guard: Guard, log: ActionLog, journal: LogState, now: float) -> LogState:
         """After a kill: its own action does not run."""
         if journal.open is None or journal.open.runner != guard.runner:
             return journal
@@ -205,7 +205,7 @@ class World:
         entry = Entry(event=Event.END, at=now, by=guard.runner, act=journal.open, result=result)
         return log.append(journal, entry) or log.read()
 
-    def begin(self, guard: Guard, log: ActionLog, facts: Facts, journal: Journal, now: float) -> None:
+    def begin(self, guard: Guard, log: ActionLog, facts: Facts, journal: LogState, now: float) -> None:
         """Begin the chosen action if it is still due, using the journal that was read one step ago."""
         chosen, guard.chosen = guard.chosen, None
         for decision in decide(facts, guard.history, SETTINGS, journal, now, TIMINGS):

@@ -104,7 +104,7 @@ def clean_environment() -> dict[str, str]:
         for name, value in os.environ.items()
         if not name.startswith(("ETCD", "BALSAD")) and "proxy" not in name.lower()
     }
-    return {**kept, "TZ": "UTC"}
+    return {**kept, "TZ": "UTC", "BALSAD_TIMING": os.environ.get("BALSAD_TIMING", "")}
 
 
 def member_flags(data_dir: Path, client_url: str, peer_url: str, initial_cluster: str) -> list[str]:

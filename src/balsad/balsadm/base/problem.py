@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from importlib import import_module
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from balsad.base.go.errors import reason as reason
 
@@ -30,6 +30,12 @@ class Problem(Exception):
         self.id = id
         self.code = code
         self.facts = facts
+        self.next_commands: tuple[str, ...] = ()
+
+    def suggest(self, *commands: str) -> Self:
+        """Name the commands to run next, best first, in place of those that the message names."""
+        self.next_commands = commands
+        return self
 
 
 def unknown(id: str, name: str, known: Collection[str], **facts: object) -> Problem:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -12,6 +12,7 @@ from cryptography import x509
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cli.operation import start
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.invocation.context import Context
@@ -19,14 +20,13 @@ from balsad.balsadm.operations.certs import pem, planning
 from balsad.balsadm.operations.certs.defects import file_defects
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, take_inventory
 from balsad.balsadm.operations.certs.keys import parse_key_file
-from balsad.balsadm.operations.certs.renewal import Renewal, Replacement
-from balsad.balsadm.operations.engine import runner
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.certs.renewal import Renewal, RenewalPlan, Replacement
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 
 
 def list_all(context: Context) -> None:
-    _, inventory = _inspect(context)
+    inventory = _inspect(context, connect(context.session, may_be_down=True))
     now = datetime.now(UTC)
     defects = on_all(inventory.files, lambda file: file_defects(inventory, file, now))
     entries = [
@@ -66,30 +66,28 @@ def _entry(file: CertificateFile, certificate: x509.Certificate, defects: Sequen
 
 def renew(context: Context) -> None:
     options, timeout_s = _options(context), parse_duration(context.flags.text("timeout"))
-    directory = context.flags.text("csr")
-    if not directory:
-        runner.resume_if_interrupted(context)
-    cluster, inventory = _inspect(context)
-    planning.require_editable(inventory, Task.RENEW_CA if options.extends_ca else Task.RENEW)
-    _report_failures(context, inventory)
-    if directory:
+    task = Task.RENEW_CA if options.extends_ca else Task.RENEW
+    if directory := context.flags.text("csr"):
+        inventory = _editable(context, connect(context.session, may_be_down=True), task)
         _write_requests(context, inventory, os.path.abspath(directory), options)
     else:
-        _replace(context, cluster, inventory, planning.renewals(inventory, options), timeout_s)
+        _replace(context, task, lambda inventory: planning.renewals(inventory, options), timeout_s)
 
 
 def install(context: Context) -> None:
     timeout_s = parse_duration(context.flags.text("timeout"))
-    runner.resume_if_interrupted(context)
-    cluster, inventory = _inspect(context)
-    planning.require_editable(inventory, Task.RENEW)
+    _replace(context, Task.RENEW, lambda found: planning.installations(context, found, context.args[0]), timeout_s)
+
+
+def _inspect(context: Context, cluster: ClusterClient) -> Inventory:
+    return take_inventory(inspect_members(context.session, cluster), context.session.connection)
+
+
+def _editable(context: Context, cluster: ClusterClient, task: Task) -> Inventory:
+    inventory = _inspect(context, cluster)
+    planning.require_editable(inventory, task)
     _report_failures(context, inventory)
-    _replace(context, cluster, inventory, planning.installations(context, inventory, context.args[0]), timeout_s)
-
-
-def _inspect(context: Context) -> tuple[ClusterClient, Inventory]:
-    cluster = runner.cluster_client(context, may_be_down=True)
-    return cluster, take_inventory(inspect_members(context.session, cluster), context.session.connection)
+    return inventory
 
 
 def _report_failures(context: Context, inventory: Inventory) -> None:
@@ -103,16 +101,18 @@ def _report_failures(context: Context, inventory: Inventory) -> None:
             context.output.find("certs-unknown", severity="error", about=member.name, reason=reason)
 
 
-def _replace(
-    context: Context, cluster: ClusterClient, inventory: Inventory, replacements: list[Replacement], timeout_s: float
-) -> None:
-    if not replacements:
-        context.output.result["files"] = []
-        context.output.say("certs.nothing")
-        return
-    with runner.prepared(context) as journal:
-        plan = planning.plan_replacement(context, cluster, inventory, replacements, timeout_s)
-        runner.carry_out(context, cluster, journal, Renewal, plan)
+def _replace(context: Context, task: Task, select: Callable[[Inventory], list[Replacement]], timeout_s: float) -> None:
+    runner, cluster = start(context), connect(context.session, may_be_down=True)
+
+    def make_plan() -> RenewalPlan | None:
+        inventory = _editable(context, cluster, task)
+        replacements = select(inventory)
+        return planning.plan_replacement(context, cluster, inventory, replacements, timeout_s) if replacements else None
+
+    with runner.prepared() as journal:
+        if not runner.carry_out(cluster, journal, Renewal, make_plan):
+            context.output.result["files"] = []
+            context.output.say("certs.nothing")
 
 
 def _write_requests(context: Context, inventory: Inventory, directory: str, options: planning.RenewOptions) -> None:

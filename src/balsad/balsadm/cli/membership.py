@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import os
+from functools import partial
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.clusters import require_new_name, require_valid_name
+from balsad.balsadm.cli.operation import start
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.keys import KeyFile, parse_key_file
-from balsad.balsadm.operations.engine import runner
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.membership.add import AddMember, AddRequest, plan_add
 from balsad.balsadm.operations.membership.addresses import parse_address, parse_destination, parse_member_name
 from balsad.balsadm.operations.membership.create import CreateCluster, CreatePlan, check_plan, parse_hosts
@@ -28,24 +29,25 @@ def add(context: Context) -> None:
         ca_keys=_ca_keys(context),
         timeout_s=parse_duration(context.flags.text("timeout")),
     )
-    cluster = _connect(context)
-    with runner.prepared(context) as journal:
-        runner.carry_out(context, cluster, journal, AddMember, plan_add(context, cluster, journal, request))
+    runner, cluster = start(context), _connect(context)
+    with runner.prepared() as journal:
+        runner.carry_out(cluster, journal, AddMember, lambda: plan_add(context, cluster, journal, request))
 
 
 def remove(context: Context) -> None:
-    cluster = _connect(context)
-    with runner.prepared(context) as journal:
-        plan = plan_remove(context, context.args[0], is_gone=context.flags.on("gone"))
-        runner.carry_out(context, cluster, journal, RemoveMember, plan)
+    is_gone = context.flags.on("gone")  # an interrupted operation cannot finish without that host
+    runner, cluster = start(context, supersedes=is_gone), _connect(context)
+    with runner.prepared(supersedes=is_gone) as journal:
+        plan = partial(plan_remove, context, context.args[0], is_gone=is_gone)
+        runner.carry_out(cluster, journal, RemoveMember, plan)
 
 
 def move(context: Context) -> None:
     address, timeout_s = parse_address(_required(context, "to")), parse_duration(context.flags.text("timeout"))
-    cluster = _connect(context)
-    with runner.prepared(context) as journal:
-        plan = plan_move(context, context.args[0], address, _ca_keys(context), timeout_s)
-        runner.carry_out(context, cluster, journal, MoveMember, plan)
+    runner, cluster = start(context), _connect(context)
+    with runner.prepared() as journal:
+        plan = partial(plan_move, context, context.args[0], address, _ca_keys(context), timeout_s)
+        runner.carry_out(cluster, journal, MoveMember, plan)
 
 
 def create(context: Context) -> None:
@@ -60,17 +62,20 @@ def create(context: Context) -> None:
         timeout_s=parse_duration(context.flags.text("timeout")),
     )
     context.session.connection = plan.connection(has_certificates=False)
-    runner.resume_if_interrupted(context)
+    runner = start(context)
     require_new_name(context, name)
-    with runner.prepared(context) as journal:
+
+    def make_plan() -> CreatePlan:
         check_plan(context, plan, release, journal)
-        runner.carry_out(context, runner.cluster_client(context, may_be_down=True), journal, CreateCluster, plan)
+        return plan
+
+    with runner.prepared() as journal:
+        runner.carry_out(connect(context.session, may_be_down=True), journal, CreateCluster, make_plan)
 
 
 def _connect(context: Context) -> ClusterClient:
-    runner.resume_if_interrupted(context)
     context.session.check_cluster()
-    return runner.cluster_client(context)
+    return connect(context.session)
 
 
 def _required(context: Context, flag: str) -> str:

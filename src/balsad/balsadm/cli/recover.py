@@ -1,4 +1,4 @@
-"""`balsadm recover`: each command builds a plan, which `repair.runner` confirms and runs."""
+"""`balsadm recover`: each command builds a plan, which the runner confirms and runs."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import os
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
@@ -13,10 +14,11 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cli.operation import make_runner, start
 from balsad.balsadm.cluster.member_records import is_peer_url
-from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.zombies import find_zombies
-from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates, report_hidden
+from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden
 from balsad.balsadm.history.contents import shares
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
@@ -24,19 +26,14 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine import runner
-from balsad.balsadm.operations.engine.host_lock import HostLock
-from balsad.balsadm.operations.engine.journal import new_stamp, refuse_second, unfinished
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
+from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
+from balsad.balsadm.operations.engine.journal import Journal, unfinished
 from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
-from balsad.balsadm.operations.recover import rebuild
-from balsad.balsadm.operations.recover.free_space import FreeSpace, plan_space
-from balsad.balsadm.operations.recover.replace_member import (
-    MemberPlan,
-    ReplaceMember,
-    find_member,
-    old_version,
-    refuse_host_of_another,
-)
+from balsad.balsadm.operations.engine.lock import locked
+from balsad.balsadm.operations.engine.member_hosts import has_data, refuse_host_of_another, report_data_dir
+from balsad.balsadm.operations.recover.free_space import BACKUP, FreeSpace, SpacePlan, plan_space, save_history
+from balsad.balsadm.operations.recover.replace_member import MemberPlan, ReplaceMember, find_member, old_version
 from balsad.ctl.go_text import humanize_bytes
 
 _SHARES_SHOWN: Final = 5
@@ -46,9 +43,14 @@ _ALL: Final = "all"
 
 def member(context: Context) -> None:
     refuse_empty(context, "peer-url", "print")
-    runner.resume_if_interrupted(context)
+    runner = start(context)
     context.session.check_cluster()
-    cluster = runner.cluster_client(context)
+    cluster = connect(context.session)
+    with runner.prepared() as journal:
+        runner.carry_out(cluster, journal, ReplaceMember, lambda: _plan_member(context, cluster, journal))
+
+
+def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> MemberPlan:
     peer_url, script_dir = context.flags.text("peer-url"), context.flags.text("print")
     if peer_url and not is_peer_url(peer_url):
         raise Problem("peer-url", code=USAGE, text=peer_url)
@@ -61,30 +63,30 @@ def member(context: Context) -> None:
     if old.status is None and old.member.ID:
         refuse_expired_certificates(context, cluster.client, [old])
         report_hidden(context, members)
-    with runner.prepared(context) as journal:
-        find = noted_host if script_dir else find_host  # the printed script inspects the host itself
-        host = find(
-            old.name,
-            [peer_url] if peer_url else old.member.peerURLs,
-            context.session.connection.host_settings(old.name),
-        )
-        refuse_host_of_another(host, old, others)
-        runner.report_data_dir(context, host)
-        db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
-        require_space(journal.folder, 4 * db_bytes)  # the backup, the seed, its data dir and its archive
-        if not script_dir:
-            HostWork(host, journal.stamp).require_space(db_bytes)
-        plan = MemberPlan(
-            member=old.name,
-            old_id=old.member.ID,
-            is_learner=old.member.isLearner or not old.member.ID,
-            host=host,
-            stamp=journal.stamp,
-            print=os.path.abspath(script_dir) if script_dir else "",
-            old_hosts=_old_hosts(context, others),
-        )
-        _report_member(context, old, others, host)
-        runner.carry_out(context, cluster, journal, ReplaceMember, plan)
+    find = noted_host if script_dir else find_host  # the printed script inspects the host itself
+    host = find(
+        old.name,
+        [peer_url] if peer_url else old.member.peerURLs,
+        context.session.connection.host_settings(old.name),
+    )
+    refuse_host_of_another(host, old, others)
+    report_data_dir(context.output, host)
+    db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
+    require_space(journal.folder, 4 * db_bytes)  # the backup, the seed, its data dir and its archive
+    if not script_dir:
+        HostWork(host, journal.stamp).require_space(db_bytes)
+    plan = MemberPlan(
+        member=old.name,
+        old_id=old.member.ID,
+        is_learner=old.member.isLearner or not old.member.ID,
+        host=host,
+        stamp=journal.stamp,
+        print=os.path.abspath(script_dir) if script_dir else "",
+        was_healthy=old.is_healthy,
+        old_hosts=_old_hosts(context, others),
+    )
+    _report_member(context, old, others, host)
+    return plan
 
 
 def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberStatus], host: MemberHost) -> None:
@@ -92,7 +94,7 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
         context.output.say("member.new", name=old.name)
     elif old.status is None:
         context.output.say("member.silent", name=old.name, reason=old.error)
-        if host.is_certain and not host.is_lost:
+        if host.is_certain and has_data(host):
             context.output.say("member.startable", command=host.start_command)
     else:
         context.output.say("member.answers", name=old.name)
@@ -112,62 +114,35 @@ def _old_hosts(context: Context, members: Sequence[MemberStatus]) -> tuple[Membe
     return tuple(hosts)
 
 
-# ---- recover quorum, recover reset
-
-
-def quorum(context: Context) -> None:
-    """Make a new cluster of what is left of one without a majority. Raises Problem while there is one."""
-    _resume_or_check_source(context)
-    cluster = runner.cluster_client(context, may_be_down=True)
-    rebuild.refuse_serving(context, cluster)
-    context.output.say("quorum.lost", name=context.session.connection.title)
-    rebuild.from_survivors(context, cluster)
-
-
-def reset(context: Context) -> None:
-    _resume_or_check_source(context)
-    cluster = runner.cluster_client(context, may_be_down=True)
-    if not context.flags.text("from"):
-        refuse_different_keys(context, cluster)
-    context.output.say("reset.begins", name=context.session.connection.title)
-    rebuild.from_survivors(context, cluster)
-
-
-def data(context: Context) -> None:
-    """Salvage a damaged db or WAL when no healthy member and no backup has the data."""
-    refuse_empty(context, "from", "only", "members")
-    runner.resume_if_interrupted(context)
-    cluster = runner.cluster_client(context, may_be_down=True)
-    rebuild.refuse_serving(context, cluster)
-    rebuild.from_damaged_data(context, cluster)
-
-
-def _resume_or_check_source(context: Context) -> None:
-    refuse_empty(context, "from", "only", "members", "print")
-    if not context.flags.text("print"):
-        runner.resume_if_interrupted(context)
-    elif not context.flags.text("from"):
-        raise Problem("print-without-source", code=USAGE)
-
-
 # ---- recover space
 
 
 def space(context: Context) -> None:
     refuse_empty(context, "keep")
-    runner.resume_if_interrupted(context)
+    runner, output = start(context), context.output
     context.session.check_cluster()
-    cluster = runner.cluster_client(context)
-    with runner.prepared(context) as journal:
-        is_full, keeps_all = "NOSPACE" in cluster.alarms().values(), context.flags.text("keep") == _ALL
-        plan = plan_space(cluster, journal, is_full=is_full, keeps_all=keeps_all)
-        context.output.say("space.full" if is_full else "space.not-full", name=context.session.connection.title)
+    cluster = connect(context.session)
+
+    @cache  # the second plan compacts at the confirmed revision
+    def history() -> tuple[str, int]:
+        source = save_history(cluster, journal.path(BACKUP))
+        _show_shares(context, journal.path(BACKUP))
+        return source.name, _kept(context) or source.revision
+
+    def make_plan() -> SpacePlan:
+        cluster.has_quorum()  # waits for an election
+        members = cluster.look()
+        plan, is_full = plan_space(members), cluster_health(members).has_alarm("NOSPACE")
         if plan.left_out:
-            context.output.say("space.left-out", members=", ".join(plan.left_out))
-        if not keeps_all:
-            _show_shares(context, plan.backup)
-            plan = replace(plan, revision=_kept(context) or plan.revision)
-        runner.carry_out(context, cluster, journal, FreeSpace, plan)
+            output.say("space.left-out", members=", ".join(plan.left_out))
+        output.say("space.full" if is_full else "space.not-full", name=context.session.connection.title)
+        if context.flags.text("keep") == _ALL:
+            return plan
+        source, revision = history()
+        return replace(plan, source=source, backup=journal.path(BACKUP), revision=revision)
+
+    with runner.prepared() as journal:
+        runner.carry_out(cluster, journal, FreeSpace, make_plan)
 
 
 def _kept(context: Context) -> int:
@@ -199,14 +174,27 @@ def _show_shares(context: Context, path: str) -> None:
     context.output.say("space.left", total=humanize_bytes(total), left=humanize_bytes(left))
 
 
-# ---- recover resume
+# ---- recover resume, recover abandon
 
 
 def resume(context: Context) -> None:
+    runner, timeout = make_runner(context), context.flag("timeout")
+    if (journal := runner.interrupted) is not None:
+        runner.resume(journal, timeout_s=parse_duration(timeout) if timeout else None)
+    else:
+        _report_none(context)
+
+
+def abandon(context: Context) -> None:
+    runner = make_runner(context)
+    if (journal := runner.interrupted) is not None:
+        runner.abandon(journal)
+    else:
+        _report_none(context)
+
+
+def _report_none(context: Context) -> None:
     directory = state_dir(os.environ, "repairs")
-    if known := unfinished(directory, context.session.connection.title):
-        runner.resume(context, known[0])
-        return
     others = sorted({journal.cluster for journal in unfinished(directory)})
     if others:
         raise Problem("repair-of-another", code=USAGE, name=context.session.connection.title, known=", ".join(others))
@@ -219,7 +207,7 @@ def resume(context: Context) -> None:
 def clean(context: Context) -> None:
     """Raises Problem while a repair of the cluster is unfinished: it may need that data."""
     repairs, now = state_dir(os.environ, "repairs"), datetime.now(UTC)
-    refuse_second(repairs, context.session.connection.title)
+    start(context)
     age = context.flags.text("older-than")
     keep = timedelta(seconds=0 if age == "0s" else parse_duration(age))
     context.session.check_cluster()
@@ -252,8 +240,9 @@ def clean(context: Context) -> None:
         context.output.say("clean.all-new", age=age)
         return
     context.confirm([context.text("step.clean", count=len(old), size=total)])
-    for leftover in old:
-        leftover.remove()
+    with locked(connect(context.session), [leftover.host for leftover in old if leftover.host is not None]):
+        for leftover in old:
+            leftover.remove()
     context.output.say("clean.done", size=total)
 
 
@@ -266,7 +255,7 @@ def _leftovers(context: Context, seen: MemberStatus) -> list[Leftover]:
     }  # nothing is stopped
     try:
         host = find_host(seen.name, seen.member.peerURLs, settings)
-        HostLock(host, new_stamp()).refuse_taken()
+        HostLock(host, Owner.unique()).refuse_marked()
         return on_host(host)
     except Problem as problem:
         context.output.note(f"problem.{problem.id}", **problem.facts)

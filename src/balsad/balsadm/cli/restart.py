@@ -7,21 +7,22 @@ from functools import partial
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cli.operation import start
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine import runner
+from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.restart.restart import RollingRestart, plan_restart
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 
 
 def run(context: Context) -> None:
     settings, timeout_s = _settings(context), parse_duration(context.flags.text("timeout"))
-    runner.resume_if_interrupted(context)
-    context.session.check_cluster()
-    cluster = runner.cluster_client(context)
-    with runner.prepared(context) as journal:
-        next_version = partial(check_next_start, context, settings)
-        plan = plan_restart(context, cluster, context.args, settings, timeout_s, next_version)
-        runner.carry_out(context, cluster, journal, RollingRestart, plan)
+    runner, cluster = start(context), connect(context.session, may_be_down=True)
+    next_version = partial(check_next_start, context, settings)
+    plan = partial(
+        plan_restart, context.session, context.output, cluster, context.args, settings, timeout_s, next_version
+    )
+    with runner.prepared() as journal:
+        runner.carry_out(cluster, journal, RollingRestart, plan)
 
 
 def _settings(context: Context) -> dict[str, str | None]:

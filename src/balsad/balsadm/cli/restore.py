@@ -9,14 +9,14 @@ from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cli.operation import start
+from balsad.balsadm.cli.rebuild import members_flag, print_hosts, rebuild
 from balsad.balsadm.cli.rollback import put_back
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine.runner import resume_if_interrupted
 from balsad.balsadm.operations.recover.new_data import restore_options
-from balsad.balsadm.operations.recover.rebuild import members_flag, print_hosts, rebuild
 from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import snapshot_restore
@@ -45,7 +45,7 @@ def _restore(context: Context) -> None:
         for flag, required in _REQUIRED_FLAGS.items():
             if context.flags.flags[flag].changed:
                 raise Problem("flag-requires", code=USAGE, flag=flag, required=required)
-        resume_if_interrupted(context)
+        start(context)
     when = context.flags.text("at")
     if not context.args and not when and not context.flags.text("timeline"):
         raise Problem("arguments", code=USAGE, use="balsadm restore BACKUP | --at TIME")

@@ -241,6 +241,7 @@ RESULTS: Final[dict[str, Any]] = {
     "recover quorum": {**REPAIR, **REBUILT},
     "recover data": {**REPAIR, **REBUILT},
     "recover reset": {**REPAIR, **REBUILT},
+    "recover abandon": {**REPAIR, "steps": {str: str}},
     "recover clean": {"plan": [str], "leftovers": [{"host": str, "path": str, "bytes": int, "is_old": bool}]},
     "recover resume": {**REPAIR, **REPLACED, **REBUILT, "size_before": int, "size_after": int},
     "k8s ls": {
@@ -297,6 +298,8 @@ RESULTS: Final[dict[str, Any]] = {
 }
 """Fields of `result` by command. A command that ended early may lack any of them."""
 
+for _command in ("restart", "upgrade", "certs renew", "member add", "member move", "cluster create"):
+    RESULTS["recover resume"] = RESULTS[_command] | RESULTS["recover resume"]
 FINDING: Final = {
     "id": str,
     "severity": str,
@@ -317,6 +320,7 @@ def schema_of(command: str) -> dict[str, Any]:
         "code": int,
         "result": RESULTS[command],
         "findings": [FINDING],
+        "next": Maybe([str]),
     }
     schema = _schema(envelope)
     # A command that ended early reports fewer fields.

@@ -96,7 +96,9 @@ def make_root() -> Command:
             _subcommand("restore [BACKUP]", "restore:run", *restore, *_restore_point_flags(), *_cluster_flags()),
             _certs(),
             _member(),
-            _subcommand("restart [MEMBER...]", "restart:run", *repeated("set", "unset"), *_roll_flags()),
+            _subcommand(
+                "restart [MEMBER...]", "restart:run", *repeated("set", "unset"), text("observe"), *_roll_flags()
+            ),
             _upgrade(),
             *_past(),
             _k8s(),
@@ -189,11 +191,12 @@ def _recover() -> Command:
         "recover",
         commands=[
             _subcommand("member NAME", "recover:member", *texts("peer-url", "print"), *change_flags()),
-            _subcommand("quorum", "recover:quorum", *texts("from", "print"), *_cluster_flags()),
-            _subcommand("reset", "recover:reset", *texts("from", "print"), *_cluster_flags()),
-            _subcommand("data", "recover:data", text("from"), switch("accept-loss"), *_cluster_flags()),
+            _subcommand("quorum", "rebuild:quorum", *texts("from", "print"), *_cluster_flags()),
+            _subcommand("reset", "rebuild:reset", *texts("from", "print"), *_cluster_flags()),
+            _subcommand("data", "rebuild:data", text("from"), switch("accept-loss"), *_cluster_flags()),
             _subcommand("space", "recover:space", text("keep"), *change_flags()),
-            _subcommand("resume", "recover:resume"),
+            _subcommand("resume", "recover:resume", text("timeout"), text("observe"), switch("yes")),
+            _subcommand("abandon", "recover:abandon", *change_flags()),
             _subcommand("clean", "recover:clean", text("older-than", default="7d"), *change_flags()),
         ],
     )
@@ -210,8 +213,8 @@ def _certs() -> Command:
         "certs",
         "certs:list_all",
         commands=[
-            _subcommand("renew", "certs:renew", *renew, *_roll_flags()),
-            _subcommand("install DIR", "certs:install", *_roll_flags()),
+            _subcommand("renew", "certs:renew", *renew, text("observe"), *_roll_flags()),
+            _subcommand("install DIR", "certs:install", text("observe"), *_roll_flags()),
         ],
     )
 
@@ -229,7 +232,9 @@ def _member() -> Command:
 
 def _upgrade() -> Command:
     actions = [text("to"), switch("check"), switch("finalize"), switch("rollback")]
-    return _subcommand("upgrade", "upgrade:run", *actions, *lists("only"), text("level"), *_roll_flags())
+    return _subcommand(
+        "upgrade", "upgrade:run", *actions, *lists("only"), text("level"), text("observe"), *_roll_flags()
+    )
 
 
 def _past() -> list[Command]:

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import os
 import tempfile
-from contextlib import closing
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cli.operation import start
 from balsad.balsadm.hosts.release import Release
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine import runner
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.upgrade.check import UpgradeCheck
-from balsad.balsadm.operations.upgrade.plan import Action
+from balsad.balsadm.operations.upgrade.plan import Action, UpgradePlan
 from balsad.balsadm.operations.upgrade.planner import pending_switch, plan_finalize, plan_upgrade, select
 from balsad.balsadm.operations.upgrade.records import read_records, upgrades_in_effect
 from balsad.balsadm.operations.upgrade.release import load_release, named_release, with_level
@@ -78,55 +77,57 @@ def _check(context: Context) -> None:
 
 def _upgrade(context: Context, timeout_s: float) -> None:
     text = context.flags.text("to")
-    runner.resume_if_interrupted(context)
+    runner = start(context)
     if named_release(text) is not None:
         raise Problem("upgrade-target", code=USAGE, target=text)
     cluster = _connect(context)
-    with runner.prepared(context) as journal:
-        check = _prepare_check(context, cluster, load_release(text, journal), journal.folder)
-        context.output.result["release"] = str(check.target)
-        plan = plan_upgrade(check, journal, context.flags.texts("only"), timeout_s)
-        if plan is None:
+    with runner.prepared() as journal:
+        release = load_release(text, journal)
+
+        def make_plan() -> UpgradePlan | None:
+            check = _prepare_check(context, cluster, release, journal.folder)
+            context.output.result["release"] = str(check.target)
+            return plan_upgrade(check, journal, context.flags.texts("only"), timeout_s)
+
+        if not runner.carry_out(cluster, journal, Rollout, make_plan):
             context.output.result["switched"] = []
-            context.output.say("upgrade.up-to-date", release=str(check.target))
-        else:
-            runner.carry_out(context, cluster, journal, Rollout, plan)
+            context.output.say("upgrade.up-to-date", release=context.output.result["release"])
 
 
 def _finalize(context: Context, timeout_s: float) -> None:
-    runner.resume_if_interrupted(context)
+    runner = start(context)
     cluster = _connect(context)
-    with runner.prepared(context) as journal:
-        plan = plan_finalize(context, cluster, survey(context.session, cluster), journal, timeout_s)
-        if plan is None:
+    with runner.prepared() as journal:
+
+        def make_plan() -> UpgradePlan | None:
+            return plan_finalize(context, cluster, survey(context.session, cluster), journal, timeout_s)
+
+        if not runner.carry_out(cluster, journal, Rollout, make_plan):
             context.output.result["switched"] = []
             context.output.say("upgrade.nothing-pending")
-        else:
-            runner.carry_out(context, cluster, journal, Rollout, plan)
 
 
 def _roll_back(context: Context, timeout_s: float) -> None:
     records = read_records(context.session.connection.title)
     last = records[-1] if records else None
     supersedes = last is not None and last.is_interrupted and last.plan.action != Action.ROLLBACK
-    if not supersedes:
-        runner.resume_if_interrupted(context)
-    elif last is not None:
-        with closing(Journal(last.journal.folder)) as interrupted:
-            interrupted.resume()  # refuses while that upgrade is still running
+    runner = start(context, supersedes=supersedes)
     upgrades = upgrades_in_effect(records)
     if not upgrades:
         raise Problem("upgrade-no-record", code=REFUSED, path=state_dir(os.environ, "repairs"))
-    cluster = runner.cluster_client(context, may_be_down=True)
-    with runner.prepared(context, supersedes=supersedes) as journal:
+    cluster = connect(context.session, may_be_down=True)
+
+    def make_plan() -> UpgradePlan:
         members = survey(context.session, cluster)
-        plan = plan_rollback(context, cluster, members, upgrades[-1], context.flags.texts("only"), timeout_s)
-        runner.carry_out(context, cluster, journal, Rollout, plan)
+        return plan_rollback(context, cluster, members, upgrades[-1], context.flags.texts("only"), timeout_s)
+
+    with runner.prepared(supersedes=supersedes) as journal:
+        runner.carry_out(cluster, journal, Rollout, make_plan)
 
 
 def _connect(context: Context) -> ClusterClient:
     context.session.check_cluster()
-    cluster = runner.cluster_client(context)
+    cluster = connect(context.session)
     cluster.look()  # raises if no member responds
     return cluster
 

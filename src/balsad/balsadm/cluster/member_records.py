@@ -57,6 +57,11 @@ class Membership:
     """The ID of the member that reported the list, if a single member did."""
 
     @property
+    def places(self) -> set[tuple[str, tuple[str, ...]]]:
+        """The names with their peer URLs."""
+        return {(member.name, member.peer_urls) for member in self.members}
+
+    @property
     def names(self) -> list[str]:
         return [member.name for member in self.members]
 

@@ -49,7 +49,7 @@ def refine_verdicts(members: Sequence[MemberStatus], tls: SSLContext | None) -> 
 
 def _heard_by(endpoint: str, member_ids: set[int], tls: SSLContext | None) -> set[int]:
     """Raises OSError, HTTPException; ValueError if the metrics are not the leader's."""
-    from balsad.balsadm.doctor.http_probes import fetch_metrics
+    from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 
     first = fetch_metrics(endpoint, tls)[0]
     if first.value("etcd_server_is_leader") != 1:

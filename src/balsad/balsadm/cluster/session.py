@@ -37,7 +37,7 @@ class ClusterSession:
         self.needs_login = True
         """A login needs a quorum. Commands that only inspect members set this to False."""
         self._flags = flags
-        self._console = console
+        self.console = console
         self._command = command
         self._is_anonymous = False
 
@@ -72,7 +72,7 @@ class ClusterSession:
         from balsad.balsadm.cluster.connection import make_client
         from balsad.balsadm.cluster.members import log_in, without_foreign_endpoints
 
-        client = make_client(self.connection, self.loop, self._console)
+        client = make_client(self.connection, self.loop, self.console)
         client = self.call(without_foreign_endpoints(client, self.connection.endpoints, self.noted_id, self.other_urls))
         try:
             self.call(log_in(client))
@@ -81,7 +81,7 @@ class ClusterSession:
                 raise
             self._is_anonymous = True
             self.call(client.close())
-            client = make_client(self.connection.of_user("", ""), self.loop, self._console)
+            client = make_client(self.connection.of_user("", ""), self.loop, self.console)
         return client
 
     @property
@@ -180,6 +180,8 @@ class ClusterSession:
         """A command of ours that is copied must not act on the default cluster where another one was named."""
         given = given_flags(self._flags, "cluster", "endpoints", "cacert", "cert", "key", "discovery-srv")
         if not given or "balsadm " not in command:
+            return command
+        if f"balsadm {join(given)} " in command:
             return command
         named = self._flags.text("cluster") or self.connection.name
         return of_cluster(command, named) if named else command.replace("balsadm ", f"balsadm {join(given)} ", 1)

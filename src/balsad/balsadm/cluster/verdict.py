@@ -146,6 +146,9 @@ class ClusterHealth:
     """0 without a quorum."""
     alarms: frozenset[tuple[int, str]]
 
+    def has_alarm(self, name: str) -> bool:
+        return any(alarm == name for _, alarm in self.alarms)
+
     @property
     def can_lose(self) -> int:
         """How many of the healthy voters can fail before the cluster loses its quorum."""

@@ -34,7 +34,6 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.journal import unfinished
 from balsad.client.client import Client
 from balsad.client.messages import Member
-from balsad.errors import RequestError
 
 if TYPE_CHECKING:
     from balsad.balsadm.operations.engine.cluster_client import ClusterClient
@@ -250,14 +249,12 @@ def refuse_expired_certificates(context: Context, client: Client, statuses: Sequ
 
 def refuse_different_keys(context: Context, cluster: ClusterClient) -> None:
     """Raises Problem if members of one cluster differ: the one with the longest log may be the corrupt one."""
-    try:
-        gatherer = Gatherer(
-            Facts(now=time.time(), members=members_of(cluster.look())), cluster.client, context.session.loop
-        )
-    except RequestError:
-        return  # no member responds
+    members = cluster.probe_if_up()
+    if not members:
+        return
+    gatherer = Gatherer(Facts(now=time.time(), members=members_of(members)), cluster.client, context.session.loop)
     gatherer.hashes()
-    if diagnose(gatherer.facts, ["hash-differs"]) or "CORRUPT" in cluster.alarms().values():
+    if diagnose(gatherer.facts, ["hash-differs"]) or cluster_health(members).has_alarm("CORRUPT"):
         raise Problem("keys-differ", code=REFUSED, name=context.session.connection.title)
 
 

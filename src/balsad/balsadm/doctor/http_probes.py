@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import socket
-import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
 from dataclasses import replace
-from email.utils import parsedate_to_datetime
-from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPException
 from ssl import SSLContext
-from typing import Final, TypeVar
+from typing import TypeVar
 from urllib.parse import urlsplit
 
 from balsad.balsadm.cluster.members import why_unreachable
-from balsad.balsadm.cluster.metrics import Metrics
+from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.doctor.facts import CertificateFacts, MemberFacts
 from balsad.balsadm.doctor.gather import REQUEST_S
 from balsad.base.tls.names import is_for_host
 
 S = TypeVar("S")
 T = TypeVar("T")
-_METRICS_BYTES_MAX: Final = 16 << 20
 
 
 def map_concurrently(items: Sequence[S], function: Callable[[S], T]) -> list[tuple[S, T | str]]:
@@ -44,35 +39,6 @@ def read_metrics(member: MemberFacts, tls: SSLContext | None) -> MemberFacts:
     metrics, clock = fetch_metrics(member.endpoint, tls)
     quota = member.quota or max(0, int(metrics.value("etcd_server_quota_backend_bytes") or 0))
     return replace(member, metrics=metrics, clock=clock, quota=quota)
-
-
-def fetch_metrics(endpoint: str, tls: SSLContext | None) -> tuple[Metrics, tuple[float, float] | None]:
-    """`/metrics` and the bounds of the server's clock. Raises OSError, HTTPException; ValueError for an HTTP error."""
-    url = urlsplit(endpoint if "://" in endpoint else f"{'https' if tls else 'http'}://{endpoint}")
-    host, port = url.hostname or "", url.port
-    connection: HTTPConnection
-    if url.scheme == "https" and tls is not None:
-        connection = HTTPSConnection(host, port, timeout=REQUEST_S, context=tls)
-    else:
-        connection = HTTPConnection(host, port, timeout=REQUEST_S)
-    with closing(connection):
-        connection.connect()
-        requested = time.monotonic()
-        connection.request("GET", "/metrics")
-        response = connection.getresponse()
-        clock = _clock(response.getheader("Date", ""), requested, time.monotonic())
-        if response.status != HTTPStatus.OK:
-            raise ValueError(f"HTTP {response.status}")
-        return Metrics(response.read(_METRICS_BYTES_MAX).decode(errors="replace")), clock
-
-
-def _clock(date: str, requested: float, responded: float) -> tuple[float, float] | None:
-    """A `Date` header was written between request and response, and is truncated to whole seconds."""
-    try:
-        reported = parsedate_to_datetime(date).timestamp()
-    except ValueError:
-        return None
-    return reported - responded, reported + 1 - requested
 
 
 def connect(url: str) -> None:

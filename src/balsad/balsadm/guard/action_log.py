@@ -17,7 +17,7 @@ from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.guard import state
-from balsad.balsadm.guard.journal import Entry, Event, Journal, Result, apply_entry
+from balsad.balsadm.guard.journal import Entry, Event, LogState, Result, apply_entry
 from balsad.balsadm.guard.state import ActionState
 from balsad.balsadm.invocation.context import Context
 
@@ -52,16 +52,16 @@ class ActionLog:
         self._target = target
         self.prefix = f"{DIRECTORY}{cluster_id}/"
         self.known = known
-        self._last = Journal()
+        self._last = LogState()
 
-    def read(self) -> Journal:
+    def read(self) -> LogState:
         """The current state."""
         numbers = self._numbers()
         if max(numbers, default=0) < self.known:
             # An unmounted disk or another target: pauses and running actions would be forgotten.
             raise Problem("guard-journal-lost", code=REFUSED, url=self._target.url, number=self.known)
         if not numbers:
-            return Journal()
+            return LogState()
         self.known = numbers[-1]
         if self._last.number != self.known:
             self._last = self._get(self.known)[1]
@@ -71,7 +71,7 @@ class ActionLog:
         """Newest first."""
         return [self._get(number)[0] for number in reversed(self._numbers()[-limit:])]
 
-    def append(self, journal: Journal, entry: Entry) -> Journal | None:
+    def append(self, journal: LogState, entry: Entry) -> LogState | None:
         """Write the entry that follows `journal`. Returns None if another writer was first."""
         changed = apply_entry(journal, entry)
         stored = {"format": FORMAT, "entry": to_plain(entry), "after": to_plain(changed), "nonce": os.urandom(8).hex()}
@@ -96,12 +96,12 @@ class ActionLog:
     def _name(self, number: int) -> str:
         return f"{self.prefix}{number:08}"
 
-    def _get(self, number: int) -> tuple[Entry, Journal]:
+    def _get(self, number: int) -> tuple[Entry, LogState]:
         name = self._name(number)
         try:
             stored: dict[str, Any] = json.loads(self._target.get(name) or b"")
             if stored["format"] != FORMAT:
                 raise ValueError(f"format {stored['format']}")
-            return of_plain(Entry, stored["entry"]), of_plain(Journal, stored["after"])
+            return of_plain(Entry, stored["entry"]), of_plain(LogState, stored["after"])
         except (ValueError, KeyError, TypeError) as error:
             raise Problem("guard-journal", file=name, url=self._target.url, reason=str(error)) from error

@@ -25,14 +25,19 @@ from balsad.balsadm.guard.action_log import ActionLog, open_action_log
 from balsad.balsadm.guard.alerts import ERROR, Alert, Key
 from balsad.balsadm.guard.assessment import REPAIR_FLAGS, assess, preflight
 from balsad.balsadm.guard.history import Facts, Timings, observe
-from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Journal, Reason, Result
+from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, LogState, Reason, Result
 from balsad.balsadm.guard.messages import Log, action_text, problem_text, reason_text, result_text
 from balsad.balsadm.guard.rules import COMPACTION, MEMBER, RULES, Decision, Policy, decide
 from balsad.balsadm.guard.state import ActionState
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import error_texts, run_balsadm
+from balsad.balsadm.operations.engine.cluster_client import connect
+from balsad.balsadm.operations.engine.host_lock import LockedError
+from balsad.balsadm.operations.engine.lock import locked
 from balsad.errors import CompactedError
 
+_OVERTAKEN: Final = ("cluster-locked", "host-taken", "guard-busy", "repair-runs", "plan-changed")
+"""Refusals that mean that an operator was first."""
 _RETRY_S: Final = 30.0
 _SIGNAL_S: Final = 1.0
 """The signal that stops the service also reaches its commands, possibly a moment earlier."""
@@ -40,7 +45,7 @@ _OVERDUE_S: Final = 3600.0
 """An action that has been open for this long may have lost its guard."""
 
 
-class Outcome(NamedTuple):
+class ActionOutcome(NamedTuple):
     result: Result
     detail: str = ""
 
@@ -152,7 +157,7 @@ class Actions:
             self._log.line(text)
         self._last_error = text
 
-    def _decide(self) -> tuple[Facts | None, Journal | None, Sequence[Decision]]:
+    def _decide(self) -> tuple[Facts | None, LogState | None, Sequence[Decision]]:
         """The facts are None if no member responds, and the journal is None if the target does not."""
         now, timings, journal = time.time(), self._timings, None
         history, decisions = self._state.history, tuple[Decision, ...]()
@@ -175,7 +180,7 @@ class Actions:
 
     # ---- the action log
 
-    def _read_journal(self, cluster_id: str) -> Journal | None:
+    def _read_journal(self, cluster_id: str) -> LogState | None:
         try:
             log = open_action_log(self._context, cluster_id)
             journal = log.read()
@@ -188,20 +193,20 @@ class Actions:
         self._last_error = ""
         return journal
 
-    def _close_orphan(self, log: ActionLog, journal: Journal, action: ActionRecord) -> Journal:
+    def _close_orphan(self, log: ActionLog, journal: LogState, action: ActionRecord) -> LogState:
         """Handle an action that this guard began before it was restarted."""
         try:
             lock = lock_machine(log.prefix)
         except ActionRunningError:
             return journal  # the guard was killed, but its command was not
         with closing(lock):
-            outcome = Outcome(Result.CANCELLED)
+            outcome = ActionOutcome(Result.CANCELLED)
             if self._state.acts_since == action.at:
                 repair = initial_facts(self._context).repair
                 if repair is None:
-                    outcome = Outcome(Result.UNKNOWN)
+                    outcome = ActionOutcome(Result.UNKNOWN)
                 elif self._state.resumed == action.at:
-                    outcome = Outcome(Result.UNHEALTHY, self._context.text("guard.interrupted"))
+                    outcome = ActionOutcome(Result.UNHEALTHY, self._context.text("guard.interrupted"))
                 else:
                     self._interrupted = None if repair.is_running else action
                     return journal
@@ -211,13 +216,13 @@ class Actions:
             self._announce_result(action, outcome)
             return changed
 
-    def _end_entry(self, action: ActionRecord, outcome: Outcome) -> Entry:
+    def _end_entry(self, action: ActionRecord, outcome: ActionOutcome) -> Entry:
         result, detail = outcome
         return Entry(event=Event.END, at=time.time(), by=self._guard, act=action, result=result, detail=detail)
 
     # ---- alerts
 
-    def _failure_alerts(self, journal: Journal, now: float) -> list[Alert]:
+    def _failure_alerts(self, journal: LogState, now: float) -> list[Alert]:
         def alert(id: str, action: ActionRecord, about: str = "") -> Alert:
             texts = self._context.text
             text = texts(f"finding.{id}", action=action_text(texts, action), host=action.host)
@@ -237,7 +242,7 @@ class Actions:
         remedy = command_line("balsadm", *(word for word in _command_args(decision) if word != "--yes"))
         return Alert(id="guard-obstacle", about=decision.key, text=text, remedy=remedy)
 
-    def _announce_result(self, action: ActionRecord, outcome: Outcome) -> None:
+    def _announce_result(self, action: ActionRecord, outcome: ActionOutcome) -> None:
         """Failures are not announced here: they stay open as alerts until they are acknowledged."""
         text = result_text(self._context.text, action, outcome.result)
         with self.result_lock:
@@ -306,32 +311,40 @@ class Actions:
             outcome = self._run_command(("recover", "resume"), lock)
             self._finish(log, action, self._verify(action.about, before, outcome))
 
-    def _run_command(self, arguments: Sequence[str], lock: socket.socket) -> Outcome:
+    def _run_command(self, arguments: Sequence[str], lock: socket.socket) -> ActionOutcome:
         context = self._context
         try:
             result = run_balsadm(context, "guard-act", REPAIR_FLAGS, *arguments, holds=[lock.fileno()])
         except Problem as problem:
             self._stop.wait(_SIGNAL_S)
-            return Outcome(Result.UNHEALTHY, problem_text(context.text, problem))
+            return ActionOutcome(Result.UNHEALTHY, problem_text(context.text, problem))
         if result["code"] == 0:
-            return Outcome(Result.DONE)
+            return ActionOutcome(Result.DONE)
         detail = " ".join(error_texts(context, result))
-        return Outcome(Result.UNHEALTHY if result["code"] == PARTLY else Result.FAILED, detail)
+        if result["code"] == REFUSED and any(finding["id"] in _OVERTAKEN for finding in result["findings"]):
+            return ActionOutcome(Result.CANCELLED, detail)
+        return ActionOutcome(Result.UNHEALTHY if result["code"] == PARTLY else Result.FAILED, detail)
 
-    def _compact(self, revision: int) -> Outcome:
+    def _compact(self, revision: int) -> ActionOutcome:
         with closing(SilentContext(self._context)) as silent, suppress(CompactedError):  # already compacted
             session = silent.session
-            session.loop.run(session.client.kv.compact(revision, timeout=session.timeout_s))
-        return Outcome(Result.DONE)
+            try:
+                with locked(connect(session)):
+                    session.loop.run(session.client.kv.compact(revision, timeout=session.timeout_s))
+            except LockedError as error:
+                return ActionOutcome(Result.CANCELLED, problem_text(silent.text, error))
+        return ActionOutcome(Result.DONE)
 
-    def _verify(self, member: str, before: Facts, outcome: Outcome) -> Outcome:
+    def _verify(self, member: str, before: Facts, outcome: ActionOutcome) -> ActionOutcome:
         """Correct the command's outcome by the health of the cluster."""
+        if outcome.result is Result.CANCELLED:
+            return outcome
         if outcome.result is not Result.UNHEALTHY and (unhealthy := self._wait_until_healthy(member, before)):
             detail = self._context.text("guard.unwell-after", members=", ".join(unhealthy))
-            return Outcome(Result.UNHEALTHY, f"{outcome.detail} {detail}".strip())
+            return ActionOutcome(Result.UNHEALTHY, f"{outcome.detail} {detail}".strip())
         was_down = any(voter.name == member and not voter.responds for voter in before.voters)
         if outcome.result is Result.FAILED and was_down:
-            return Outcome(Result.CANCELLED, outcome.detail)  # the member is back, so an operator was first
+            return ActionOutcome(Result.CANCELLED, outcome.detail)  # the member is back, so an operator was first
         return outcome
 
     def _wait_until_healthy(self, member: str, before: Facts) -> list[str]:
@@ -348,7 +361,7 @@ class Actions:
                 return sorted(unhealthy)
             self._stop.wait(1.0)
 
-    def _finish(self, log: ActionLog, action: ActionRecord, outcome: Outcome) -> None:
+    def _finish(self, log: ActionLog, action: ActionRecord, outcome: ActionOutcome) -> None:
         """Report the outcome, and record it however long the target is unreachable."""
         if self._stop.is_set() and outcome.result is Result.UNHEALTHY:
             return  # the service is stopping and has ended the command; the next start resumes it

@@ -23,8 +23,8 @@ from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
 from balsad.balsadm.hosts.servers import all_of_member, of_member
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import CONNECTION, error_texts, finding_text, run_balsadm
+from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.leftovers import on_host
-from balsad.balsadm.operations.engine.runner import cluster_client
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.errors import RequestError
 
@@ -167,7 +167,7 @@ def _keys_differ(context: Context, name: str) -> str:
     """Compare the other members key by key. After a compaction there are no hashes until the next write."""
     with closing(SilentContext(context)) as silent:
         try:
-            cluster = cluster_client(silent)
+            cluster = connect(silent.session)
             for member in cluster.look():
                 if member.role == "follower" and member.name != name:
                     check_same_keys(cluster, member)

@@ -73,10 +73,12 @@ class Maintenance:
     """Members whose restart is planned, by name."""
     outage_until: float = 0.0
     """The loss of the quorum is planned, too."""
+    written: float = 0.0
+    """When its command last showed that it runs."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Journal:
+class LogState:
     """The state after an entry. `number` is that entry's number, and 0 before the first."""
 
     number: int = 0
@@ -105,7 +107,7 @@ class Entry:
     maintenance: Maintenance | None = None
 
 
-def apply_entry(journal: Journal, entry: Entry) -> Journal:
+def apply_entry(journal: LogState, entry: Entry) -> LogState:
     journal = replace(journal, number=journal.number + 1)
     if entry.event == Event.BEGIN:
         assert entry.act is not None and journal.open is None, "one action at a time"
@@ -123,7 +125,7 @@ def apply_entry(journal: Journal, entry: Entry) -> Journal:
             return replace(journal, maintenance=entry.maintenance)
         return replace(journal, paused_until=entry.until)
     assert entry.event == Event.RESUME, entry.event
-    return Journal(
+    return LogState(
         number=journal.number,
         # Only the action that the operator saw is abandoned. Another one may have begun since.
         open=None if journal.open == entry.act else journal.open,

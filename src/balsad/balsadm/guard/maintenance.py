@@ -1,9 +1,4 @@
-"""Suspending the guards of a cluster: an operator's pause, and the maintenance window of a rolling operation.
-
-    with maintenance(context, "upgrade") as window:
-        for member in members:
-            window.restarting(member.name, duration_s=600)
-            ...
+"""Suspending the guards of a cluster: an operator's pause, and the maintenance window of an operation.
 
 A pause suspends actions. A window also suspends alerts about the planned restarts. It expires by itself if its
 command is killed. Both are entries in the action log, so they apply to every guard that uses the same target.
@@ -11,22 +6,26 @@ command is killed. Both are entries in the action log, so they apply to every gu
 
 from __future__ import annotations
 
-import os
 import socket
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import format_local_time
-from balsad.balsadm.guard.action_log import ActionLog, open_action_log
+from balsad.balsadm.guard.action_log import ActionLog, known_cluster_id, open_action_log
 from balsad.balsadm.guard.alerts import Alert
-from balsad.balsadm.guard.journal import Entry, Event, Journal, Maintenance
+from balsad.balsadm.guard.journal import Entry, Event, LogState, Maintenance
 from balsad.balsadm.guard.messages import action_text, problem_text
+from balsad.balsadm.guard.rules import DEFRAGMENTATION, SPACE
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.cluster_client import connect
+from balsad.balsadm.operations.engine.host_lock import LockedError, Owner
+from balsad.balsadm.operations.engine.timing import TIMING
 
+_OPERATIONS: Final = {DEFRAGMENTATION: SPACE}
+"""The kind of operation that an action runs, where it has another name."""
 _OPENING_S: Final = 600.0
 _GRACE_S: Final = 60.0
 """A check that began during a restart may end after it."""
@@ -44,18 +43,18 @@ def is_planned(window: Maintenance, alert: Alert, now: float) -> bool:
     return alert.id in _SIDE_EFFECTS and now < max([window.until, *window.members.values()])
 
 
-def pause(log: ActionLog, until: float) -> Journal:
+def pause(log: ActionLog, until: float) -> LogState:
     """Raises Problem."""
     return _append(log, lambda _: Entry(event=Event.PAUSE, at=time.time(), by=socket.gethostname(), until=until))
 
 
-def resume(log: ActionLog, seen: Journal) -> None:
+def resume(log: ActionLog, seen: LogState) -> None:
     """End a pause, acknowledge failures, and abandon the action and the window that `seen` has. Raises Problem."""
     entry = Entry(event=Event.RESUME, at=time.time(), by=socket.gethostname(), act=seen.open)
     _append(log, lambda _: replace(entry, maintenance=seen.maintenance))
 
 
-def _append(log: ActionLog, make_entry: Callable[[Journal], Entry]) -> Journal:
+def _append(log: ActionLog, make_entry: Callable[[LogState], Entry]) -> LogState:
     """Retry when another writer takes the entry's number."""
     while True:
         journal = log.read()
@@ -63,19 +62,23 @@ def _append(log: ActionLog, make_entry: Callable[[Journal], Entry]) -> Journal:
             return changed
 
 
-class GuardBusyError(Problem):
+class GuardBusyError(LockedError):
     """A guard's action or another maintenance window is open."""
 
     def __init__(self, activity: str, host: str) -> None:
-        super().__init__("guard-busy", code=REFUSED, activity=activity, host=host)
+        super().__init__("guard-busy", activity=activity, host=host)
 
 
 class Window:
-    def __init__(self, context: Context, operation: str) -> None:
+    """An operation's claim in the backup target. No guard begins an action while it is open."""
+
+    def __init__(self, context: Context, operation: str, owners: Sequence[Owner]) -> None:
+        """`owners`: the operation, then any whose claim it takes over."""
         self._context = context
-        self._state = Maintenance(operation=operation, owner=f"{socket.gethostname()}:{os.urandom(8).hex()}", until=0)
+        self._owners = [f"{socket.gethostname()}:{owner.token:08x}" for owner in owners]
+        self._state = Maintenance(operation=operation, owner=self._owners[0], until=0)
         self._log: ActionLog | None = None
-        self._has_warned = False
+        self._is_skipped = False
 
     def restarting(self, member: str, duration_s: float = 600.0, *, outage: bool = False) -> None:
         """Announce that this member may be down for `duration_s`, and that the previous one is back.
@@ -90,8 +93,14 @@ class Window:
     def open(self) -> None:
         self._write(replace(self._state, until=time.time() + _OPENING_S))
 
-    def close(self, grace_s: float) -> None:
+    def renew(self) -> None:
         now = time.time()
+        if now - self._state.written > TIMING.lock_ttl_s / 3:
+            self._write(replace(self._state, until=max(self._state.until, now + _OPENING_S)))
+
+    def close(self, *, has_succeeded: bool) -> None:
+        """After a failure, a member that is still down is reported at once."""
+        now, grace_s = time.time(), _GRACE_S if has_succeeded else 0.0
         try:
             self._write(replace(self._ending_at(now + grace_s), until=now))
         except GuardBusyError:
@@ -103,43 +112,50 @@ class Window:
         return replace(state, members=members, outage_until=min(state.outage_until, end))
 
     def _write(self, state: Maintenance) -> None:
-        def make_entry(journal: Journal) -> Entry:
+        def make_entry(journal: LogState) -> Entry:
             self._refuse_if_busy(journal)
             return Entry(event=Event.PAUSE, at=time.time(), by=state.owner, until=state.until, maintenance=state)
 
-        self._state = state
+        self._state = state = replace(state, written=time.time())
         try:
-            self._log = self._log or open_action_log(self._context)
-            _append(self._log, make_entry)
+            if self._log is None and not self._is_skipped:
+                self._log = self._open_log()
+                self._is_skipped = self._log is None
+            if self._log is not None:
+                _append(self._log, make_entry)
         except GuardBusyError:
             raise
         except Problem as problem:
-            # A broken target must not prevent, say, the renewal of expiring certificates. No guard acts without it.
-            if not self._has_warned:
-                self._context.output.note("guard.window-failed", reason=problem_text(self._context.text, problem))
-            self._has_warned = True
+            # A broken target must not prevent or delay a repair. No guard acts without it.
+            self._context.output.note("guard.window-failed", reason=problem_text(self._context.text, problem))
+            self._log, self._is_skipped = None, True
 
-    def _refuse_if_busy(self, journal: Journal) -> None:
+    def _open_log(self) -> ActionLog | None:
+        """None if there is nothing to claim, or if this command is a guard's action, which is the claim."""
+        context = self._context
+        if context.flag("target"):
+            return None  # the source of a restore, which may belong to another cluster
+        if not known_cluster_id(context):
+            cluster = connect(context.session, may_be_down=True)
+            if not cluster.serving(cluster.client.endpoints):
+                return None
+        log = open_action_log(context)
+        action = log.read().open
+        if action is None or action.host != socket.gethostname():
+            return log
+        return None if self._state.operation == _OPERATIONS.get(action.action, action.action) else log
+
+    def _refuse_if_busy(self, journal: LogState) -> None:
         texts, action, other = self._context.text, journal.open, journal.maintenance
-        # A guard's action may itself run the operation.
-        if action is not None and (action.action, action.host) != (self._state.operation, socket.gethostname()):
+        if action is not None and _is_recent(action.at):
             raise GuardBusyError(action_text(texts, action), action.host)
-        if other is not None and other.owner != self._state.owner and other.until > time.time():
-            host = other.owner.partition(":")[0]
-            # The same operation on the same host resumes a run that was killed.
-            if (other.operation, host) != (self._state.operation, socket.gethostname()):
-                activity = texts("guard.window", operation=other.operation, time=format_local_time(other.until))
-                raise GuardBusyError(activity, host)
+        if other is None or other.owner in self._owners or other.until <= time.time():
+            return
+        if _is_recent(other.written):
+            activity = texts("guard.window", operation=other.operation, time=format_local_time(other.until))
+            raise GuardBusyError(activity, other.owner.partition(":")[0])
 
 
-@contextmanager
-def maintenance(context: Context, operation: str) -> Iterator[Window]:
-    """No guard begins an action during the block. Raises GuardBusyError."""
-    window = Window(context, operation)
-    window.open()
-    grace_s = 0.0  # after a failure, a member that is still down is reported at once
-    try:
-        yield window
-        grace_s = _GRACE_S
-    finally:
-        window.close(grace_s)
+def _is_recent(written: float) -> bool:
+    """An older claim has a dead holder, or one that also holds the lease or the hosts. It expires before those."""
+    return abs(time.time() - written) < TIMING.lock_ttl_s * 2 / 3

@@ -16,7 +16,7 @@ from datetime import datetime
 from typing import Final
 
 from balsad.balsadm.guard.history import Facts, History, Member, Timings
-from balsad.balsadm.guard.journal import Journal, Reason
+from balsad.balsadm.guard.journal import LogState, Reason
 
 MEMBER: Final = "member"
 SPACE: Final = "space"
@@ -69,7 +69,7 @@ class Situation:
     facts: Facts
     history: History
     policy: Policy
-    journal: Journal | None
+    journal: LogState | None
     now: float
     timings: Timings
 
@@ -110,7 +110,7 @@ def is_within(hours: Hours, now: float) -> bool:
 
 
 def decide(
-    facts: Facts, history: History, policy: Policy, journal: Journal | None, now: float, timings: Timings
+    facts: Facts, history: History, policy: Policy, journal: LogState | None, now: float, timings: Timings
 ) -> list[Decision]:
     """The decisions for all enabled actions, most urgent first. `journal` is None if the target is unreachable."""
     situation = Situation(facts=facts, history=history, policy=policy, journal=journal, now=now, timings=timings)
@@ -144,7 +144,7 @@ def _blockers(situation: Situation, action: str, about: str) -> Iterator[Reason]
         yield Reason("obstacle", {"reason": reason})
 
 
-def _journal_blockers(situation: Situation, journal: Journal, action: str, about: str) -> Iterator[Reason]:
+def _journal_blockers(situation: Situation, journal: LogState, action: str, about: str) -> Iterator[Reason]:
     now, window, running = situation.now, journal.maintenance, journal.open
     if journal.paused_until > now:
         yield Reason("paused", {"time": journal.paused_until})

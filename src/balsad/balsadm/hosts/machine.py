@@ -20,8 +20,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache
 from typing import IO, Final, TypeVar
+from urllib.parse import urlsplit
 
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.hosts.containers import DESCRIBE, containers_in
 from balsad.balsadm.hosts.servers import ENVIRONMENTS, MANIFESTS, STOPPED_MANIFESTS, UNITS, EtcdServer, find_all
 
@@ -30,6 +31,8 @@ R = TypeVar("R")
 _SSH: Final = ("ssh", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15")
 _SSH_FAILED: Final = 255
 _BLOCK_BYTES: Final = 1 << 20
+_CONNECT: Final = """if command -v bash > /dev/null; then timeout 5 bash -c ': < "/dev/tcp/$0/$1"' {host} {port}
+else nc -z -w 5 {host} {port}; fi"""
 
 # The files that `inventory.servers` reads, as an archive. Of a process's environment only etcd's part, as secrets may
 # be in it.
@@ -85,6 +88,14 @@ class Machine:
                 pass
             out.seek(0)
             return out.read().decode(errors="replace").strip()
+
+    def can_connect(self, url: str) -> bool:
+        """Whether it can open a TCP connection to a URL."""
+        parts = urlsplit(url)
+        with ignored("host-failed"):
+            self.run(_CONNECT.format(host=shlex.quote(parts.hostname or ""), port=parts.port))
+            return True
+        return False
 
     def fetch(self, command: str, directory: str) -> None:
         """Unpack the tar archive that a command prints into a directory here.

@@ -10,12 +10,13 @@ from contextlib import contextmanager
 from typing import Any, Final, Protocol
 
 from balsad.balsadm.base.finding import Finding, without_advice
-from balsad.balsadm.base.problem import FAILED, Problem
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
 from balsad.balsadm.output.columns import boxed, column_lines
 from balsad.balsadm.output.progress import ProgressMeter
 from balsad.balsadm.output.terminal import Color, Colored, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
+from balsad.balsadm.texts.commands import commands_in
 from balsad.ctl.console import Console
 
 _SEVERITY_COLORS: Final = {"error": Color.ERROR, "warning": Color.WARNING}
@@ -41,6 +42,10 @@ class Output:
         self.code = 0
         self.result: dict[str, object] = {}
         self.findings: list[dict[str, object]] = []
+        self.retry_command = ""
+        """Set by operations, whose failures always name a next command: this one, if there is no other."""
+        self.next_commands: list[str] = []
+        self._is_muted = False
         self._command = command
         self._session = session
         self._is_terminal = console.is_terminal
@@ -66,8 +71,20 @@ class Output:
 
     def log(self, text: str) -> None:
         """`note` for text that is already translated."""
-        self._clear_progress()
-        self.console.error(printable(redact(text)))
+        if not self._is_muted:
+            self._clear_progress()
+            self.console.error(printable(redact(text)))
+
+    @contextmanager
+    def muted(self) -> Iterator[None]:
+        """For work that is repeated: nothing is printed, and its findings are dropped unless it fails."""
+        output_format, count = self.format, len(self.findings)
+        self.format, self._is_muted = "json", True
+        try:
+            yield
+            del self.findings[count:]
+        finally:
+            self.format, self._is_muted = output_format, False
 
     def table(self, names: Sequence[str], rows: Sequence[Sequence[str]], *, header: bool = False) -> None:
         """Print rows in columns. `names` select the headers `column.NAME`. A cell may be `Colored`."""
@@ -155,6 +172,18 @@ class Output:
             {"id": problem.id, "severity": "error", "about": "", "facts": problem.facts, "remedy": ""},
         )
         self.note(f"problem.{problem.id}", **problem.facts)
+        if self.retry_command:
+            commands = problem.next_commands or commands_in(f"problem.{problem.id}", problem.facts)
+            if commands:
+                self.suggest(commands)
+            elif problem.code != USAGE:
+                self.suggest([self.retry_command], "next.retry")
+
+    def suggest(self, commands: Sequence[str], text_id: str = "next.first") -> None:
+        """Print the commands to run next. They are alternatives, best first."""
+        self.next_commands = [redact_passwords(self._session.for_this_cluster(command)) for command in commands]
+        for number, command in enumerate(self.next_commands):
+            self.note("next.other" if number else text_id, command=command)
 
     def finish(self) -> None:
         if self.format == "json":
@@ -166,6 +195,8 @@ class Output:
                 "result": self.result,
                 "findings": redact_all(self.findings),
             }
+            if self.next_commands:
+                whole["next"] = self.next_commands
             self.console.print(printable_json(json.dumps(whole, default=_plain, ensure_ascii=False)))
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard.action_log import ActionLog
-from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Journal, Reason, Result
+from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, LogState, Reason, Result
 from tests.kit.fakes.shared_target import SharedTarget
 
 
@@ -32,7 +32,7 @@ def test_only_one_of_two_concurrent_guards_begins_an_action() -> None:
     assert begun is not None and begun.open == act("a")
     assert other.append(read[1], begin(act("b"))) is None
     assert other.read() == begun
-    assert ActionLog(target, "c2").read() == Journal()
+    assert ActionLog(target, "c2").read() == LogState()
 
 
 @pytest.mark.parametrize(

@@ -1,8 +1,10 @@
 """Several guards, maintenance windows and the heartbeat, with real files and webhooks but simulated checks."""
 
+from __future__ import annotations
+
 import socket
 import time
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 
 import pytest
@@ -13,8 +15,10 @@ from balsad.balsadm.guard.channels import Channel
 from balsad.balsadm.guard.claims import Claim, ClaimStore
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Reason
-from balsad.balsadm.guard.maintenance import GuardBusyError, maintenance
+from balsad.balsadm.guard.maintenance import GuardBusyError, Window
 from balsad.balsadm.guard.notifier import Notifier
+from balsad.balsadm.operations.engine.host_lock import Owner
+from balsad.balsadm.operations.engine.timing import TIMING
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.guard_process import guard_context
 from tests.kit.fakes.shared_target import SharedTarget
@@ -142,6 +146,17 @@ def test_the_heartbeat_stops_while_no_channel_works(start, hook):
 # ---- maintenance windows
 
 
+@contextmanager
+def maintenance(context, operation):
+    window, has_succeeded = Window(context, operation, [Owner.unique()]), False
+    window.open()
+    try:
+        yield window
+        has_succeeded = True
+    finally:
+        window.close(has_succeeded=has_succeeded)
+
+
 def test_a_window_silences_only_the_planned_restart(start, hook):
     guard = start()
     with maintenance(guard_context(), "upgrade") as window:
@@ -182,12 +197,22 @@ def test_a_window_excludes_other_operations_until_it_is_closed_by_resume(cluster
 
 def test_a_running_action_excludes_every_window_but_its_own(clusters):
     log = open_action_log(guard_context())
-    action = ActionRecord(action="space", runner=f"{socket.gethostname()}:1", at=1.0, why=Reason("full"))
+    action = ActionRecord(action="space", runner=f"{socket.gethostname()}:1", at=time.time(), why=Reason("full"))
     log.append(log.read(), Entry(event=Event.BEGIN, at=1.0, by=action.runner, act=action))
     with pytest.raises(GuardBusyError), maintenance(guard_context(), "upgrade"):
         pass
     with maintenance(guard_context(), "space"):
-        assert log.read().maintenance.operation == "space"
+        assert log.read().open == action
+
+
+def test_the_claims_of_dead_holders_expire(clusters, monkeypatch):
+    log = open_action_log(guard_context())
+    Window(guard_context(), "upgrade", [Owner.unique()]).open()
+    action = ActionRecord(action="space", runner="elsewhere:1", at=time.time(), why=Reason("full"))
+    log.append(log.read(), Entry(event=Event.BEGIN, at=action.at, by=action.runner, act=action))
+    monkeypatch.setattr(TIMING, "lock_ttl_s", 0)
+    with maintenance(guard_context(), "member"):
+        assert log.read().maintenance.operation == "member"
 
 
 def test_an_unreachable_target_does_not_prevent_an_operation(clusters, tmp_path, capfd):

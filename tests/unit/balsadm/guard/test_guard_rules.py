@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from balsad.balsadm.guard.history import Facts, History, Member, Timings, observe
-from balsad.balsadm.guard.journal import ActionRecord, Journal, Maintenance, Reason
+from balsad.balsadm.guard.journal import ActionRecord, LogState, Maintenance, Reason
 from balsad.balsadm.guard.rules import ACTIONS, Policy, decide, is_within, parse_hours
 
 NOW = datetime(2026, 12, 24, 3, 0).timestamp()
@@ -35,7 +35,7 @@ def since(facts: Facts, minutes: float) -> History:
 
 
 def decided(
-    facts: Facts, *, minutes: float = 11, journal: Journal | None = Journal(), settings: Policy = ALWAYS
+    facts: Facts, *, minutes: float = 11, journal: LogState | None = LogState(), settings: Policy = ALWAYS
 ) -> Any:
     """What is due, and what waits for what."""
     decisions = decide(facts, since(facts, minutes), settings, journal, NOW, TIMINGS)
@@ -90,8 +90,8 @@ def test_a_partitioned_member_is_neither_replaced_nor_counted_in_the_quorum() ->
 
 def test_space_is_recovered_from_a_full_database_at_most_once_an_hour() -> None:
     assert decided(FULL) == {"space"}
-    assert decided(FULL, journal=Journal(begun={"space": NOW - 3000})) == {"space": "again"}
-    assert decided(FULL, journal=Journal(begun={"space": NOW - 3601})) == {"space"}
+    assert decided(FULL, journal=LogState(begun={"space": NOW - 3000})) == {"space": "again"}
+    assert decided(FULL, journal=LogState(begun={"space": NOW - 3601})) == {"space"}
     assert decided(replace(DEAD, is_full=True), minutes=5) == {"member": "patience", "space": "spare"}
 
 
@@ -108,12 +108,12 @@ def test_history_is_compacted_only_if_nothing_else_compacts() -> None:
     history = observe(observe(History(), before, NOW - 3700, TIMINGS), after, NOW, TIMINGS)
     (compaction,) = (
         decision
-        for decision in decide(after, history, ALWAYS, Journal(), NOW, TIMINGS)
+        for decision in decide(after, history, ALWAYS, LogState(), NOW, TIMINGS)
         if decision.action == "compaction"
     )
     assert compaction.is_due and compaction.revision == 50_000
     by_api_server = replace(after, compactor="compact_rev_key")
-    assert not any(decision.is_due for decision in decide(by_api_server, history, ALWAYS, Journal(), NOW, TIMINGS))
+    assert not any(decision.is_due for decision in decide(by_api_server, history, ALWAYS, LogState(), NOW, TIMINGS))
 
 
 @pytest.mark.parametrize(
@@ -134,7 +134,7 @@ def test_actions_wait_after_a_recent_membership_change() -> None:
     history = observe(
         since(FULL, 5), replace(FULL, members=(*HEALTHY[:2], replace(HEALTHY[2], id="9"))), NOW - 300, TIMINGS
     )
-    (decision,) = decide(FULL, history, Policy(actions={"space": parse_hours("always")}), Journal(), NOW, TIMINGS)
+    (decision,) = decide(FULL, history, Policy(actions={"space": parse_hours("always")}), LogState(), NOW, TIMINGS)
     assert decision.wait == Reason("changed")
 
 
@@ -142,20 +142,20 @@ def test_actions_wait_after_a_recent_membership_change() -> None:
     ("journal", "why"),
     [
         (None, "target"),
-        (Journal(paused_until=NOW + 1), "paused"),
-        (Journal(maintenance=Maintenance(operation="upgrade", owner="a:1", until=NOW + 1)), "maintenance"),
-        (Journal(open=ACT), "acts"),
-        (Journal(stopped=ACT), "stopped"),
-        (Journal(failed=(ACT,)), "failed"),
-        (Journal(ended=NOW - 10), "settles"),
+        (LogState(paused_until=NOW + 1), "paused"),
+        (LogState(maintenance=Maintenance(operation="upgrade", owner="a:1", until=NOW + 1)), "maintenance"),
+        (LogState(open=ACT), "acts"),
+        (LogState(stopped=ACT), "stopped"),
+        (LogState(failed=(ACT,)), "failed"),
+        (LogState(ended=NOW - 10), "settles"),
     ],
 )
-def test_the_journal_blocks_actions(journal: Journal | None, why: str) -> None:
+def test_the_journal_blocks_actions(journal: LogState | None, why: str) -> None:
     assert decided(FULL, journal=journal) == {"space": why}
 
 
 def test_another_action_may_follow_one_that_failed() -> None:
-    assert decided(DEAD, journal=Journal(failed=(ACT,))) == {"member m2"}
+    assert decided(DEAD, journal=LogState(failed=(ACT,))) == {"member m2"}
 
 
 def test_only_enabled_actions_run_and_only_in_their_hours() -> None:

@@ -17,13 +17,13 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use
+from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.addresses import parse_address, readdressed, require_free
 from balsad.balsadm.operations.membership.certificates import NewUrls, issue, order_for_addresses
 from balsad.balsadm.operations.membership.create import check_files, parse_hosts
 from balsad.balsadm.operations.membership.installation import require_separate
-from balsad.balsadm.operations.membership.remove import require_quorum_without
 from balsad.client.messages import Member
 from tests.kit.certs.pki import Pki, key_pem
 
@@ -88,7 +88,7 @@ def test_the_first_member_is_removed_only_if_a_quorum_remains(states: str, refus
     ]
     problem_id = ""
     try:
-        require_quorum_without(members, 1, "m1")
+        require_quorum(members, Disruption(name="m1", member_id=1, removes=True))
     except Problem as problem:
         problem_id = problem.id
     assert problem_id == refusal

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
 import subprocess
 import time
@@ -15,9 +14,10 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner
+from balsad.balsadm.operations.engine.timing import TIMING
 
-DAY_S = 86400
+OTHER = Owner("20261218-151200", 2)
 
 
 @pytest.fixture(params=["", "busybox"])
@@ -32,51 +32,60 @@ def lock(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
         monkeypatch.setenv("PATH", str(tmp_path / "tools"))
     monkeypatch.setenv("USER", "alice")
     monkeypatch.delenv("SUDO_USER", raising=False)
-    yield HostLock(MemberHost(name="m1", data_dir=f"{tmp_path}/it's data"), "20261218-151200")
+    yield HostLock(MemberHost(name="m1", data_dir=f"{tmp_path}/it's data"), Owner("20261218-151200", 1))
 
 
-def test_the_second_repair_gets_an_error_with_the_lock_holder_and_a_remedy(lock: HostLock) -> None:
-    second = replace(lock, stamp="20261218-151201")
-    lock.refuse_taken()
-    lock.take()
+def test_a_lock_that_is_renewed_is_refused_with_its_holder(lock: HostLock, monkeypatch: pytest.MonkeyPatch) -> None:
+    second = replace(lock, owner=OTHER)
+    lock.take(creates=True)
+    monkeypatch.setattr(time, "sleep", lambda _: lock.renew())
 
-    for act in (second.refuse_taken, second.take, lock.take):
-        with pytest.raises(Problem) as caught:
-            act()
-        assert (caught.value.id, caught.value.code) == ("host-taken", 3)
-    facts = caught.value.facts
-    assert str(facts["who"]).startswith("alice@")
-    assert facts["since"] == "2026-12-18 15:12:00 UTC"
-    second.release()  # it is not its own
-    subprocess.run(shlex.split(str(facts["command"])), check=True)
-    second.take()
+    with pytest.raises(LockedError) as caught:
+        second.take()
+
+    assert str(caught.value.facts["who"]).startswith("alice@")
+    assert caught.value.facts["since"] == "2026-12-18 15:12:00 UTC"
+    second.release()
+    assert lock.is_marked()
 
 
-def test_a_resumed_repair_reuses_its_lock(lock: HostLock) -> None:
-    lock.take()
-    lock.take(resumes=True)
-    lock.release()
+def test_a_resumed_operation_reuses_its_lock_until_another_takes_it(lock: HostLock) -> None:
+    assert lock.take(creates=True) and lock.take()
+    lock.expire()
+    assert lock.is_marked()
 
-    lock.refuse_taken()
-    replace(lock, stamp="20261218-151201").take()
-    with pytest.raises(Problem):
-        lock.take(resumes=True)
+    assert replace(lock, owner=OTHER).take()
+    with pytest.raises(LockedError):
+        lock.renew()
 
 
-def test_a_stale_lock_does_not_block_a_repair(lock: HostLock) -> None:
-    lock.take()
-    yesterday = time.time() - DAY_S - 60
-    os.utime(f"{lock.host.data_dir}/repair.lock", (yesterday, yesterday), follow_symlinks=False)
+def test_the_lock_of_a_dead_holder_is_waited_out(lock: HostLock, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(TIMING, "lock_ttl_s", 0.5)
+    lock.take(creates=True)
 
-    second = replace(lock, stamp="20261219-151300")
-    second.refuse_taken()
-    second.take()
+    assert replace(lock, owner=OTHER).take()
+
+
+def test_the_lock_of_an_earlier_release_blocks_for_a_minute(lock: HostLock) -> None:
+    link = Path(lock.host.data_dir, "repair.lock")
+    link.parent.mkdir()
+    link.symlink_to("bob@ops2 2026-12-18 15:00:00 UTC")
+    with pytest.raises(LockedError):
+        lock.take()
+    os.utime(link, (time.time() - 62,) * 2, follow_symlinks=False)
+
+    assert lock.take()
+
+
+def test_a_missing_data_dir_is_not_created_unasked(lock: HostLock) -> None:
+    assert not lock.take()
+    assert not os.path.exists(lock.host.data_dir)
 
 
 def test_failure_to_create_the_lock_is_reported_with_its_cause(lock: HostLock, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
 
     with pytest.raises(Problem) as caught:
-        replace(lock, host=replace(lock.host, data_dir=str(tmp_path / "file"))).take()
+        replace(lock, host=replace(lock.host, data_dir=str(tmp_path / "file"))).take(creates=True)
 
     assert caught.value.id == "host-failed"

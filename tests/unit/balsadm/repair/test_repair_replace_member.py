@@ -8,7 +8,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.operations.recover.replace_member import find_member, refuse_host_of_another
+from balsad.balsadm.operations.engine.member_hosts import refuse_host_of_another
+from balsad.balsadm.operations.recover.replace_member import find_member
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 
 

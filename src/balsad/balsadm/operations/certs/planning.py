@@ -25,9 +25,11 @@ from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, signing
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.certs.renewal import Check, RenewalPlan, Replacement, Target, run_check
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
+from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.member_hosts import InspectedMember
-from balsad.balsadm.operations.engine.rolling import MemberChange, announce, check_ready
+from balsad.balsadm.operations.engine.rolling import announce
 
 _RELOAD_METRIC: Final = "balsad_certificate_expiry_timestamp_seconds"
 """A server that exports this metric also reloads its CA files."""
@@ -321,7 +323,7 @@ def _plan_roll(
     if any(pem.expiry(file.certificates[0]) < datetime.now(UTC) for file in inventory.leaves):
         return changes  # the cluster cannot pass the gates yet; they are checked again before each restart
     members = check_ready(cluster)
-    announce(context, members, changes)
+    announce(context.output, members, changes)
     return sorted(changes, key=lambda change: change.host.name == members[-1].name)
 
 

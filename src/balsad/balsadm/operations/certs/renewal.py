@@ -27,8 +27,9 @@ from balsad.balsadm.operations.certs.handshake import connect
 from balsad.balsadm.operations.certs.inventory import Role, read_certificates
 from balsad.balsadm.operations.certs.issuing import Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine.host_lock import HostLock
-from balsad.balsadm.operations.engine.rolling import TIMEOUT_S, MemberChange, RollingRepair, await_healthy
+from balsad.balsadm.operations.engine.intent import TIMEOUT_S, Intent, MemberChange
+from balsad.balsadm.operations.engine.observation import await_healthy
+from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.texts import Note
 from balsad.errors import RequestError
@@ -104,13 +105,13 @@ class RenewalPlan:
         return content
 
 
-class Renewal(RollingRepair[RenewalPlan]):
+class Renewal(RollingOperation[RenewalPlan]):
     KIND = "certificates"
     PLAN = RenewalPlan
 
-    @property
-    def locks(self) -> Sequence[HostLock]:
-        return [HostLock(host, self.journal.stamp) for host in self.plan.hosts]
+    def intent(self) -> Intent:
+        together = (MemberChange(host=host) for host in self.plan.restart_together)
+        return Intent(hosts=self.plan.hosts, restarted=(*together, *self.plan.roll))
 
     def steps(self) -> list[Step]:
         plan, steps = self.plan, []
@@ -166,7 +167,7 @@ class Renewal(RollingRepair[RenewalPlan]):
             if current == new:
                 continue
             if current != target.old:
-                raise self.stop_roll(Problem("file-changed", host=target.machine.place, path=target.path))
+                raise self.fail(Problem("file-changed", host=target.machine.place, path=target.path))
             write_file(target.machine, target.path, new, self.journal.stamp, retain=f"{pem.SED_RANGE}d")
 
     def _current(self, target: Target) -> str:
@@ -178,29 +179,29 @@ class Renewal(RollingRepair[RenewalPlan]):
     def _restart_together(self) -> None:
         hosts = self.plan.restart_together
         for host in hosts:
-            self.window.restarting(host.name, duration_s=2 * self.plan.timeout_s, outage=True)
+            self.runtime.claim.restarting(host.name, duration_s=2 * self.plan.timeout_s, outage=True)
         on_all(hosts, service.restart)
 
     def _await_members(self) -> None:
         """Connect again, because balsadm's own certificate or CA file may have been replaced."""
-        session, cluster = self.context.session, self.cluster
+        session, cluster = self.runtime.session, self.cluster
         cluster.run(cluster.client.close())
-        cluster.client = make_client(session.connection, session.loop, self.context.output.console)
+        cluster.client = make_client(session.connection, session.loop, self.runtime.output.console)
         try:
             for host in self.plan.await_members:
                 with suppress(RequestError):  # a login needs the quorum, which may not be back yet
                     cluster.run(cluster.client.connect())
                 await_healthy(cluster, MemberChange(host=host, timeout_s=self.plan.timeout_s))
         except Problem as problem:
-            self.context.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
-            raise self.stop_roll(problem) from None
+            self.runtime.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
+            raise self.fail(problem) from None
 
     def _verify(self) -> None:
         self._await_members()
         for failure in on_all(self.plan.targets, self._check_target):
             if failure is not None:
-                self.context.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
-                raise self.stop_roll(failure)
+                self.runtime.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
+                raise self.fail(failure)
 
     def _check_target(self, target: Target) -> Problem | None:
         chain = self.plan.content(target)

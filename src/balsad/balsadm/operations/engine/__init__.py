@@ -1,1 +1,19 @@
-"""The runner that every operation uses: confirmation, locks, the journal and rolling changes."""
+"""The runner that every operation uses.
+
+runner.py             plan, confirm, lock, plan again, run the steps, verify; resuming
+steps.py, intent.py   what an operation declares
+journal.py            one synced line before and after each step
+lock.py               the cluster's lock, made of lease_lock.py, host_lock.py and the claim in the backup target
+gate.py               whether the quorum survives a step
+rolling.py            restarts members one at a time, and undoes a failed change
+observation.py        the checks of a restarted member
+verification.py       the checks of the result
+abandon.py            gives up an interrupted operation
+timing.py             all waiting times
+cluster_client.py     the cluster's API: the leader, snapshots, waiting for a member
+cluster_record.py     updates the cluster file and the recorded members
+member_hosts.py       finds the members and their hosts, also while the cluster is down
+installed_program.py  whether a member's program can open its data
+same_keys.py          compares a member's keys with the leader's
+leftovers.py          files that finished operations left behind
+"""

@@ -3,43 +3,48 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from http.client import HTTPException
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.backup.source import Source
 from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem
-from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.cluster.call_problem import problem_of_call
+from balsad.balsadm.cluster.connection import make_client, page_tls
 from balsad.balsadm.cluster.member_records import Membership, listed_members
 from balsad.balsadm.cluster.members import (
     ALARMS,
     MemberStatus,
-    alarms,
     call_endpoint,
-    foreign_member_error,
     probe_cluster,
+    reach,
     run_concurrently,
     serves,
     single_endpoint,
+    without_foreign_endpoints,
 )
-from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
+from balsad.balsadm.cluster.probing import read_linearizably
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import Read
+from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop, sleep
 from balsad.errors import NoSpaceError, PermissionDeniedError, RequestError
 
 T = TypeVar("T")
-PAUSE_S: Final = 0.25
-SETTLE_S: Final = 120.0
+_CONNECT_S: Final = 1.5
 _RESPONSE_S: Final = 3.0
 _PROBE_TTL_S: Final = 60
 LONG_S: Final = 1800.0
 """Defragmenting and hashing take as long as the file is large."""
 
 
-class ClusterClient:
-    """A cluster, by its API. Calls raise RequestError for a refusal, and Problem for a timeout."""
+class BlockingClient:
+    """A client with its event loop."""
 
     def __init__(self, client: Client, loop: SmallLoop, timeout_s: float) -> None:
         self.client = client
@@ -51,9 +56,66 @@ class ClusterClient:
     def run(self, call: Coroutine[Any, Any, T]) -> T:
         return self._loop.run(call)
 
+    def until(self, what: str, check: Callable[[], T | None], seconds: float | None = None) -> T:
+        """Retry until there is a response, ignoring refusals and timeouts. Raises Problem."""
+        seconds = TIMING.wait_s if seconds is None else seconds
+        until = self._loop.time() + seconds
+        last = ""
+        while True:
+            try:
+                result = check()
+                if result is not None:
+                    return result
+            except RequestError as error:
+                last = error.text
+            if self._loop.time() > until:
+                reasons = (str(problem.facts.get("reason", "timed out")) for problem in self._errors.values())
+                last = last or next(reasons, "-")
+                raise Problem("not-in-time", code=FAILED, what=what, seconds=int(seconds), reason=last)
+            self.run(sleep(self._loop, TIMING.poll_s))
+
+
+class ClusterClient(BlockingClient):
+    """A cluster, by its API. Calls raise RequestError for a refusal, and Problem for a timeout."""
+
+    def __init__(self, client: Client, loop: SmallLoop, session: ClusterSession) -> None:
+        super().__init__(client, loop, session.timeout_s)
+        self._session = session
+
     def at(self, endpoint: str, action: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
-        """Ask one member."""
-        return self.run(call_endpoint(self.client, endpoint, action))
+        """Ask one member. A long timeout of the action is not spent on a member that is down."""
+
+        async def call(client: Client) -> T:
+            await reach(client, self.timeout_s)
+            return await action(client)
+
+        return self.run(call_endpoint(self.client, endpoint, call))
+
+    @contextmanager
+    def reconnected(self) -> Iterator[ClusterClient]:
+        """A client with its own event loop and the current certificate files. It has not logged in yet."""
+        session, loop = self._session, SmallLoop()
+        connection = replace(session.connection, endpoints=tuple(self.client.endpoints), discovery_srv="")
+        client = make_client(connection, loop, session.console)
+        fresh = ClusterClient(client, loop, session)
+        try:
+            yield fresh
+        finally:
+            loop.run(client.close())
+            loop.run(fresh.client.close())
+
+    def serving(self, endpoints: Sequence[str]) -> list[str]:
+        """The endpoints that serve a linearizable read now. Unlike `has_quorum`, it waits for no election."""
+
+        async def read(endpoint: str) -> str:
+            with suppress(RequestError):
+                async with single_endpoint(self.client, endpoint) as client:
+                    await reach(client, _CONNECT_S)
+                    if await read_linearizably(client, _RESPONSE_S) is Read.SERVED:
+                        return endpoint
+            return ""
+
+        return list(filter(None, self.run(run_concurrently(self.client, map(read, dict.fromkeys(endpoints))))))
 
     def has_quorum(self) -> bool:
         """Whether a request that needs a quorum succeeds within the timeout. Raises RequestError if it requires a
@@ -78,6 +140,7 @@ class ClusterClient:
         async def members_at(endpoint: str) -> Membership | None:
             try:
                 async with single_endpoint(self.client, endpoint) as client:
+                    await reach(client, _RESPONSE_S)
                     status = await client.maintenance.status(timeout=_RESPONSE_S)
                     listed = await client.cluster.members(linearizable=False, timeout=_RESPONSE_S)
             except RequestError as error:
@@ -106,32 +169,49 @@ class ClusterClient:
         """All members, each queried directly."""
         return self.run(probe_cluster(self.client, self.timeout_s))
 
-    def alarms(self) -> dict[int, str]:
-        return self.run(alarms(self.client))
+    def probe_if_up(self) -> list[MemberStatus]:
+        """All members; empty if none responds."""
+        try:
+            return self.look()
+        except RequestError:
+            return []
+
+    def quota_bytes(self, member: MemberStatus) -> int | None:
+        """0 without a limit; None if the member does not expose it. Before 3.6, only its metrics do."""
+        if member.status is not None and member.status.dbSizeQuota:
+            return max(0, member.status.dbSizeQuota)
+        try:
+            metrics = fetch_metrics(member.endpoint, page_tls(self._session.connection))[0]
+        except (OSError, HTTPException, ValueError):
+            return None
+        quota = metrics.value("etcd_server_quota_backend_bytes")
+        return None if quota is None else max(0, int(quota))
+
+    def alarms(self) -> list[tuple[int, str]]:
+        """Member IDs and the names of their alarms."""
+        response = self.settled(lambda: self.run(self.client.maintenance.alarms(timeout=self.timeout_s)))
+        return [(alarm.memberID, ALARMS.get(alarm.alarm, str(alarm.alarm))) for alarm in response.alarms]
+
+    def has_alarm(self, name: str) -> bool:
+        return any(alarm == name for _, alarm in self.alarms())
+
+    def settled(self, check: Callable[[], T]) -> T:
+        """Repeat a failing check for as long as an election or a reconnect may take. Raises its last Problem."""
+        deadline = self._loop.time() + TIMING.settle_s
+        while True:
+            try:
+                return check()
+            except (Problem, RequestError) as error:
+                if self._loop.time() > deadline:
+                    raise self._session.problem_of(error) from None
+            self.run(sleep(self._loop, TIMING.poll_s))
 
     def clear_alarm(self, alarm: str, *of: int) -> None:
         """Clear the alarms of this name: of all members, or of those with these ids."""
         (kind,) = (number for number, name in ALARMS.items() if name == alarm)
-        for id, raised in self.alarms().items():
+        for id, raised in self.alarms():
             if raised == alarm and (not of or id in of):
                 self.run(self.client.maintenance.disarm(id, kind, timeout=self.timeout_s))
-
-    def until(self, what: str, check: Callable[[], T | None], seconds: float = SETTLE_S) -> T:
-        """Retry until there is a response, ignoring refusals and timeouts. Raises Problem."""
-        until = self._loop.time() + seconds
-        last = ""
-        while True:
-            try:
-                result = check()
-                if result is not None:
-                    return result
-            except RequestError as error:
-                last = error.text
-            if self._loop.time() > until:
-                reasons = (str(problem.facts.get("reason", "timed out")) for problem in self._errors.values())
-                last = last or next(reasons, "-")
-                raise Problem("not-in-time", code=FAILED, what=what, seconds=int(seconds), reason=last)
-            self.run(sleep(self._loop, PAUSE_S))
 
     def leader(self) -> MemberStatus:
         """The member that leads, as soon as one does."""
@@ -160,25 +240,15 @@ class ClusterClient:
         os.rename(path + ".part", path)
 
 
-def refuse_silent(seen: list[MemberStatus]) -> None:
-    """Raises Problem if a voter does not respond: no other one may be kept busy then."""
-    for member in seen:
-        if member.status is not None and not member.is_alive:
-            raise foreign_member_error(member)
-        if member.is_hidden:
-            raise Problem(
-                "member-hidden", code=REFUSED, name=member.name, endpoint=member.endpoint or "-", reason=member.error
-            )
-        if member.status is None and not member.member.isLearner:
-            raise not_healthy(member)
-
-
-def not_healthy(member: MemberStatus) -> Problem:
-    """The refusal to pause another member while this one is unhealthy."""
-    reason = member.error or str(member.health)
-    return Problem("member-silent-first", code=REFUSED, name=member.name, quoted=quote(member.name), reason=reason)
-
-
-def is_in_quorum(member: MemberStatus) -> bool:
-    """Whether a member keeps the cluster available. A corrupt one has wrong keys but still votes."""
-    return member.is_healthy or member.health is Health.CORRUPT
+def connect(session: ClusterSession, *, may_be_down: bool = False) -> ClusterClient:
+    """A client for the selected cluster. With `may_be_down`, neither a response nor a login is required yet."""
+    if not may_be_down:
+        return ClusterClient(session.client, session.loop, session)
+    client = make_client(session.connection, session.loop, session.console)
+    endpoints = session.connection.endpoints
+    client = session.call(
+        without_foreign_endpoints(client, endpoints, session.noted_id, session.other_urls, may_be_silent=True)
+    )
+    with suppress(RequestError):
+        session.loop.run(client.connect())
+    return ClusterClient(client, session.loop, session)

@@ -4,7 +4,7 @@
                                                   {"step": "compact", "state": "begun", "facts": {}}
                                  before.db, ...   snapshots and copies, which stay
 
-Facts are what cannot be looked up later; `repair.steps` reads them as a plan. A repair is finished when its journal has
+Facts are what cannot be looked up later; `steps.py` reads them as a plan. A repair is finished when its journal has
 `end`. No secrets are in it.
 """
 
@@ -45,6 +45,9 @@ class Journal:
         self.folder = directory
         self.facts: dict[str, Any] = {}
         self.done: set[str] = set()
+        self.begun: set[str] = set()
+        self.supersedes: Journal | None = None
+        """An interrupted operation that is abandoned when this one begins."""
         self.is_damaged = False
         """Whether a line before the last intact one is unreadable, so that facts may be missing."""
         self._file = -1
@@ -99,10 +102,10 @@ class Journal:
 
         shutil.rmtree(self.folder, ignore_errors=True)
 
-    def resume(self) -> None:
+    def resume(self, *, accepts_damage: bool = False) -> None:
         """Open it for resuming. Raises Problem if another process has it."""
         self._open()
-        if self.read().is_damaged:
+        if self.read().is_damaged and not accepts_damage:
             self.close()
             raise Problem("journal-damaged", code=REFUSED, repair=self.id, path=self.folder)
 
@@ -150,6 +153,21 @@ class Journal:
         self.facts |= entry["facts"]
         if entry["state"] == "done":
             self.done.add(entry["step"])
+        else:
+            self.begun.add(entry["step"])
+
+    def state_of(self, step: str) -> str:
+        """done, begun or pending."""
+        if step in self.done:
+            return "done"
+        return "begun" if step in self.begun else "pending"
+
+    def abandon(self) -> None:
+        self.write(END, "done", abandoned=True)
+
+    @property
+    def is_abandoned(self) -> bool:
+        return bool(self.facts.get("abandoned"))
 
     def close(self) -> None:
         """Release it; another process may resume it."""
@@ -185,4 +203,6 @@ def refuse_second(repairs: str, cluster: str, cluster_id: str = "") -> None:
     """Raises Problem while a repair of this cluster is unfinished."""
     for other in unfinished(repairs):
         if other.cluster == cluster or (cluster_id and other.facts.get("cluster_id") == cluster_id):
+            if other.is_held:
+                raise Problem("repair-runs", code=REFUSED, repair=other.id)
             raise Problem("repair-unfinished", code=REFUSED, repair=other.id, path=other.folder)

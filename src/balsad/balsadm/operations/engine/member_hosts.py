@@ -6,19 +6,22 @@ on the hosts of the endpoints.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, newest
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
 from balsad.balsadm.hosts.installers import DATA_DIRS, Installer, Task, recognize, refuse_owned
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.hosts.servers import EtcdServer, all_of_member
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.output.printer import Output
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,3 +115,41 @@ def _configured_at(session: ClusterSession, endpoint: str) -> list[KnownMember]:
                     pairs = [item.partition("=") for item in server.flags.get("initial-cluster", "").split(",")]
                     return [*(KnownMember(name=peer, peer_urls=(at,)) for peer, _, at in pairs if at), own]
     return []
+
+
+def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
+    """The member with this name or hexadecimal ID."""
+    matches = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
+    if not matches:
+        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(member.name for member in members))
+    if len(matches) > 1:
+        ids = ", ".join(f"{member.member.ID:x}" for member in matches)
+        raise Problem("member-ambiguous", code=USAGE, name=name, ids=ids)
+    return matches[0]
+
+
+def refuse_host_of_another(host: MemberHost, member: MemberStatus, others: Sequence[MemberStatus]) -> None:
+    """Raises Problem if the etcd that was found is another member: a line of the cluster file may be a copy."""
+    foreign_urls = set(host.client_urls) - set(member.member.clientURLs)
+    for other in others:
+        if foreign_urls.intersection(other.member.clientURLs):
+            facts = {"member": member.name, "host": host.place, "path": host.data_dir, "other": other.name}
+            raise Problem("host-of-another", code=REFUSED, **facts)
+
+
+def report_data_dir(output: Output, host: MemberHost) -> None:
+    """Print a member's data dir and where that setting was found, unless it comes from the cluster file."""
+    if not host.source:
+        return
+    if host.is_lost:
+        text_id = "recover.data-lost"
+    elif host.source == "-":
+        text_id = "recover.data-default"
+    else:
+        text_id = "recover.data"
+    output.say(text_id, member=host.name, host=host.place, path=host.data_dir, source=host.source)
+
+
+def has_data(host: MemberHost) -> bool:
+    """Raises Problem."""
+    return bool(host.machine.run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present"))

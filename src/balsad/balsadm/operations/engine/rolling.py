@@ -1,21 +1,22 @@
 """The rolling engine: restarts members one at a time, optionally with changed files, without losing the quorum.
 
     before the roll    every member is a healthy voter and no alarm is active; a backup is saved and restore-tested
-    before a member    the same check again; if the member is the leader, leadership is transferred
+    before a member    the quorum gate; if the member is the leader, leadership is transferred
     after a member     it serves a linearizable read, has the expected version, has applied what the leader had
                        committed, and has the leader's hash
+    after the first    it keeps running for the observation period
     on failure         the member's old files are restored, it is restarted, and the roll ends
 
 A timeout is a failure. A roll that a gate has stopped is closed in the journal, so that it does not block the repair
 that may now be needed. A roll that was killed or lost contact with a host stays open and can be resumed.
 
-To use the engine, subclass `RollingRepair` and put `backup_step()` and `roll_steps()` into `steps()`.
+To use the engine, subclass `RollingOperation` and put `backup_step()` and `roll_steps()` into `steps()`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeVar
@@ -23,41 +24,26 @@ from typing import Final, TypeVar
 from balsad.balsadm.backup.drill import Drill
 from balsad.balsadm.backup.source import LiveHash
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import FAILED, REFUSED, Problem, ignored
+from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.guard.maintenance import maintenance
 from balsad.balsadm.hosts import service
-from balsad.balsadm.hosts.files import FileChange, apply_change, undo_change
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.hosts.files import apply_change, undo_change
+from balsad.balsadm.operations.engine import observation
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
-from balsad.balsadm.operations.engine.journal import END, Journal
-from balsad.balsadm.operations.engine.same_keys import check_same_keys
-from balsad.balsadm.operations.engine.steps import Repair, Step
+from balsad.balsadm.operations.engine.gate import Disruption, check_ready
+from balsad.balsadm.operations.engine.intent import MemberChange
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.engine.observation import await_healthy
+from balsad.balsadm.operations.engine.steps import Operation, Step
+from balsad.balsadm.output.printer import Output
 from balsad.errors import CompactedError, RequestError
 
 P = TypeVar("P")
 BACKUP: Final = "before.db"
-TIMEOUT_S: Final = 300.0
-_SETTLE_S: Final = 15.0
-"""How long the check before a member waits for an election or a reconnect to finish."""
 _RESTARTING: Final = "restarting"
 """The journal fact that names the member whose restart has begun."""
 _VERIFIED: Final = "verified_backup"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MemberChange:
-    """What a roll does to one member. Without files, the member is only restarted."""
-
-    host: MemberHost
-    files: tuple[FileChange, ...] = ()
-    version: str = ""
-    """The version that it must report afterwards, or only its series ("3.6"); empty for any."""
-    timeout_s: float = TIMEOUT_S
-    """How long it may take to become healthy."""
-    reverses: str = ""
-    """The stamp of an earlier roll that changed these files. If it is set, their previous versions are restored."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,52 +63,29 @@ def restarting_member(journal: Journal) -> str:
     return "" if step_id in journal.done else step_id.split(":", 2)[-1]
 
 
-def check_ready(cluster: ClusterClient, *, restarting: str = "") -> list[MemberStatus]:
-    """The members, leader last, if one of them may be stopped now. Raises Problem.
-
-    `restarting`: a member that may be down, because its restart was interrupted.
-    """
-    members = cluster.look()
-    for member in members:
-        if not member.member.name:
-            raise Problem("roll-unstarted", code=REFUSED, member=member.name)
-        if member.member.isLearner:
-            raise Problem("roll-learner", code=REFUSED, member=member.name)
-    if restarting and not _survives_restart(members):
-        return members  # without that member there is no quorum, so the others cannot be healthy
-    for member in members:
-        if not member.is_healthy and member.name != restarting:
-            raise Problem("roll-unhealthy", code=REFUSED, member=member.name, state=member.health.value)
-    # Not `cluster.alarms()`: it reports no alarms if the request fails.
-    if alarms := cluster.run(cluster.client.maintenance.alarms(timeout=cluster.timeout_s)).alarms:
-        names = [member.name for member in members if any(alarm.memberID == member.member.ID for alarm in alarms)]
-        raise Problem("roll-alarm", code=REFUSED, members=", ".join(names) or "-")
-    return sorted(members, key=lambda member: member.role == "leader")
-
-
 def _survives_restart(members: Sequence[MemberStatus]) -> bool:
     return len(members) > 2
 
 
-def announce(context: Context, members: Sequence[MemberStatus], changes: Sequence[MemberChange]) -> None:
+def announce(output: Output, members: Sequence[MemberStatus], changes: Sequence[MemberChange]) -> None:
     """Print what the operator must know before confirming: the changes to files, and whether clients will wait."""
-    print_diffs(context, changes)
-    if changes and not _survives_restart(members):
-        context.output.find("roll-pause", count=len(members))
+    print_diffs(output, changes)
+    if changes and members and not _survives_restart(members):
+        output.find("roll-pause", count=len(members))
 
 
-def print_diffs(context: Context, changes: Sequence[MemberChange]) -> None:
+def print_diffs(output: Output, changes: Sequence[MemberChange]) -> None:
     diffs = [
         {"member": change.host.name, "diff": file.reverse_diff if change.reverses else file.diff}
         for change in changes
         for file in change.files
     ]
     for item in diffs:
-        context.output.say("roll.diff", member=item["member"])
+        output.say("roll.diff", member=item["member"])
         for line in item["diff"].splitlines():
-            context.output.line(f"  {line}")
+            output.line(f"  {line}")
     if diffs:
-        context.output.result["diffs"] = diffs
+        output.result["diffs"] = diffs
 
 
 def transfer_leadership(cluster: ClusterClient, name: str, *, preferred: Sequence[str] = ()) -> None:
@@ -143,40 +106,39 @@ def transfer_leadership(cluster: ClusterClient, name: str, *, preferred: Sequenc
     cluster.until("leader", attempt)
 
 
-def await_healthy(cluster: ClusterClient, change: MemberChange) -> None:
-    """The gates after a restart. Raises Problem."""
-    committed = 0
+class RollingOperation(Operation[P]):
+    """An operation that restarts members. While it runs, guards neither act nor alert on the planned restarts."""
 
-    def check() -> MemberStatus | None:
-        nonlocal committed
-        members = cluster.look()
-        member = next((member for member in members if member.name == change.host.name), None)
-        leader = next((member.status for member in members if member.role == "leader"), None)
-        if member is None or member.status is None or leader is None or not member.is_healthy:
-            return None
-        committed = committed or leader.raftIndex
-        return member if member.status.raftAppliedIndex >= committed else None
+    def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
+        super().__init__(cluster, journal)
+        self._rolled: dict[str, MemberChange] = {}
+        """By step ID."""
 
-    try:
-        member = cluster.until("catch-up", check, change.timeout_s)
-    except Problem as problem:
-        raise Problem("roll-timeout", member=change.host.name, seconds=int(change.timeout_s)) from problem
-    assert member.status is not None
-    if change.version and not f"{member.status.version}.".startswith(f"{change.version}."):
-        raise Problem("roll-version", member=member.name, found=member.status.version, expected=change.version)
-    check_same_keys(cluster, member)
+    @property
+    def cures(self) -> str:
+        """An alarm whose cause the restarts remove."""
+        return ""
 
+    @property
+    def is_urgent(self) -> bool:
+        """Whether it repairs the cluster, and so skips the observation period."""
+        return bool(self.cures)
 
-class RollingRepair(Repair[P]):
-    """A repair that restarts members. While it runs, guards neither act nor alert on the planned restarts."""
+    def way_forward(self) -> list[str]:
+        """The member whose restart was interrupted may be stopped."""
+        name = restarting_member(self.journal)
+        return [command_line("balsadm", "restart", name), "balsadm doctor"] if name else super().way_forward()
 
-    CLUSTER_MAY_BE_DOWN = True
-
-    @contextmanager
-    def running(self, context: Context) -> Iterator[None]:
-        self.context = context
-        with maintenance(context, self.KIND) as self.window:
-            yield
+    def fail(self, problem: Problem) -> Problem:
+        """A member that has died since its change gets its old files back. This needs no API."""
+        for step_id, change in self._rolled.items():
+            if step_id in self.journal.done and change.files and not self.is_urgent:
+                with ignored("host-unreachable"):
+                    if not service.running_pid(change.host):
+                        self._recover_from(change)
+        if self._rolled.keys() - self.journal.done:
+            self.runtime.output.note("roll.stopped")
+        return super().fail(problem)
 
     def backup_step(self) -> Step:
         return Step("roll-backup", self._back_up, {"path": self.journal.path(BACKUP)})
@@ -188,7 +150,11 @@ class RollingRepair(Repair[P]):
             name, finished = change.host.name, [earlier.host.name for earlier in changes[:number]]
             step_id = f"{'roll-change' if change.files else 'roll-restart'}:{phase}:{name}"
             places = {"member": name, "host": change.host.place}
-            steps.append(Step(step_id, partial(self._roll, change, step_id, finished), places))
+            is_observed = not number and (len(changes) > 1 or bool(change.files))
+            roll = partial(self._roll, change, step_id, finished, is_observed=is_observed)
+            disruption = Disruption(name=name, is_planned=True, may_pause=True, cures=self.cures, host=change.host)
+            steps.append(Step(step_id, roll, places, disruption))
+            self._rolled[step_id] = change
         return steps
 
     def revive_step(self, changes: Sequence[MemberChange]) -> Step:
@@ -210,12 +176,6 @@ class RollingRepair(Repair[P]):
         service.restart(change.host, partial(self._change_files, change, undo=True))
         await_healthy(self.cluster, MemberChange(host=change.host, timeout_s=change.timeout_s))
 
-    def stop_roll(self, problem: Problem) -> Problem:
-        """Close the journal after a failed gate, and return the problem to raise."""
-        self.journal.write(END, "done")
-        problem.code = FAILED
-        return problem
-
     def _back_up(self) -> None:
         """Save a follower's snapshot, restore it in a scratch directory, and compare its hash with the leader's."""
         members, path = self.await_ready(), self.journal.path(BACKUP)
@@ -236,50 +196,35 @@ class RollingRepair(Repair[P]):
             verdict = drill.run(path, revision if live else 0, lambda: live, {})
         # At the compacted revision itself, etcd reports the hash from before the compaction.
         if live is not None and live.compacted < revision and verdict.equals(live) is False:
-            raise self.stop_roll(Problem("other-keys", member=source.name, leader=leader.name, revision=revision))
+            raise self.fail(Problem("other-keys", member=source.name, leader=leader.name, revision=revision))
         found = {"hash": verdict.hash, "compacted": verdict.compacted, "keys": verdict.keys}
         backup = VerifiedBackup(path=path, revision=revision if live else 0, **found)
         self.journal.write("roll-backup", "begun", **{_VERIFIED: to_plain(backup)})
 
-    def await_ready(self, restarting: str = "") -> list[MemberStatus]:
-        """`check_ready`, with time for an election to finish. A refusal stops the roll. Raises Problem."""
-        refusals: list[Problem] = []
-
-        def attempt() -> list[MemberStatus] | None:
-            try:
-                return check_ready(self.cluster, restarting=restarting)
-            except Problem as problem:
-                refusals.append(problem)
-                return None
-
+    def await_ready(self) -> list[MemberStatus]:
+        """`check_ready`, with time for an election to finish. A refusal ends the operation. Raises Problem."""
         try:
-            return self.cluster.until("leader", attempt, _SETTLE_S)
-        except Problem as timeout:
-            problem = refusals[-1] if refusals else timeout
-            if restarting:
-                raise problem from None  # that member may be stopped, and only resuming starts it
-            self.context.output.note("roll.stopped")
-            raise self.stop_roll(problem) from None
+            return self.cluster.settled(lambda: check_ready(self.cluster, cures=self.cures))
+        except Problem as problem:
+            raise self.fail(problem) from None
 
-    def _roll(self, change: MemberChange, step_id: str, finished: Sequence[str]) -> None:
-        name = change.host.name
-        is_resumed = self.journal.facts.get(_RESTARTING) == step_id
-        is_down = is_resumed and not service.running_pid(change.host)
-        self.window.restarting(name, duration_s=2 * change.timeout_s + 300, outage=is_down)
-        if not is_down:  # starting a stopped member cannot cost the quorum
-            members = self.await_ready(name if is_resumed else "")
-            self.window.restarting(name, duration_s=2 * change.timeout_s + 300, outage=not _survives_restart(members))
-            if any(member.name == name and member.role == "leader" for member in members):
-                transfer_leadership(self.cluster, name, preferred=finished)
+    def _roll(self, change: MemberChange, step_id: str, finished: Sequence[str], *, is_observed: bool) -> None:
+        name, members, runtime = change.host.name, self.cluster.probe_if_up(), self.runtime
+        runtime.claim.restarting(name, duration_s=2 * change.timeout_s + 300, outage=not _survives_restart(members))
+        if any(member.name == name and member.role == "leader" for member in members):
+            transfer_leadership(self.cluster, name, preferred=finished)
         self.journal.write(step_id, "begun", **{_RESTARTING: step_id})
         try:
             service.restart(change.host, partial(self._change_files, change) if change.files else None)
             await_healthy(self.cluster, change)
+            if is_observed and runtime.observe_s and not self.is_urgent:
+                runtime.output.note("roll.observing", member=name, seconds=f"{runtime.observe_s:g}")
+                observation.observe(self.cluster, change, runtime.observe_s)
         except Problem as problem:
             if problem.id == "host-unreachable":
                 raise
             self._recover_from(change)
-            raise self.stop_roll(problem) from None
+            raise self.fail(problem) from None
 
     def _revive(self, changes: Sequence[MemberChange]) -> None:
         for change in changes:
@@ -288,11 +233,11 @@ class RollingRepair(Repair[P]):
             for change in changes:
                 await_healthy(self.cluster, change)
         except Problem as problem:
-            raise self.stop_roll(problem) from None
+            raise self.fail(problem) from None
 
     def _recover_from(self, change: MemberChange) -> None:
         """Undo a failed member's change. Raises Problem if its host is unreachable, which leaves the roll open."""
-        output = self.context.output
+        output = self.runtime.output
         if change.files:
             try:
                 if self.can_undo(change):
@@ -301,14 +246,13 @@ class RollingRepair(Repair[P]):
                 else:
                     output.find("roll-not-undone", severity="error", about=change.host.name, remedy="balsadm doctor")
             except (Problem, RequestError) as error:
-                problem = self.context.session.problem_of(error)
+                problem = self.runtime.session.problem_of(error)
                 if problem.id == "host-unreachable":
                     raise
                 output.find("roll-undo-failed", severity="error", about=change.host.name, remedy="balsadm doctor")
                 output.note(f"problem.{problem.id}", **problem.facts)
         with ignored("host-failed"):  # the failure is reported already
             service.start(change.host)  # never leave a unit stopped or a manifest moved aside
-        output.note("roll.stopped")
 
     def _change_files(self, change: MemberChange, manifest_at: str, *, undo: bool = False) -> None:
         host, stamp = change.host, change.reverses or self.journal.stamp

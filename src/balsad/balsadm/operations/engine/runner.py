@@ -1,35 +1,54 @@
-"""Runs a repair: shows its plan, asks for confirmation, journals each step, and resumes after an interruption.
+"""The runner of every operation. An operation declares its steps and its intent; the runner does the rest.
 
-    resume_if_interrupted(context)            the same command again continues its unfinished repair
-    cluster = cluster_client(context)
-    with prepared(context) as journal:        a working directory, removed unless the plan is confirmed
-        carry_out(context, cluster, journal, KIND, plan)
+    plan -> confirm -> lock -> plan again -> journal -> (gate -> step)... -> verify -> unlock
 
-To add a kind of repair, subclass `steps.Repair` and add a row to `KINDS`.
+    with runner.prepared() as journal:       a working directory, removed unless the operation begins
+        runner.carry_out(cluster, journal, Kind, make_plan)
+
+To add a kind of operation, subclass `steps.Operation` and add a row to `KINDS`.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
 from pkgutil import resolve_name
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
-from balsad.balsadm.base.problem import PARTLY, REFUSED, Problem
+from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, Problem
 from balsad.balsadm.base.state_dir import state_dir
-from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.cluster.connection import make_client, problem_of
-from balsad.balsadm.cluster.members import without_foreign_endpoints
-from balsad.balsadm.config.cluster_file import replace_values
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
+from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.invocation.context import Context, Done
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine import abandon, gate, lock, verification
+from balsad.balsadm.operations.engine.abandon import LOCKED
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
+from balsad.balsadm.operations.engine.cluster_record import record_cluster
+from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
+from balsad.balsadm.operations.engine.intent import Baseline, take_baseline
 from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, refuse_second, unfinished
-from balsad.balsadm.operations.engine.steps import Outcome, Repair, Step, StepState, facts_of, perform, set_timeout
-from balsad.errors import RequestError
+from balsad.balsadm.operations.engine.lock import TargetClaim
+from balsad.balsadm.operations.engine.steps import (
+    COMMAND_LINE,
+    Operation,
+    Runtime,
+    Step,
+    StepState,
+    UnreadablePlanError,
+    facts_of,
+    perform,
+    set_timeout,
+)
+from balsad.balsadm.output.printer import Output
 
+P = TypeVar("P")
 KINDS: Final = {
     "space": "balsad.balsadm.operations.recover.free_space:FreeSpace",
     "member": "balsad.balsadm.operations.recover.replace_member:ReplaceMember",
@@ -42,194 +61,278 @@ KINDS: Final = {
     "member-move": "balsad.balsadm.operations.membership.move:MoveMember",
     "cluster-create": "balsad.balsadm.operations.membership.create:CreateCluster",
 }
-"""The class that resumes a journal, by `Repair.KIND`."""
+"""The class that resumes a journal, by `Operation.KIND`."""
+
+_BASELINE: Final = "baseline"
 
 
-def cluster_client(context: Context, *, may_be_down: bool = False) -> ClusterClient:
-    """A client for the selected cluster. With `may_be_down`, neither a response nor a login is required yet."""
-    session = context.session
-    if not may_be_down:
-        return ClusterClient(session.client, session.loop, session.timeout_s)
-    client = make_client(session.connection, session.loop, context.output.console)
-    endpoints = session.connection.endpoints
-    client = session.call(
-        without_foreign_endpoints(client, endpoints, session.noted_id, session.other_urls, may_be_silent=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Runner:
+    """Runs the operation of one command. All methods raise Problem."""
+
+    session: ClusterSession
+    output: Output
+    command: Sequence[str]
+    """The command with the flags that decide its plan."""
+    confirm: Callable[[Sequence[str]], None]
+    """Shows the steps, and returns only if they are to be run."""
+    make_claim: Callable[[str, Sequence[Owner]], TargetClaim]
+    """Receives the kind of operation, and the owners whose claims count as its own."""
+    observe_s: float
+
+    @property
+    def interrupted(self) -> Journal | None:
+        """The cluster's unfinished operation on this machine."""
+        return next(iter(unfinished(state_dir(os.environ, "repairs"), self.session.connection.title)), None)
+
+    @contextmanager
+    def prepared(self, *, supersedes: bool = False) -> Iterator[Journal]:
+        """`supersedes`: an interrupted operation is no obstacle, and is abandoned when this one begins."""
+        earlier = self.interrupted
+        if not supersedes or (earlier is not None and earlier.is_held):
+            refuse_second(state_dir(os.environ, "repairs"), self.session.connection.title)
+        journal = Journal.prepare(os.environ, self.session.connection.title)
+        journal.supersedes = earlier if supersedes else None
+        try:
+            yield journal
+        finally:
+            if PLAN not in journal.done:
+                journal.drop()
+            journal.close()
+
+    def carry_out(
+        self, cluster: ClusterClient, journal: Journal, kind: type[Operation[P]], make_plan: Callable[[], P | None]
+    ) -> bool:
+        """Returns False if there is nothing to do. `make_plan` changes nothing, and is called twice."""
+        earlier = journal.supersedes
+        cluster_lock = lock.ClusterLock(cluster, Owner.of(journal), Owner.of(earlier) if earlier else None)
+
+        def plan() -> Operation[P] | None:
+            planned = make_plan()
+            if planned is None:
+                return None
+            journal.facts = {"kind": kind.KIND, "cluster": self.session.connection.title, **facts_of(planned)}
+            return kind(cluster, journal)
+
+        # First, because a planner would report the effects of a running operation as faults.
+        cluster_lock.await_free_lease()
+        operation = plan()
+        if operation is None:
+            return False
+        cluster_lock.await_free_hosts(operation.intent().hosts)
+        if earlier is not None:
+            self.output.find("abandons-operation", about=earlier.id)
+        self.confirm([self._describe(step) for step in operation.steps()])
+        claim = self._claim(journal)
+        with _releasing(cluster_lock, journal):
+            baseline = take_baseline(cluster, self.session.connection, operation.intent())
+            lock.acquire(cluster_lock, baseline.hosts, claim)
+            operation = plan_again(self.output, operation, plan)
+            self._begin(operation, cluster_lock, baseline)
+            with self._reporting_interruption(operation):
+                self._perform(operation, cluster_lock, claim, baseline)
+        return True
+
+    def resume(self, journal: Journal, *, timeout_s: float | None = None) -> None:
+        """Run the remaining steps, without a second confirmation. `timeout_s` replaces the plan's --timeout."""
+        with closing(journal):
+            journal.resume()
+            kind = kind_of(journal)
+            if timeout_s is not None:
+                set_timeout(journal, timeout_s)
+            self.output.retry_command = "balsadm recover resume"
+            operation = kind(connect(self.session, may_be_down=True), journal)
+            intent, claim = operation.intent(), self._claim(journal)
+            cluster_lock = lock.ClusterLock(operation.cluster, Owner.of(journal))
+            _refuse_overtaken(journal)
+            self.output.say("recover.resumes", id=journal.id)
+            with _releasing(cluster_lock, journal), self._reporting_interruption(operation):
+                if _BASELINE in journal.facts:
+                    baseline = of_plain(Baseline, journal.facts[_BASELINE])
+                else:
+                    baseline = take_baseline(operation.cluster, self.session.connection, intent)
+                lock.acquire(cluster_lock, baseline.hosts, claim)
+                operation.check_resumable()
+                self._perform(operation, cluster_lock, claim, baseline)
+
+    def abandon(self, journal: Journal) -> None:
+        """Report what is half done, and give the operation up after a confirmation."""
+        output, cluster = self.output, connect(self.session, may_be_down=True)
+        with closing(journal):
+            journal.resume(accepts_damage=True)
+            try:
+                operation = kind_of(journal)(cluster, journal)
+                lines = {step.id: self._describe(step) for step in operation.steps()}
+                hosts, commands = operation.intent().hosts, operation.way_forward()
+            except UnreadablePlanError:
+                lines, hosts, commands = {step_id: step_id for step_id in journal.begun}, (), ["balsadm doctor"]
+            states = {step_id: journal.state_of(step_id) for step_id in lines}
+            output.result.update(repair=journal.id, path=journal.folder, steps=states)
+            for step_id, line in lines.items():
+                output.say(f"abandon.{states[step_id]}", step=line)
+            self.confirm([output.text("step.abandon", id=journal.id)])
+            abandon.abandon(cluster, journal, hosts)
+        self._claim(journal).close(has_succeeded=False)
+        output.say("abandon.closed", id=journal.id, path=journal.folder)
+        output.suggest(commands)
+
+    def _claim(self, journal: Journal) -> TargetClaim:
+        owners = [Owner.of(known) for known in (journal, journal.supersedes) if known is not None]
+        return self.make_claim(str(journal.facts.get("kind")), owners)
+
+    def _describe(self, step: Step) -> str:
+        return self.output.text(f"step.{step.id.partition(':')[0]}", **step.places)
+
+    def _begin(self, operation: Operation[Any], cluster_lock: lock.ClusterLock, baseline: Baseline) -> None:
+        journal = operation.journal
+        # Only now: this creates a missing data dir, which the second plan must not see.
+        cluster_lock.take_hosts(operation.intent().hosts, is_required=True)
+        if journal.supersedes is not None:
+            with closing(journal.supersedes) as earlier:
+                earlier.resume(accepts_damage=True)
+                earlier.abandon()
+        recorded = {
+            "command": list(self.command),
+            COMMAND_LINE: self.output.retry_command,
+            _BASELINE: to_plain(baseline),
+            LOCKED: [to_plain(host) for host in cluster_lock.hosts],
+        }
+        journal.begin(**journal.facts, **recorded)
+
+    def _perform(
+        self, operation: Operation[Any], cluster_lock: lock.ClusterLock, claim: TargetClaim, baseline: Baseline
+    ) -> None:
+        journal, output, began = operation.journal, self.output, 0.0
+        interrupted = set(journal.begun)
+
+        def pass_gate(disruption: Disruption) -> list[MemberStatus]:
+            cluster_lock.require_held()
+            try:
+                return gate.await_quorum(operation.cluster, disruption)
+            except Problem as problem:
+                raise operation.fail(problem) from None
+
+        def on_step(state: StepState, number: int, step: Step) -> None:
+            nonlocal began
+            if state is StepState.DONE:
+                output.say("recover.done", number=number, seconds=f"{time.monotonic() - began:.1f}")
+                return
+            began = time.monotonic()
+            output.note("recover.begins", number=number, step=self._describe(step))
+            cluster_lock.require_held()
+            if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts)):
+                pass_gate(step.disrupts)
+
+        operation.runtime = Runtime(
+            session=self.session,
+            output=output,
+            claim=claim,
+            baseline=baseline,
+            pass_gate=pass_gate,
+            observe_s=self.observe_s,
+        )
+        with operation.running():
+            steps = operation.steps()
+            perform(journal, steps, on_step)
+            output.result["done"] = [step.id for step in steps]
+            self._finish(operation, baseline)
+
+    def _finish(self, operation: Operation[Any], baseline: Baseline) -> None:
+        outcome, output = operation.outcome(), self.output
+        output.result.update(outcome.result)
+        output.report(*outcome.findings)
+        try:
+            record_cluster(self.session, output, outcome, operation.cluster)
+            verification.verify(operation.cluster, output, operation.intent(), baseline)
+        except FAILURES as error:
+            output.note("operation.unverified")
+            raise operation.fail(self.session.problem_of(error)) from error
+        operation.journal.write(END, StepState.DONE)
+        for sentence in outcome.sentences:
+            output.say(sentence.text_id, **sentence.facts)
+
+    @contextmanager
+    def _reporting_interruption(self, operation: Operation[Any]) -> Iterator[None]:
+        """Give every failure its exit code and next commands: 4 while the journal is open, else 1."""
+        journal = operation.journal
+        self.output.result.update(repair=journal.id, path=journal.folder)
+        try:
+            yield
+        except BrokenPipeError:
+            raise
+        except (KeyboardInterrupt, *FAILURES) as error:
+            problem = self.session.problem_of(error) if isinstance(error, Exception) else Problem("interrupted")
+            if END in journal.done:
+                problem.code = FAILED
+                self.output.retry_command = operation.command_line
+            else:
+                self.output.note("recover.partly")
+                problem.code = PARTLY
+                problem.suggest("balsadm recover resume", "balsadm recover abandon")
+            raise problem from problem.__cause__
+
+
+def plan_again(output: Output, confirmed: Operation[P], plan: Callable[[], Operation[P] | None]) -> Operation[P]:
+    """Plan under the lock, because the cluster may have changed at the prompt. Raises Problem if the plan differs."""
+    before = _summary(confirmed, output)
+    with output.muted():
+        operation = plan()
+        if operation is None or _summary(operation, output) != before:
+            raise Problem("plan-changed", code=REFUSED)
+    return operation
+
+
+def _summary(operation: Operation[Any], output: Output) -> object:
+    """What the operator has confirmed. The order of the members is left out, because it follows the leader."""
+    intent = operation.intent()
+    steps = {step.id: sorted(re.split(r",? ", " ".join(map(str, step.places.values())))) for step in operation.steps()}
+    diffs = output.result.get("diffs")
+    return (
+        steps,
+        sorted(map(str, diffs)) if isinstance(diffs, list) else [],
+        {(host.name, host.ssh, host.data_dir) for host in intent.hosts},
+        set(intent.removed),
+        set(intent.joined),
+        operation.assumptions(),
     )
-    with suppress(RequestError):
-        session.loop.run(client.connect())
-    return ClusterClient(client, session.loop, session.timeout_s)
 
 
-def report_data_dir(context: Context, host: MemberHost) -> None:
-    """Print a member's data dir and where that setting was found, unless it comes from the cluster file."""
-    if not host.source:
-        return
-    if host.is_lost:
-        text_id = "recover.data-lost"
-    elif host.source == "-":
-        text_id = "recover.data-default"
-    else:
-        text_id = "recover.data"
-    context.output.say(text_id, member=host.name, host=host.place, path=host.data_dir, source=host.source)
+def kind_of(journal: Journal) -> type[Operation[Any]]:
+    """Raises UnreadablePlanError."""
+    if journal.facts.get("kind") not in KINDS:
+        raise UnreadablePlanError(journal)
+    kind: type[Operation[Any]] = resolve_name(KINDS[journal.facts["kind"]])
+    return kind
+
+
+def _is_down(cluster: ClusterClient, disruption: Disruption) -> bool:
+    """Whether an interrupted step has already taken the member out of service, so that it can only bring it back."""
+    if disruption.host is None:
+        return False
+    members = cluster.probe_if_up()
+    return not cluster_health(members).has_quorum or gate.is_out_of_service(disruption.host, members)
+
+
+def _refuse_overtaken(journal: Journal) -> None:
+    """Raises Problem if another operation has run since this one was interrupted: its plan is outdated."""
+
+    def is_marked(host: MemberHost) -> bool | None:
+        try:
+            return HostLock(host, Owner.of(journal)).is_marked()
+        except Problem:
+            return None
+
+    marks = on_all(abandon.locked_hosts(journal), is_marked)
+    if False in marks and True not in marks:
+        raise Problem("operation-overtaken", code=REFUSED, repair=journal.id)
 
 
 @contextmanager
-def prepared(context: Context, *, supersedes: bool = False) -> Iterator[Journal]:
-    """A working directory for the repair, which is removed unless the plan is confirmed. Raises Problem.
-
-    `supersedes`: the repair ends an interrupted one when it begins.
-    """
-    if not supersedes:
-        refuse_second(state_dir(os.environ, "repairs"), context.session.connection.title)
-    journal = Journal.prepare(os.environ, context.session.connection.title)
+def _releasing(cluster_lock: lock.ClusterLock, journal: Journal) -> Iterator[None]:
+    has_succeeded = False
     try:
-        yield journal
+        yield
+        has_succeeded = True
     finally:
-        if PLAN not in journal.done:
-            journal.drop()
-        journal.close()
-
-
-def carry_out(
-    context: Context, cluster: ClusterClient, journal: Journal, kind: type[Repair[Any]], plan: object
-) -> None:
-    """Show the steps, ask for confirmation, and run them. Raises Problem."""
-    facts = {"kind": kind.KIND, "cluster": context.session.connection.title, **facts_of(plan)}
-    journal.facts |= facts
-    repair = kind(cluster, journal)
-    for lock in repair.locks:
-        lock.refuse_taken()
-    context.confirm([_line(context, step) for step in repair.steps()])
-    with repair.running(context):
-        repair.begin(command=_command(context), **facts)
-        _perform(context, repair)
-
-
-def _line(context: Context, step: Step) -> str:
-    return context.text(f"step.{step.id.partition(':')[0]}", **step.places)
-
-
-def _perform(context: Context, repair: Repair[Any]) -> None:
-    """Run the remaining steps. Raises Problem, with exit code 4 if the repair is unfinished."""
-    journal, steps, began = repair.journal, repair.steps(), 0.0
-
-    def report(state: StepState, number: int, step: Step) -> None:
-        nonlocal began
-        if state is StepState.BEGUN:
-            began = time.monotonic()
-            context.output.note("recover.begins", number=number, step=_line(context, step))
-        else:
-            context.output.say("recover.done", number=number, seconds=f"{time.monotonic() - began:.1f}")
-
-    context.output.result.update(repair=journal.id, path=journal.folder)
-    try:
-        try:
-            for lock in repair.locks:
-                lock.take(resumes=True)
-            perform(journal, steps, report)
-        except RequestError as error:
-            raise problem_of(error, context.session.connection) from error
-    except (Problem, KeyboardInterrupt) as error:
-        if END not in journal.done:
-            context.output.note("recover.partly")
-            if isinstance(error, Problem):
-                error.code = PARTLY
-        raise
-    finally:
-        if END in journal.done:
-            for lock in repair.locks:
-                lock.release()
-    context.output.result["done"] = [step.id for step in steps]
-    _end(context, repair.outcome(), repair.cluster)
-
-
-def _end(context: Context, outcome: Outcome, cluster: ClusterClient) -> None:
-    """Print the result, and record the current membership."""
-    context.output.result.update(outcome.result)
-    context.output.report(*outcome.findings)
-    for sentence in outcome.sentences:
-        context.output.say(sentence.text_id, **sentence.facts)
-    moved: dict[str, str] = {}
-    try:
-        with suppress(RequestError):
-            moved = _note_members(context, cluster, outcome)
-    finally:
-        _update_cluster_file(context, outcome.cluster_id, moved)
-
-
-def _note_members(context: Context, cluster: ClusterClient, outcome: Outcome) -> dict[str, str]:
-    """Record the members. Returns the new URL of each endpoint in the cluster file whose member has moved."""
-    config, recorded, statuses = context.session.connection.cluster, context.session.noted[-1:], cluster.look()
-    context.session.note_members(statuses, is_new=bool(outcome.cluster_id))
-    if config is None:
-        return {}
-    before = [*outcome.known, *(member for membership in recorded for member in membership.members)]
-    return {
-        url: status.member.clientURLs[0]
-        for status in statuses
-        for url in (url for member in before if member.name == status.member.name for url in member.client_urls)
-        if url in config.endpoints and status.member.clientURLs and url not in status.member.clientURLs
-    }
-
-
-def _update_cluster_file(context: Context, cluster_id: str, moved: dict[str, str]) -> None:
-    """Save a new cluster ID and the new addresses of endpoints. Raises Problem."""
-    config = context.session.connection.cluster
-    if config is None:
-        return
-    changed = dict(moved)
-    if config.text("id") and cluster_id:
-        changed[config.text("id")] = cluster_id
-    if not changed:
-        return
-    try:
-        replace_values(config.path, changed, config.name)
-    except Problem as problem:
-        # The repair must not be run again, and the exit code of `problem` would say that nothing was changed.
-        changes = ", ".join(f"{old} -> {new}" for old, new in changed.items())
-        cause = context.output.text(f"problem.{problem.id}", **problem.facts)
-        raise Problem("cluster-file-outdated", name=config.name, changes=changes, cause=cause) from problem
-    if moved:
-        context.output.say("recover.moved", path=config.path, endpoints=", ".join(moved.values()))
-
-
-# ---- repairs that were interrupted
-
-
-def resume(context: Context, journal: Journal, *, timeout_s: float | None = None) -> None:
-    journal.resume()
-    try:
-        if journal.facts.get("kind") not in KINDS:
-            raise Problem("repair-of-earlier", code=REFUSED, repair=journal.id, path=journal.folder)
-        if timeout_s is not None:
-            set_timeout(journal, timeout_s)
-        kind: type[Repair[Any]] = resolve_name(KINDS[journal.facts["kind"]])
-        repair = kind(cluster_client(context, may_be_down=kind.CLUSTER_MAY_BE_DOWN), journal)
-        context.output.say("recover.resumes", id=journal.id)
-        with repair.running(context):
-            _perform(context, repair)
-    finally:
-        journal.close()
-
-
-def resume_if_interrupted(context: Context) -> None:
-    """Resume the repair that this same command began; it needs no second confirmation.
-
-    The command may have another --timeout, which then applies to the remaining steps.
-
-    Raises: Done after resuming; Problem if another repair of the cluster is unfinished.
-    """
-    known = unfinished(state_dir(os.environ, "repairs"), context.session.connection.title)
-    if known and known[0].facts.get("command") == _command(context) and not context.flags.on("dry-run"):
-        timeout = context.flags.flags.get("timeout")
-        is_given = timeout is not None and timeout.changed
-        resume(context, known[0], timeout_s=parse_duration(context.flags.text("timeout")) if is_given else None)
-        raise Done
-    refuse_second(state_dir(os.environ, "repairs"), context.session.connection.title)
-
-
-def _command(context: Context) -> list[str]:
-    """The command with the flags that decide its plan."""
-    common = {*context.command.root.persistent_flags.flags, "dry-run", "yes", "timeout"}
-    flags = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)
-    return [context.name, *context.args, *(f"--{name}={context.flags.flags[name].value}" for name in flags)]
+        is_interrupted = PLAN in journal.done and END not in journal.done
+        cluster_lock.release(has_succeeded=has_succeeded, is_interrupted=is_interrupted)

@@ -1,8 +1,8 @@
-"""The parts of a repair.
+"""The parts of an operation.
 
-plan      a frozen dataclass: what cannot be looked up once the repair has begun, and what its steps learn
+plan      a frozen dataclass: what cannot be looked up once the operation has begun, and what its steps learn
 Step      one idempotent action; after an interruption it is repeated from its start
-Repair    a plan and its steps; each kind of repair is a subclass
+Operation a plan and its steps; each kind of operation is a subclass
 perform   runs the remaining steps in order and journals each
 Outcome   the JSON fields and the messages of the result
 
@@ -12,23 +12,28 @@ The journal stores the plan as JSON. `facts_of` writes it and `plan_of` reads it
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar, Final, Generic, TypeVar
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.engine.intent import Baseline, Intent
 from balsad.balsadm.operations.engine.journal import END, Journal
+from balsad.balsadm.operations.engine.lock import TargetClaim
+from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
 
 P = TypeVar("P")
 Facts = Mapping[str, Any]
+COMMAND_LINE: Final = "command_line"
 
 
 class StepState(StrEnum):
@@ -44,11 +49,13 @@ class Step:
     do: Callable[[], object]
     places: Facts = field(default_factory=dict)
     """Values for its text, `step.ID`. Steps that share a text have IDs of the form `ID:SUFFIX`."""
+    disrupts: Disruption | None = None
+    """The member that it takes out of service. The runner asks the quorum gate first."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Outcome:
-    """The result of a repair."""
+    """The result of an operation."""
 
     result: Facts
     sentences: tuple[Note, ...]
@@ -56,17 +63,36 @@ class Outcome:
     cluster_id: str = ""
     """The ID of a recreated cluster."""
     known: tuple[KnownMember, ...] = ()
-    """Members as they were before, where the repair knows more than was recorded."""
+    """Members as they were before, where the operation knows more than was recorded."""
 
 
-class Repair(Generic[P]):
-    """A repair in progress; its plan is in the journal."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Runtime:
+    """What the runner provides while the steps run."""
+
+    session: ClusterSession
+    output: Output
+    claim: TargetClaim
+    baseline: Baseline
+    pass_gate: Callable[[Disruption], list[MemberStatus]]
+    """For a step that disrupts several members in turn. A refusal ends the operation."""
+    observe_s: float
+
+
+class UnreadablePlanError(Problem):
+    """Another release wrote the journal."""
+
+    def __init__(self, journal: Journal) -> None:
+        super().__init__("repair-of-earlier", code=REFUSED, repair=journal.id, path=journal.folder)
+
+
+class Operation(Generic[P]):
+    """An operation whose plan is in the journal."""
 
     KIND: ClassVar[str]
     """Its name in journals."""
     PLAN: ClassVar[type]
-    CLUSTER_MAY_BE_DOWN: ClassVar[bool] = False
-    """Whether the repair can be resumed while no member responds."""
+    runtime: Runtime
 
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         self.cluster = cluster
@@ -79,29 +105,12 @@ class Repair(Generic[P]):
         return plan
 
     @property
-    def locks(self) -> Sequence[HostLock]:
-        """The locks of the hosts that it changes."""
-        return ()
+    def command_line(self) -> str:
+        """The command that began it. Earlier releases did not record one that can be run."""
+        return str(self.journal.facts.get(COMMAND_LINE) or "balsadm doctor")
 
-    def running(self, context: Context) -> AbstractContextManager[None]:
-        """Entered after the confirmation, and when resuming, for as long as the steps run."""
-        return nullcontext()
-
-    def refuse_outdated(self) -> None:
-        """Raises Problem if the cluster changed after the plan was made."""
-
-    def begin(self, **facts: object) -> None:
-        """Lock the hosts and write the plan: from now on the repair is in progress.
-
-        Raises Problem if another one is.
-        """
-        with ExitStack() as taken:
-            for lock in self.locks:
-                lock.take()
-                taken.callback(lock.release)
-            self.refuse_outdated()
-            self.journal.begin(**facts)
-            taken.pop_all()
+    def intent(self) -> Intent:
+        raise NotImplementedError
 
     def steps(self) -> list[Step]:
         raise NotImplementedError
@@ -109,21 +118,40 @@ class Repair(Generic[P]):
     def outcome(self) -> Outcome:
         raise NotImplementedError
 
+    def assumptions(self) -> object:
+        """What the operator was told besides the steps and the intent. The second plan must agree with it."""
+        return None
+
+    def running(self) -> AbstractContextManager[None]:
+        """Entered for as long as the steps and the verification run."""
+        return nullcontext()
+
+    def check_resumable(self) -> None:
+        """Raises Problem if the remaining steps have become unsafe during an interruption."""
+
+    def way_forward(self) -> list[str]:
+        """The commands that lead to a healthy cluster once it is abandoned; alternatives, best first."""
+        return [self.command_line]
+
+    def fail(self, problem: Problem) -> Problem:
+        """End the operation, because resuming would not help, and return the problem to raise."""
+        self.journal.write(END, StepState.DONE)
+        return problem
+
 
 def perform(journal: Journal, steps: Sequence[Step], report: Callable[[StepState, int, Step], None]) -> None:
     """Run the remaining steps. `report` is called before and after each. Raises Problem."""
     for number, step in enumerate(steps, 1):
         if step.id in journal.done:
             continue
-        journal.write(step.id, StepState.BEGUN)
         report(StepState.BEGUN, number, step)
+        journal.write(step.id, StepState.BEGUN)
         try:
             plan = step.do()
-        except OSError as error:  # as on a full disk: the repair is interrupted, not over
+        except OSError as error:  # as on a full disk: the operation is interrupted, not over
             raise Problem("system", path=error.filename or journal.folder, reason=reason(error)) from error
         journal.write(step.id, StepState.DONE, **({} if plan is None else facts_of(plan)))
         report(StepState.DONE, number, step)
-    journal.write(END, StepState.DONE)
 
 
 def set_timeout(journal: Journal, timeout_s: float) -> None:
@@ -148,4 +176,4 @@ def plan_of(kind: type[P], journal: Journal) -> P:
     try:
         return of_plain(kind, journal.facts)
     except ValueError as error:
-        raise Problem("repair-of-earlier", code=REFUSED, repair=journal.id, path=journal.folder) from error
+        raise UnreadablePlanError(journal) from error

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem, ignored
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import service
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.installers import Installer, Task, refuse_owned
@@ -20,18 +21,19 @@ from balsad.balsadm.hosts.machine import ssh_to
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.gate import require_healthy
+from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import InspectedMember, inspect_members
-from balsad.balsadm.operations.engine.rolling import MemberChange, await_healthy
+from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.addresses import host_of, is_host_specific, with_host
 from balsad.balsadm.operations.membership.change import (
     MembershipChange,
     decommission,
-    require_healthy,
     require_unused,
     tolerance_note,
     working_endpoints,
@@ -75,7 +77,7 @@ def plan_add(context: Context, cluster: ClusterClient, journal: Journal, request
     members = context.session.look()
     if any(member.name == request.name for member in members):
         raise Problem("member-exists", code=REFUSED, name=request.name)
-    require_healthy(members)
+    require_healthy(members, "membership-unhealthy")
     for member in members:
         if not any(map(is_host_specific, member.member.peerURLs)):
             raise Problem("peer-url-local", code=REFUSED, member=member.name, url=member.member.peerURLs[0])
@@ -132,9 +134,20 @@ class AddMember(MembershipChange[AddPlan]):
     def endpoints(self) -> Sequence[str]:
         return self.plan.endpoints
 
-    @property
-    def locks(self) -> Sequence[HostLock]:
-        return [HostLock(self.plan.installation.host, self.journal.stamp)]
+    def intent(self) -> Intent:
+        host = self.plan.installation.host
+        return Intent(hosts=(host,), joined=(KnownMember(name=host.name, peer_urls=host.peer_urls),))
+
+    def assumptions(self) -> object:
+        return self.plan.voters
+
+    def way_forward(self) -> list[str]:
+        plan = self.plan
+        if "learner-promote" in self.journal.done:
+            return ["balsadm doctor"]
+        if not plan.member_id:
+            return super().way_forward()
+        return [f"balsadm member remove {plan.member_id:x}", "balsadm doctor"]
 
     def steps(self) -> list[Step]:
         installation = self.plan.installation
@@ -160,8 +173,8 @@ class AddMember(MembershipChange[AddPlan]):
         except Problem as problem:
             if problem.id == "host-unreachable":
                 raise
-            self.context.output.note("membership.install-failed")
-            raise self.stop_roll(problem) from None
+            self.runtime.output.note("membership.install-failed")
+            raise self.fail(problem) from None
 
     def _find(self) -> Member | None:
         """The new member in the member list. Raises RequestError."""
@@ -170,7 +183,7 @@ class AddMember(MembershipChange[AddPlan]):
 
     def _add_learner(self) -> AddPlan:
         cluster, host = self.cluster, self.plan.installation.host
-        self.window.restarting(host.name, duration_s=2 * self.plan.timeout_s + 300)
+        self.runtime.claim.restarting(host.name, duration_s=2 * self.plan.timeout_s + 300)
 
         def attempt() -> Member | None:
             # etcd refuses until all members have been connected for five seconds.
@@ -184,7 +197,7 @@ class AddMember(MembershipChange[AddPlan]):
     def _start(self) -> None:
         with self._removing_learner_on_failure():
             self._require_listed()
-            self.window.restarting(self.plan.installation.host.name, duration_s=2 * self.plan.timeout_s + 300)
+            self.runtime.claim.restarting(self.plan.installation.host.name, duration_s=2 * self.plan.timeout_s + 300)
             service.start(self.plan.installation.host)
             self._await_caught_up()
 
@@ -226,7 +239,14 @@ class AddMember(MembershipChange[AddPlan]):
         with self._removing_learner_on_failure():
             self._require_listed()
             self._await_caught_up()  # it may have failed since an interrupted run
+            self._require_peer_ports()
             cluster.until("promote", attempt)
+
+    def _require_peer_ports(self) -> None:
+        """Before the promotion, a member that the others cannot reach can still be removed without a risk."""
+        urls = {member.name: member.member.peerURLs for member in self.cluster.look() if member.is_alive}
+        hosts = [host for host in self.runtime.baseline.hosts if host.name in urls]
+        verification.require_peer_ports(self.runtime.output, hosts, urls, [self.plan.installation.host.name])
 
     @contextmanager
     def _removing_learner_on_failure(self) -> Iterator[None]:
@@ -240,8 +260,8 @@ class AddMember(MembershipChange[AddPlan]):
                 self.remove_member(member.ID)
             with ignored("host-unreachable", "host-failed"):  # it can no longer join, and the failure is reported
                 decommission(self.plan.installation.host, self.journal.stamp)
-            self.context.output.note("membership.learner-removed", member=self.plan.installation.host.name)
-            raise self.stop_roll(problem) from None
+            self.runtime.output.note("membership.learner-removed", member=self.plan.installation.host.name)
+            raise self.fail(problem) from None
 
     def _verify(self) -> None:
         installation = self.plan.installation
@@ -252,4 +272,4 @@ class AddMember(MembershipChange[AddPlan]):
         try:
             await_healthy(self.cluster, MemberChange(host=host, timeout_s=self.plan.timeout_s))
         except Problem as problem:
-            raise self.stop_roll(problem) from None  # an open journal would block `member remove`
+            raise self.fail(problem) from None  # an open journal would block `member remove`

@@ -7,40 +7,17 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine.rolling import RollingRepair
+from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotFoundError
 
 P = TypeVar("P")
-
-
-def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
-    """The member with this name or hexadecimal ID."""
-    matches = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
-    if not matches:
-        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(member.name for member in members))
-    if len(matches) > 1:
-        ids = ", ".join(f"{member.member.ID:x}" for member in matches)
-        raise Problem("member-ambiguous", code=USAGE, name=name, ids=ids)
-    return matches[0]
-
-
-def require_healthy(members: Sequence[MemberStatus]) -> None:
-    """Refuse unless all these members are healthy voters."""
-    for member in members:
-        if not member.member.name:
-            raise Problem("roll-unstarted", code=REFUSED, member=member.name)
-        if member.member.isLearner:
-            raise Problem("roll-learner", code=REFUSED, member=member.name)
-        if not member.is_healthy:
-            raise Problem("membership-unhealthy", code=REFUSED, member=member.name, state=member.health.value)
 
 
 def require_unused(members: Sequence[MemberStatus], name: str, peer_urls: Sequence[str]) -> None:
@@ -73,7 +50,7 @@ def decommission(host: MemberHost, stamp: str) -> None:
         host.machine.run(f"if [ -d {wal} ] && [ ! -e {aside} ]; then mv {wal} {aside}; fi")
 
 
-class MembershipChange(RollingRepair[P]):
+class MembershipChange(RollingOperation[P]):
     """A change to one member of a cluster that has a quorum."""
 
     @property
@@ -82,10 +59,9 @@ class MembershipChange(RollingRepair[P]):
         raise NotImplementedError
 
     @contextmanager
-    def running(self, context: Context) -> Iterator[None]:
+    def running(self) -> Iterator[None]:
         self.cluster.follow(self.endpoints)
-        with super().running(context):
-            yield
+        yield
 
     def listed(self) -> list[Member]:
         """The current member list, confirmed by a quorum. Raises RequestError."""
@@ -107,7 +83,7 @@ class MembershipChange(RollingRepair[P]):
 
     def update_cluster_file(self, name: str, old: Sequence[str], new: Sequence[str], ssh: str | None = "") -> None:
         """Replace the endpoints `old` by `new`. `ssh`: the member's new destination; None removes its settings."""
-        known = self.context.session.connection.cluster
+        known = self.runtime.session.connection.cluster
         if known is None:
             return
         addresses = {url.rpartition("://")[2] for url in old}
@@ -123,6 +99,6 @@ class MembershipChange(RollingRepair[P]):
 
     def is_listed_endpoint(self, urls: Sequence[str]) -> bool:
         """Whether the cluster file names one of these URLs, rather than a load balancer or a tunnel."""
-        known = self.context.session.connection.cluster
+        known = self.runtime.session.connection.cluster
         listed = {url.rpartition("://")[2] for url in known.endpoints} if known else set()
         return any(url.rpartition("://")[2] in listed for url in urls)

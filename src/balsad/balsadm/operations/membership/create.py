@@ -21,6 +21,7 @@ from typing import Any, Final
 from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.connection import Connection, make_client
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.hosts import service
 from balsad.balsadm.hosts.host import MemberHost
@@ -29,10 +30,10 @@ from balsad.balsadm.hosts.settings import variable_name
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.issuing import CA_DAYS_MIN, LEAF_DAYS_MIN, Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.rolling import MemberChange, await_healthy
-from balsad.balsadm.operations.engine.steps import Outcome, Repair, Step
+from balsad.balsadm.operations.engine.observation import await_healthy
+from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.membership import addresses, installation, program
 from balsad.balsadm.operations.membership.certificates import CertificateOrder, issue
 from balsad.balsadm.operations.membership.change import tolerance_note
@@ -168,19 +169,25 @@ def _listen_settings(address: str) -> dict[str, str]:
     }
 
 
-class CreateCluster(Repair[CreatePlan]):
+class CreateCluster(Operation[CreatePlan]):
     KIND = "cluster-create"
     PLAN = CreatePlan
-    CLUSTER_MAY_BE_DOWN = True
 
-    @property
-    def locks(self) -> Sequence[HostLock]:
-        return [HostLock(host, self.journal.stamp) for host in self.plan.hosts]
+    def intent(self) -> Intent:
+        joined = tuple(KnownMember(name=host.name, peer_urls=host.peer_urls) for host in self.plan.hosts)
+        return Intent(hosts=self.plan.hosts, joined=joined, is_new_cluster=True)
 
     @contextmanager
-    def running(self, context: Context) -> Iterator[None]:
-        self._context = context
+    def running(self) -> Iterator[None]:
+        if "create-start" in self.journal.done:
+            self._connect()
         yield
+
+    def _connect(self) -> None:
+        cluster, session = self.cluster, self.runtime.session
+        session.connection = self.plan.connection(has_certificates=True)
+        cluster.run(cluster.client.close())
+        cluster.client = make_client(session.connection, session.loop, session.console)
 
     def steps(self) -> list[Step]:
         plan = self.plan
@@ -263,11 +270,9 @@ class CreateCluster(Repair[CreatePlan]):
         return settings
 
     def _start(self) -> CreatePlan:
-        plan, cluster, session = self.plan, self.cluster, self._context.session
+        plan, cluster = self.plan, self.cluster
         on_all(plan.hosts, service.start)
-        session.connection = plan.connection(has_certificates=True)
-        cluster.run(cluster.client.close())
-        cluster.client = make_client(session.connection, session.loop, self._context.output.console)
+        self._connect()
         for host in plan.hosts:
             await_healthy(cluster, MemberChange(host=host, timeout_s=plan.timeout_s))
         cluster_id = f"{cluster.leader().cluster_id:x}"

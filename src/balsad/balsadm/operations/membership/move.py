@@ -28,10 +28,17 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine.gate import Disruption, require_healthy
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember, inspect_member
-from balsad.balsadm.operations.engine.rolling import BACKUP, MemberChange, announce, await_healthy, transfer_leadership
+from balsad.balsadm.operations.engine.intent import Intent, MemberChange
+from balsad.balsadm.operations.engine.member_hosts import (
+    InspectedMember,
+    inspect_member,
+    refuse_host_of_another,
+    select_member,
+)
+from balsad.balsadm.operations.engine.observation import await_healthy
+from balsad.balsadm.operations.engine.rolling import BACKUP, announce, transfer_leadership
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import addresses
 from balsad.balsadm.operations.membership.certificates import (
@@ -40,14 +47,7 @@ from balsad.balsadm.operations.membership.certificates import (
     order_for_addresses,
     reissue_steps,
 )
-from balsad.balsadm.operations.membership.change import (
-    MembershipChange,
-    require_healthy,
-    require_unused,
-    select_member,
-    working_endpoints,
-)
-from balsad.balsadm.operations.recover.replace_member import refuse_host_of_another
+from balsad.balsadm.operations.membership.change import MembershipChange, require_unused, working_endpoints
 from balsad.balsadm.texts import Note
 
 _RESTARTED = "has_restarted"
@@ -111,7 +111,7 @@ def plan_move(context: Context, name: str, address: str, ca_keys: Sequence[KeyFi
     orders = order_for_addresses(inventory, {member.name: NewUrls(peer=peer_urls, client=client_urls)}, peers, ca_keys)
     if moved.installer.reverts_settings:
         context.output.find("installer-reverts", about=member.name, installer=moved.installer.value)
-    announce(context, members, [change])
+    announce(context.output, members, [change])
     return MovePlan(
         change=replace(change, host=replace(host, client_urls=tuple(member.member.clientURLs))),
         member_id=member.member.ID,
@@ -132,7 +132,7 @@ def _known(member: MemberStatus) -> KnownMember:
 def _require_movable(member: MemberStatus, others: Sequence[MemberStatus]) -> None:
     """An unhealthy member may move if the others have a quorum without it. Otherwise all must be healthy."""
     if member.is_healthy or not member.member.name or member.member.isLearner:
-        require_healthy([member, *others])
+        require_healthy([member, *others], "membership-unhealthy")
     elif 2 * len(working_endpoints(others)) <= 1 + sum(not other.member.isLearner for other in others):
         raise Problem("move-no-quorum", code=REFUSED, name=member.name)
 
@@ -170,17 +170,20 @@ class MoveMember(MembershipChange[MovePlan]):
     def endpoints(self) -> Sequence[str]:
         return self.plan.endpoints
 
-    @property
-    def locks(self) -> Sequence[HostLock]:
-        return [HostLock(self.plan.change.host, self.journal.stamp)]
+    def intent(self) -> Intent:
+        plan = self.plan
+        moved = KnownMember(name=plan.change.host.name, peer_urls=plan.peer_urls)
+        return Intent(hosts=(plan.change.host,), removed=(plan.member_id,), joined=(moved,), restarted=(plan.change,))
 
     def steps(self) -> list[Step]:
         plan = self.plan
         places = {"member": plan.change.host.name, "url": ", ".join(plan.peer_urls)}
+        host = plan.change.host
+        disruption = Disruption(name=host.name, member_id=plan.member_id, may_pause=True, host=host)
         return [
             Step("member-backup", self._save_snapshot, {"path": self.journal.path(BACKUP)}),
             *reissue_steps(plan.orders, self.journal.stamp),
-            Step("move-restart", self._restart, places),
+            Step("move-restart", self._restart, places, disruption),
             Step("move-update", self._update, places),
             Step("member-verify", self._verify, places),
         ]
@@ -221,17 +224,12 @@ class MoveMember(MembershipChange[MovePlan]):
             if problem.id == "host-unreachable":
                 raise
             self._recover_from(plan.change)
-            raise self.stop_roll(problem) from None
+            raise self.fail(problem) from None
 
     def _prepare_restart(self) -> None:
-        members = self.cluster.until("members", self.cluster.look)
-        try:
-            member = select_member(members, f"{self.plan.member_id:x}")
-            _require_movable(member, [other for other in members if other is not member])
-        except Problem as problem:
-            raise self.stop_roll(problem) from None
-        self.window.restarting(member.name, duration_s=2 * self.plan.change.timeout_s + 300, outage=len(members) < 3)
-        transfer_leadership(self.cluster, member.name)
+        change, is_outage = self.plan.change, len(self.runtime.baseline.members) < 3
+        self.runtime.claim.restarting(change.host.name, duration_s=2 * change.timeout_s + 300, outage=is_outage)
+        transfer_leadership(self.cluster, change.host.name)
 
     def _await_reachable(self) -> None:
         plan, url = self.plan, self.plan.peer_urls[0]
@@ -275,4 +273,4 @@ class MoveMember(MembershipChange[MovePlan]):
             await_healthy(self.cluster, plan.change)
             self.cluster.until("members", has_new_urls)
         except Problem as problem:
-            raise self.stop_roll(problem) from None  # an open journal would block `recover member`
+            raise self.fail(problem) from None  # an open journal would block `recover member`

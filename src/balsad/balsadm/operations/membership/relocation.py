@@ -33,9 +33,10 @@ from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
+from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import InspectedMember
-from balsad.balsadm.operations.engine.rolling import MemberChange, print_diffs
+from balsad.balsadm.operations.engine.rolling import print_diffs
 from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership import addresses
 from balsad.balsadm.operations.membership.certificates import (
@@ -161,7 +162,7 @@ def plan_relocation(
     orders = order_for_addresses(inventory, urls, [url for own in cluster.values() for url in own], ca_keys)
     for installation in installations:
         report_replaced(context, installation.host, installation.replaced)
-    print_diffs(context, changes)
+    print_diffs(context.output, changes)
     return hosts, Relocation(
         installations=tuple(installations),
         orders=tuple(orders),

@@ -17,18 +17,18 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.installers import Installer, Task
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine.host_lock import HostLock
-from balsad.balsadm.operations.engine.member_hosts import inspect_member
+from balsad.balsadm.operations.engine import gate
+from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.engine.intent import Intent
+from balsad.balsadm.operations.engine.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.operations.engine.rolling import BACKUP, transfer_leadership
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership.change import (
     MembershipChange,
     decommission,
-    select_member,
     tolerance_note,
     working_endpoints,
 )
-from balsad.balsadm.operations.recover.replace_member import refuse_host_of_another
 from balsad.balsadm.texts import Note
 
 
@@ -49,7 +49,7 @@ def plan_remove(context: Context, name: str, *, is_gone: bool) -> RemovePlan:
     members = context.session.look()
     member = select_member(members, name)
     others = [other for other in members if other is not member]
-    require_quorum_without(members, member.member.ID, member.name)
+    gate.require_quorum(members, Disruption(name=member.name, member_id=member.member.ID, removes=True))
     if is_gone and member.is_alive:
         raise Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
     host = None if is_gone or not member.member.name else _find_host(context, member, others)
@@ -61,16 +61,6 @@ def plan_remove(context: Context, name: str, *, is_gone: bool) -> RemovePlan:
         endpoints=working_endpoints(others),
         voters=sum(not other.member.isLearner for other in others),
     )
-
-
-def require_quorum_without(members: Sequence[MemberStatus], member_id: int, name: str) -> None:
-    """Raises Problem unless a majority of the remaining voters is healthy."""
-    voters = [member for member in members if not member.member.isLearner and member_id != member.member.ID]
-    if not voters:
-        raise Problem("last-member", code=REFUSED, name=name)
-    unhealthy = [member.name for member in voters if not member.is_healthy]
-    if 2 * len(unhealthy) >= len(voters):
-        raise Problem("quorum-would-be-lost", code=REFUSED, name=name, silent=", ".join(unhealthy))
 
 
 def _find_host(context: Context, member: MemberStatus, others: Sequence[MemberStatus]) -> MemberHost:
@@ -94,9 +84,14 @@ class RemoveMember(MembershipChange[RemovePlan]):
     def endpoints(self) -> Sequence[str]:
         return self.plan.endpoints
 
-    @property
-    def locks(self) -> Sequence[HostLock]:
-        return [] if self.plan.host is None else [HostLock(self.plan.host, self.journal.stamp)]
+    def intent(self) -> Intent:
+        return Intent(hosts=() if self.plan.host is None else (self.plan.host,), removed=(self.plan.member_id,))
+
+    def assumptions(self) -> object:
+        return self.plan.voters
+
+    def way_forward(self) -> list[str]:
+        return ["balsadm doctor"] if "member-remove" in self.journal.begun else super().way_forward()
 
     @property
     def _aside(self) -> str:
@@ -104,9 +99,10 @@ class RemoveMember(MembershipChange[RemovePlan]):
 
     def steps(self) -> list[Step]:
         host, places = self.plan.host, {"member": self.plan.member}
+        disruption = Disruption(name=self.plan.member, member_id=self.plan.member_id, removes=True)
         steps = [
             Step("member-backup", self._save_snapshot, {"path": self.journal.path(BACKUP)}),
-            Step("member-remove", self._remove, places),
+            Step("member-remove", self._remove, places, disruption),
         ]
         if host is not None:
             places = places | {"host": host.place, "aside": self._aside}
@@ -127,21 +123,11 @@ class RemoveMember(MembershipChange[RemovePlan]):
 
     def _remove(self) -> None:
         plan = self.plan
-        self.window.restarting(plan.member)
-        members = self.cluster.until("members", self.cluster.look)
-        if any(plan.member_id == member.member.ID for member in members):
-            try:
-                require_quorum_without(members, plan.member_id, plan.member)
-            except Problem as problem:
-                raise self.stop_roll(problem) from None
+        self.runtime.claim.restarting(plan.member)
+        if plan.member_id == self.cluster.leader().member.ID:
             transfer_leadership(self.cluster, plan.member)
         self.remove_member(plan.member_id)
         self.update_cluster_file(plan.member, plan.client_urls, (), None)
 
     def _verify(self) -> None:
-        def check() -> bool | None:
-            healthy = working_endpoints(self.cluster.look())
-            is_removed = all(self.plan.member_id != member.ID for member in self.listed())
-            return (is_removed and 2 * len(healthy) > self.plan.voters) or None
-
-        self.cluster.until("members", check)
+        self.cluster.leader()

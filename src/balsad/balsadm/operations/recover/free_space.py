@@ -16,22 +16,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from balsad.balsadm.base.problem import FAILED, Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.operations.engine.cluster_client import (
-    LONG_S,
-    ClusterClient,
-    is_in_quorum,
-    not_healthy,
-    refuse_silent,
-)
-from balsad.balsadm.operations.engine.journal import END, Journal
-from balsad.balsadm.operations.engine.steps import Facts, Outcome, Repair, Step
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health, foreign_member_error
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
+from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
+from balsad.balsadm.operations.engine.intent import Intent
+from balsad.balsadm.operations.engine.rolling import transfer_leadership
+from balsad.balsadm.operations.engine.steps import Facts, Operation, Outcome, Step
 from balsad.balsadm.texts import Note
-from balsad.client.errors import CallTimeoutError
-from balsad.errors import CompactedError, RequestError
+from balsad.errors import CompactedError
 
 BACKUP: Final = "before.db"
 _STILL_S: Final = 5.0
@@ -55,29 +51,43 @@ class SpacePlan:
     """Size of the largest db file, before and after defragmenting."""
 
 
-def plan_space(cluster: ClusterClient, journal: Journal, *, is_full: bool, keeps_all: bool = False) -> SpacePlan:
-    """Inspect the cluster, and back up the history unless it is retained. Changes nothing. Raises Problem."""
-    members = cluster.look()
-    silent = tuple(member.name for member in members if not is_in_quorum(member) and not member.member.isLearner)
-    if not is_full or not cluster.has_quorum():
-        refuse_silent(members)
-        for member in members:
-            if member.name in silent:  # it responds, but is cut off or far behind
-                raise not_healthy(member)
-    voters = (member for member in members if member.name not in silent and not member.member.isLearner)
-    source = min(voters, key=lambda member: member.role == "leader")
-    if keeps_all:
-        return SpacePlan(source=source.name, backup="", revision=0, left_out=silent)
-    backup = journal.path(BACKUP)
-    cluster.save(source, backup)
-    return SpacePlan(source=source.name, backup=backup, revision=source.revision, left_out=silent)
+def plan_space(members: Sequence[MemberStatus]) -> SpacePlan:
+    """A plan that retains the history. Only a full cluster cannot wait for its unhealthy members. Raises Problem."""
+    voters = [member for member in members if not member.member.isLearner]
+    silent = [member for member in voters if not is_in_quorum(member)]
+    if silent and not cluster_health(members).has_alarm("NOSPACE"):
+        raise _unhealthy(silent[0])
+    return SpacePlan(source="", backup="", revision=0, left_out=tuple(member.name for member in silent))
 
 
-class FreeSpace(Repair[SpacePlan]):
+def save_history(cluster: ClusterClient, path: str) -> MemberStatus:
+    """Save the snapshot of a voter, if possible a follower, and return that member. Raises Problem."""
+    voters = [member for member in cluster.look() if is_in_quorum(member) and member.role == "follower"]
+    source = voters[0] if voters else cluster.leader()
+    cluster.save(source, path)
+    return source
+
+
+def _unhealthy(member: MemberStatus) -> Problem:
+    if member.status is not None and not member.is_alive:
+        return foreign_member_error(member)
+    facts = {"name": member.name, "reason": member.error or str(member.health)}
+    if member.is_hidden:
+        return Problem("member-hidden", code=REFUSED, endpoint=member.endpoint or "-", **facts)
+    return Problem("member-silent-first", code=REFUSED, quoted=quote(member.name), **facts)
+
+
+class FreeSpace(Operation[SpacePlan]):
     """The repair; everything is looked up again, except the revision to compact at."""
 
     KIND = "space"
     PLAN = SpacePlan
+
+    def intent(self) -> Intent:
+        return Intent(clears_alarm="NOSPACE")
+
+    def assumptions(self) -> object:
+        return self.plan.left_out
 
     def steps(self) -> list[Step]:
         plan = self.plan
@@ -105,8 +115,8 @@ class FreeSpace(Repair[SpacePlan]):
 
     def _compact(self) -> None:
         try:
-            client = self.cluster.client
-            self.cluster.run(client.kv.compact(self.plan.revision, physical=True, timeout=LONG_S))
+            endpoint, revision = self.cluster.leader().endpoint, self.plan.revision
+            self.cluster.at(endpoint, lambda client: client.kv.compact(revision, physical=True, timeout=LONG_S))
         except CompactedError:
             pass  # the cluster did so itself, or a run before this one
         self._wait_for_all()
@@ -120,47 +130,35 @@ class FreeSpace(Repair[SpacePlan]):
         since = time.monotonic()
         while time.monotonic() - since < _STILL_S:
             used = [voter.status.dbSizeInUse for voter in self._voters() if voter.status is not None]
-            if max(used) <= 1.25 * min(used) + _UNEVEN_BYTES:
+            if not used or max(used) <= 1.25 * min(used) + _UNEVEN_BYTES:
                 return
             if used != last:
                 last, since = used, time.monotonic()
             time.sleep(0.1)
 
     def _voters(self) -> list[MemberStatus]:
-        """The members to defragment: learners refuse the call. Raises Problem for one that no longer responds."""
+        """The members to defragment: learners refuse the call."""
         members = [member for member in self.cluster.look() if member.name not in self.plan.left_out]
-        refuse_silent(members)
-        return [member for member in members if member.role != "learner"]
+        return [member for member in members if not member.member.isLearner]
 
     def _defragment(self) -> SpacePlan:
         """One member at a time; the next only once the last one has caught up."""
         voters = self._voters()
         for voter in sorted(voters, key=lambda voter: voter.role == "leader"):
-            if voter.role == "leader" and len(voters) > 1:
-                self._transfer_leadership(voter, voters)
+            down = self.plan.left_out
+            members = self.runtime.pass_gate(
+                Disruption(name=voter.name, member_id=voter.member.ID, may_pause=True, known_down=down)
+            )
+            if not any(member.member.ID == voter.member.ID and member.is_alive for member in members):
+                raise self.fail(Problem("member-unhealthy-after", member=voter.name, state=Health.DOWN.value))
+            transfer_leadership(self.cluster, voter.name)
             self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
             self.cluster.caught_up(voter.member.ID)
         sizes = [
-            max(voter.status.dbSize for voter in statuses if voter.status is not None)
+            max((voter.status.dbSize for voter in statuses if voter.status is not None), default=0)
             for statuses in (voters, self._voters())
         ]
         return replace(self.plan, size_before=sizes[0], size_after=sizes[1])
 
-    def _transfer_leadership(self, leader: MemberStatus, voters: Sequence[MemberStatus]) -> None:
-        successor = next(voter for voter in voters if voter is not leader)
-        try:
-            self.cluster.at(
-                leader.endpoint, lambda client: client.maintenance.move_leader(successor.member.ID, timeout=10)
-            )
-        except (RequestError, CallTimeoutError):
-            # It may no longer be the leader, or the transfer timed out. Defragment it anyway.
-            return
-
     def _clear_alarm(self) -> None:
-        """Raises Problem if the cluster still refuses writes."""
-        cluster = self.cluster
-        cluster.clear_alarm("NOSPACE")
-        if not cluster.accepts_writes():
-            # Nothing more can be done: after keys are deleted, the repair must be run from the start.
-            self.journal.write(END, "done")
-            raise Problem("still-full", code=FAILED, reason="database space exceeded")
+        self.cluster.clear_alarm("NOSPACE")

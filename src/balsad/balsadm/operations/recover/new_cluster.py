@@ -26,10 +26,11 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.host_lock import HostLock
-from balsad.balsadm.operations.engine.journal import END, Journal
+from balsad.balsadm.operations.engine.intent import Intent
+from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
-from balsad.balsadm.operations.engine.steps import Outcome, Repair, Step
+from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
+from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_data import write_archives
@@ -59,6 +60,8 @@ class ClusterPlan:
     """The recorded ID, by which the right logs are known."""
     known: tuple[KnownMember, ...] = ()
     """The members as they were, with the addresses at which they served."""
+    gone: tuple[KnownMember, ...] = ()
+    """Those whose hosts are lost, and so are not stopped."""
     revision: int = 0
     made_id: str = ""
     """The id of the new cluster, once its data is made."""
@@ -84,21 +87,23 @@ def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str) -> Cl
     return replace(plan, revision=restored.revision, made_id=f"{restored.cluster_id:x}")
 
 
-class NewCluster(Repair[ClusterPlan]):
+class NewCluster(Operation[ClusterPlan]):
     """The repair."""
 
     KIND = "rebuild"
     PLAN = ClusterPlan
-    CLUSTER_MAY_BE_DOWN = True
 
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         super().__init__(cluster, journal)
         self._all = [HostWork(host, self.plan.stamp) for host in self.plan.hosts]
         self._hosts = [host for host in self._all if host.name in self.plan.members]
 
-    @property
-    def locks(self) -> list[HostLock]:
-        return [HostLock(host, self.plan.stamp) for host in self.plan.hosts]
+    def intent(self) -> Intent:
+        joined = tuple(KnownMember(name=work.name, peer_urls=work.host.peer_urls) for work in self._hosts)
+        return Intent(hosts=self.plan.hosts, joined=joined, is_new_cluster=True, left_behind=self.plan.gone)
+
+    def check_resumable(self) -> None:
+        require_silent(self.cluster, self.plan.gone)
 
     def steps(self) -> list[Step]:
         plan = self.plan
@@ -110,7 +115,7 @@ class NewCluster(Repair[ClusterPlan]):
         ]
         return [
             *plan.relocation.steps_before_stop(self.journal),
-            Step("stop-all", self._stop, {"hosts": ", ".join(host.place for host in self._all)}),
+            Step("stop-all", self._stop, {"hosts": ", ".join(dict.fromkeys(host.place for host in self._all))}),
             *(make if plan.source else []),
             *plan.relocation.steps_after_stop(plan.stamp),
             Step("place-all", self._place, {"aside": moved_dirs}),
@@ -134,7 +139,7 @@ class NewCluster(Repair[ClusterPlan]):
             findings.append(Finding(id="restored-over-quota", severity="error", remedy="balsadm recover space"))
         misconfigured = plan.relocation.misconfigured([work.host for work in self._hosts])
         findings += misconfigured
-        text_id = "rebuild.read-only" if is_full else "rebuild.misconfigured" if misconfigured else "rebuild.done"
+        text_id = "rebuild.misconfigured" if misconfigured else "rebuild.done"
         places = {"name": self.journal.cluster, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
         return Outcome(
             result=result,
@@ -183,10 +188,12 @@ class NewCluster(Repair[ClusterPlan]):
         except Problem as problem:
             if problem.id != "does-not-restore":
                 raise
-            self.journal.write(END, "done")
-            raise Problem("source-broken", member=self.plan.source, reason=problem.facts["reason"]) from problem
+            raise self.fail(
+                Problem("source-broken", member=self.plan.source, reason=problem.facts["reason"])
+            ) from problem
 
     def _place(self) -> None:
+        require_silent(self.cluster, self.plan.gone)  # the last moment at which there is only one cluster
         if others := [host for host in self._all if host not in self._hosts]:
             on_all(others, lambda host: host.retire())
         # All at once: a service that counts as started only when it serves waits for the others.
@@ -223,7 +230,7 @@ class NewCluster(Repair[ClusterPlan]):
             if member.role != "leader":
                 check_same_keys(cluster, cluster.caught_up(member.member.ID))
         # The source brought its alarms along. All have the same keys, so this one would only refuse every write.
-        was_corrupt = "CORRUPT" in cluster.alarms().values()
+        was_corrupt = cluster.has_alarm("CORRUPT")
         cluster.clear_alarm("CORRUPT")
         self.journal.discard(SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))
         return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}", was_corrupt=was_corrupt)

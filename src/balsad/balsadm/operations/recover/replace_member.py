@@ -18,16 +18,19 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name, script_name
-from balsad.balsadm.operations.engine.cluster_client import is_in_quorum
-from balsad.balsadm.operations.engine.host_lock import HostLock
+from balsad.balsadm.operations.engine import gate
+from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
+from balsad.balsadm.operations.engine.intent import Intent
+from balsad.balsadm.operations.engine.member_hosts import select_member
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
-from balsad.balsadm.operations.engine.steps import Outcome, Repair, Step
+from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.recover.new_data import packed
 from balsad.balsadm.operations.recover.survivors import term_at
 from balsad.balsadm.texts import Note
@@ -44,12 +47,8 @@ _SEED: Final = "seed.db"
 
 def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> tuple[MemberStatus, list[MemberStatus]]:
     """The selected member and all others. Raises Problem where it cannot be replaced safely."""
-    matches = [other for other in seen if name in (other.member.name, f"{other.member.ID:x}")]
-    if not matches and peer_url:
-        matches = [MemberStatus(Member(name=name), error="-")]
-    if not matches:
-        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(other.name for other in seen))
-    member = matches[0]
+    is_new = peer_url and all(name not in (other.member.name, f"{other.member.ID:x}") for other in seen)
+    member = MemberStatus(Member(name=name), error="-") if is_new else select_member(seen, name)
     others = [other for other in seen if other is not member]
     # One that was added at this address and never started is taken for the member.
     rest = [other for other in others if other.member.name or peer_url not in other.member.peerURLs]
@@ -57,7 +56,7 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
         # The repair would stop that member's etcd and mistake it for the new member.
         if peer_url.partition("://")[2] in (url.partition("://")[2] for url in other.member.peerURLs):
             raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=other.name)
-    _remaining_voters(seen, member.member.ID, member.name)
+    gate.require_quorum(seen, Disruption(name=member.name, member_id=member.member.ID))
     silent = [other for other in rest if not is_in_quorum(other) and not other.member.isLearner]
     if silent and (old := next((other for other in others if _adds_only_if_all_respond(other)), None)):
         facts = {"version": _version(old), "other": silent[0].name, "other_id": f"{silent[0].member.ID:x}"}
@@ -66,28 +65,6 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
         )
         raise Problem("second-member-silent", code=REFUSED, name=member.name, url=silent[0].member.peerURLs[0], **facts)
     return member, others
-
-
-def _remaining_voters(seen: Sequence[MemberStatus], id: int, name: str) -> list[MemberStatus]:
-    """The other voters that take part in the quorum. Raises Problem unless they are a majority."""
-    voters = [member for member in seen if not member.member.isLearner]
-    others = [member for member in voters if id != member.member.ID]
-    alive = [member for member in others if is_in_quorum(member)]
-    if not others:
-        raise Problem("only-member", code=REFUSED, name=name)
-    if len(alive) <= len(voters) // 2:
-        silent = ", ".join(member.name for member in others if not is_in_quorum(member)) or "-"
-        raise Problem("quorum-would-be-lost", code=REFUSED, name=name, silent=silent)
-    return alive
-
-
-def refuse_host_of_another(host: MemberHost, member: MemberStatus, others: Sequence[MemberStatus]) -> None:
-    """Raises Problem if the etcd that was found is another member: a line of the cluster file may be a copy."""
-    foreign_urls = set(host.client_urls) - set(member.member.clientURLs)
-    for other in others:
-        if foreign_urls.intersection(other.member.clientURLs):
-            facts = {"member": member.name, "host": host.place, "path": host.data_dir, "other": other.name}
-            raise Problem("host-of-another", code=REFUSED, **facts)
 
 
 def _version(seen: MemberStatus) -> str:
@@ -119,6 +96,7 @@ class MemberPlan:
     """A directory: the host's archive and script go there, for the operator to copy there."""
     old_hosts: tuple[MemberHost, ...] = ()
     """Hosts of members whose snapshots do not hold all that a data dir needs."""
+    was_healthy: bool = False
     new_id: int = 0
     """The id of the new member, once it is added."""
 
@@ -127,7 +105,7 @@ class MemberPlan:
         return self.host.peer_urls
 
 
-class ReplaceMember(Repair[MemberPlan]):
+class ReplaceMember(Operation[MemberPlan]):
     """The steps of this repair."""
 
     KIND = "member"
@@ -137,16 +115,24 @@ class ReplaceMember(Repair[MemberPlan]):
     def _host(self) -> HostWork:
         return HostWork(self.plan.host, self.plan.stamp)
 
-    @property
-    def locks(self) -> Sequence[HostLock]:
-        return () if self.plan.print else (HostLock(self.plan.host, self.plan.stamp),)
+    def intent(self) -> Intent:
+        plan = self.plan
+        is_learner = plan.is_learner and bool(plan.old_id or plan.print)
+        return Intent(
+            hosts=() if plan.print else (plan.host,),
+            removed=(plan.old_id,),
+            joined=(KnownMember(name=plan.member, peer_urls=plan.peer_urls, is_learner=is_learner),),
+            is_manual=bool(plan.print),
+        )
 
-    def refuse_outdated(self) -> None:
-        self._others()
-        plan, members = self.plan, self._members()
-        is_there = any(plan.old_id == member.ID if plan.old_id else member.name == plan.member for member in members)
-        if is_there != bool(plan.old_id):
-            raise Problem("member-replaced", code=REFUSED, name=plan.member)
+    def assumptions(self) -> object:
+        return self.plan.was_healthy
+
+    def way_forward(self) -> list[str]:
+        """The member may have left the member list, or be in it without a name."""
+        plan = self.plan
+        again = command_line("balsadm", "recover", "member", plan.member, "--peer-url", plan.peer_urls[0])
+        return [again, "balsadm doctor"]
 
     @property
     def _archive(self) -> str:
@@ -157,13 +143,14 @@ class ReplaceMember(Repair[MemberPlan]):
         back_up = Step("save-backup", self._back_up, {"path": self.journal.path(BACKUP)})
         exchange = Step("exchange" if plan.old_id else "add-member", self._exchange, places)
         make = Step("make-data", self._make_data, places)
+        disruption = Disruption(name=plan.member, member_id=plan.old_id)
         if plan.print:
             places |= {"path": plan.print}
             write = Step("print-data", lambda: host.write_files(self._archive, plan.print), places)
-            return [back_up, exchange, make, write]
+            return [back_up, replace(exchange, disrupts=disruption), make, write]
         return [
             back_up,
-            Step("stop-member", self._stop, places | {"host": host.place}),
+            Step("stop-member", host.stop, places | {"host": host.place}, disruption),
             exchange,
             make,
             Step("place-data", lambda: host.replace(self._archive), places | {"aside": host.old_data_dir}),
@@ -181,17 +168,11 @@ class ReplaceMember(Repair[MemberPlan]):
             result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.old_data_dir}, sentences=(done,)
         )
 
-    def _others(self) -> list[MemberStatus]:
-        """Raises Problem if another member has failed since the plan was made."""
-        return _remaining_voters(self.cluster.look(), self.plan.old_id, self.plan.member)
-
     def _back_up(self) -> None:
-        source = min(self._others(), key=lambda member: (not member.is_healthy, member.role == "leader"))
+        members = self.runtime.pass_gate(Disruption(name=self.plan.member, member_id=self.plan.old_id))
+        others = [member for member in members if self.plan.old_id != member.member.ID and not member.member.isLearner]
+        source = min(filter(is_in_quorum, others), key=lambda member: (not member.is_healthy, member.role == "leader"))
         self.cluster.save(source, self.journal.path(BACKUP))
-
-    def _stop(self) -> None:
-        self._others()
-        self._host.stop()
 
     def _members(self) -> list[Member]:
         cluster = self.cluster

@@ -4,20 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.files import FileChange
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.settings import Changes, read_settings
-from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.host_lock import HostLock
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember, inspect_members
-from balsad.balsadm.operations.engine.rolling import BACKUP, MemberChange, RollingRepair, announce, check_ready
+from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
+from balsad.balsadm.operations.engine.intent import Intent, MemberChange
+from balsad.balsadm.operations.engine.member_hosts import InspectedMember, has_data, inspect_members
+from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation, announce
 from balsad.balsadm.operations.engine.steps import Outcome, Step
+from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
 from balsad.server.config.flag_table import FLAGS
 
+_QUOTA = "quota-backend-bytes"
 _IDENTITY = ("name", "data-dir", "wal-dir", "force-new-cluster", "config-file")
 """Settings whose change makes a member start with other data, or split from its cluster."""
 
@@ -25,10 +30,15 @@ _IDENTITY = ("name", "data-dir", "wal-dir", "force-new-cluster", "config-file")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestartPlan:
     changes: tuple[MemberChange, ...]
+    revived: tuple[MemberChange, ...] = ()
+    """Members that are out of service. They come first, and need no gate."""
+    cures: str = ""
+    """The alarm that is cleared afterwards."""
 
 
 def plan_restart(
-    context: Context,
+    session: ClusterSession,
+    output: Output,
     cluster: ClusterClient,
     names: Sequence[str],
     settings: Changes,
@@ -44,48 +54,85 @@ def plan_restart(
             raise Problem("setting-unknown", code=USAGE, name=name)
         if name in _IDENTITY:
             raise Problem("setting-unsafe", code=REFUSED, name=name)
-    members = check_ready(cluster)
-    known = [member.name for member in members]
+    members = cluster.probe_if_up()
+    inspected = {member.name: member for member in inspect_members(session, cluster)}
     for name in names:
-        if name not in known:
-            raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(sorted(known)))
-    inspected = {member.name: member for member in inspect_members(context.session, cluster)}
+        if name not in inspected:
+            raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(sorted(inspected)))
+    leaders = [member.name for member in members if member.role == "leader"]
+    selected = [inspected[name] for name in sorted(set(names) or inspected, key=lambda name: (name in leaders, name))]
+    cures = "NOSPACE" if _QUOTA in settings and cluster_health(members).has_alarm("NOSPACE") else ""
+    down = [member.name for member in selected if _is_revived(member, members, settings, is_named=bool(names))]
+    if not down:
+        check_ready(cluster, cures=cures)
+    versions = {member.name: member.status.version for member in members if member.status is not None}
     changes = []
     unknown = settings.keys() - FLAGS.keys()  # may be removed where they are set
-    for member in members:
-        if names and member.name not in names:
-            continue
-        assert member.status is not None
-        host, installer = inspected[member.name].require_control(Task.RESTART), inspected[member.name].installer
-        version = next_version(inspected[member.name], member.status.version)
+    for member in selected:
+        host, installer = member.require_control(Task.RESTART), member.installer
+        version = next_version(member, versions.get(member.name, ""))
         files: tuple[FileChange, ...] = ()
         if settings:
             stored = read_settings(host)
             files = stored.edit(settings)
             unknown -= stored.values.keys()
         if files and installer.reverts_settings:
-            context.output.find("installer-reverts", about=member.name, installer=installer.value)
-        changes.append(MemberChange(host=host, files=files, version=version, timeout_s=timeout_s))
+            output.find("installer-reverts", about=member.name, installer=installer.value)
+        changes.append(MemberChange(host=host, files=files, version=version, settings=settings, timeout_s=timeout_s))
     if unknown:
         raise Problem("setting-unknown", code=USAGE, name=min(unknown))
-    announce(context, members, changes)
-    return RestartPlan(changes=tuple(changes))
+    announce(output, members, changes)
+    return RestartPlan(
+        changes=tuple(change for change in changes if change.host.name not in down),
+        revived=tuple(change for change in changes if change.host.name in down),
+        cures=cures,
+    )
 
 
-class RollingRestart(RollingRepair[RestartPlan]):
+def _is_revived(member: InspectedMember, members: Sequence[MemberStatus], settings: Changes, *, is_named: bool) -> bool:
+    """Whether a member is down and is to be started: it was named, or a setting that it has is being corrected."""
+    if member.problem is not None or not (is_named or settings) or not is_out_of_service(member.host, members):
+        return False
+    if not is_named and not settings.keys() & read_settings(member.host).values.keys():
+        return False
+    if not has_data(member.host):
+        raise Problem("restart-without-data", code=REFUSED, member=member.name)
+    return True
+
+
+class RollingRestart(RollingOperation[RestartPlan]):
     KIND = "restart"
     PLAN = RestartPlan
 
     @property
-    def locks(self) -> Sequence[HostLock]:
-        return [HostLock(change.host, self.journal.stamp) for change in self.plan.changes]
+    def cures(self) -> str:
+        return self.plan.cures
+
+    @property
+    def is_urgent(self) -> bool:
+        return bool(self.cures or self.plan.revived)
+
+    def intent(self) -> Intent:
+        changes = (*self.plan.revived, *self.plan.changes)
+        return Intent(hosts=tuple(change.host for change in changes), restarted=changes, clears_alarm=self.cures)
 
     def steps(self) -> list[Step]:
-        return [self.backup_step(), *self.roll_steps(self.plan.changes)]
+        plan = self.plan
+        steps = [self.revive_step(plan.revived)] if plan.revived else []
+        if plan.changes:
+            steps += [self.backup_step(), *self.roll_steps(plan.changes)]
+        if plan.cures:
+            steps.append(Step("clear-alarm", partial(self.cluster.clear_alarm, plan.cures)))
+        return steps
 
     def outcome(self) -> Outcome:
-        names, backup = [change.host.name for change in self.plan.changes], self.journal.path(BACKUP)
-        sentences = [Note("restart.done", {"members": ", ".join(names), "path": backup})]
-        if any(change.files for change in self.plan.changes):
+        changes = self.intent().restarted
+        names, backup = [change.host.name for change in changes], self.journal.path(BACKUP) if self.plan.changes else ""
+        sentences = [
+            Note("restart.done" if backup else "restart.revived", {"members": ", ".join(names), "path": backup})
+        ]
+        if settings := changes[0].settings:
+            sentences.append(Note("restart.settings-checked", {"names": ", ".join(settings)}))
+        if any(change.files for change in changes):
             sentences.append(Note("roll.files-kept", {"stamp": self.journal.stamp}))
         return Outcome(result={"restarted": names, "backup": backup}, sentences=tuple(sentences))

@@ -17,7 +17,7 @@ from balsad.balsadm.hosts.release import Release, numbers, series_name, series_o
 from balsad.balsadm.hosts.settings import MemberSettings, variable_name
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.rolling import check_ready
+from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, downgrade_target
 from balsad.balsadm.operations.upgrade.stored_data import read_stored_state, read_v2_content
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series

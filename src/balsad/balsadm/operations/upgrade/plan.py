@@ -11,7 +11,7 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import Machine
 from balsad.balsadm.hosts.release import Release, release_of_program
 from balsad.balsadm.hosts.settings import Changes, MemberSettings
-from balsad.balsadm.operations.engine.rolling import MemberChange
+from balsad.balsadm.operations.engine.intent import MemberChange
 
 KIND: Final = "upgrade"
 LAST_STEP: Final = "upgrade-verify"

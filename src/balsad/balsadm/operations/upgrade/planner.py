@@ -9,8 +9,9 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts.release import Release, series_name, series_of
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.rolling import announce, check_ready
+from balsad.balsadm.operations.engine.rolling import announce
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.upgrade.check import UpgradeCheck
 from balsad.balsadm.operations.upgrade.cluster_version import downgrade_target
@@ -134,4 +135,4 @@ def _announce(context: Context, cluster: ClusterClient, plan: UpgradePlan, selec
     for member in selected:
         if member.inspected.installer.reverts_settings:
             context.output.find("installer-reverts", about=member.name, installer=member.inspected.installer.value)
-    announce(context, cluster.look(), [switch.change for switch in plan.switches])
+    announce(context.output, cluster.look(), [switch.change for switch in plan.switches])

@@ -24,7 +24,7 @@ from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.release import Release, series_of
 from balsad.balsadm.hosts.settings import MemberSettings, variable_name
-from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
+from balsad.balsadm.operations.engine.cluster_client import LONG_S, BlockingClient
 from balsad.balsadm.operations.engine.rolling import VerifiedBackup
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
@@ -89,7 +89,7 @@ def rehearse(
         data_dir = _restore(backup.path, f"{scratch}/data", release)
         with _started(program, settings, data_dir, log) as (process, socket_path):
             loop = SmallLoop()
-            copy = ClusterClient(Client([f"unix://{socket_path}"], loop=loop), loop, LONG_S)
+            copy = BlockingClient(Client([f"unix://{socket_path}"], loop=loop), loop, LONG_S)
 
             def is_serving() -> bool | None:
                 if process.poll() is not None:
@@ -150,7 +150,7 @@ def _started(
                     os.killpg(process.pid, signal.SIGKILL)
 
 
-def _compare(copy: ClusterClient, backup: VerifiedBackup) -> None:
+def _compare(copy: BlockingClient, backup: VerifiedBackup) -> None:
     """Raises RehearsalError, RequestError."""
     client = copy.client
     if backup.compacted < backup.revision:

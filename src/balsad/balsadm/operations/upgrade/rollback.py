@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts import service
 from balsad.balsadm.hosts.files import is_reversible
 from balsad.balsadm.hosts.release import series_name
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.rolling import announce, check_ready, print_diffs, restarting_member
+from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
+from balsad.balsadm.operations.engine.rolling import announce, print_diffs, restarting_member
 from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, has_risen_above
 from balsad.balsadm.operations.upgrade.plan import Action, Setup, Switch, UpgradePlan, plan_switch
 from balsad.balsadm.operations.upgrade.planner import downgrade_needed, select
@@ -52,9 +52,9 @@ def plan_rollback(
     _check_remaining(context, plan, members)
     changes = [switch.change for switch in switches]
     if changes and not any(switch.is_down for switch in switches):
-        announce(context, check_ready(cluster), changes)
+        announce(context.output, check_ready(cluster), changes)
     else:
-        print_diffs(context, changes)
+        print_diffs(context.output, changes)
     return plan
 
 
@@ -85,7 +85,8 @@ def _applied(member: SurveyedMember, upgrade: Sequence[Record]) -> tuple[Record,
                 continue
             # One image serves all levels of balsad.
             has_level = switch.new.settings.get(LEVEL) in (None, settings.values.get(LEVEL))
-            is_interrupted = record.is_interrupted and restarting_member(record.journal) == member.name
+            is_unfinished = record.is_interrupted or record.journal.is_abandoned
+            is_interrupted = is_unfinished and restarting_member(record.journal) == member.name
             if is_interrupted or (switch.new.is_configured_in(settings) and has_level):
                 return record, switch
     return None
@@ -113,11 +114,7 @@ def _reverse(context: Context, member: SurveyedMember, record: Record, switch: S
 
 
 def _is_down(member: SurveyedMember, members: Sequence[SurveyedMember]) -> bool:
-    """Whether the cluster does not depend on the member. That it does not respond to this machine is no proof."""
-    if member.is_healthy:
-        return False
-    has_quorum_without = 2 * sum(other.is_healthy for other in members) > len(members)
-    return has_quorum_without or not service.running_pid(member.inspected.host)
+    return is_out_of_service(member.inspected.host, [other.status for other in members if other.status is not None])
 
 
 def _downgrade_for(switches: Sequence[Switch], members: Sequence[SurveyedMember]) -> str:

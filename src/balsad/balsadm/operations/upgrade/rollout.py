@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.hosts.release import series_name, series_of
 from balsad.balsadm.hosts.settings import read_settings
-from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine.host_lock import HostLock
-from balsad.balsadm.operations.engine.journal import END, PLAN, Journal
-from balsad.balsadm.operations.engine.rolling import BACKUP, MemberChange, RollingRepair
-from balsad.balsadm.operations.engine.steps import Outcome, Step, plan_of
+from balsad.balsadm.operations.engine.intent import Intent, MemberChange
+from balsad.balsadm.operations.engine.journal import END
+from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation
+from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.upgrade import cluster_version
 from balsad.balsadm.operations.upgrade.plan import KIND, LAST_STEP, Action, Switch, UpgradePlan
@@ -26,40 +24,34 @@ from balsad.balsadm.texts import Note
 _REHEARSAL_LOG: Final = "rehearsal.log"
 
 
-class Rollout(RollingRepair[UpgradePlan]):
+class Rollout(RollingOperation[UpgradePlan]):
     KIND = KIND
     PLAN = UpgradePlan
-    _has_superseded = False
 
     @property
-    def locks(self) -> Sequence[HostLock]:
-        if self.plan.supersedes and not self._has_superseded and PLAN not in self.journal.done:
-            return ()  # the interrupted upgrade holds them until the rollback is confirmed
-        return _locks(self.plan, self.journal)
+    def is_urgent(self) -> bool:
+        return self.plan.action == Action.ROLLBACK
 
-    def begin(self, **facts: object) -> None:
-        if self.plan.supersedes:
-            with closing(Journal(os.path.join(os.path.dirname(self.journal.folder), self.plan.supersedes))) as earlier:
-                earlier.resume()
-                earlier.write(END, "done")
-                earlier.discard(program.ARCHIVE)
-                for lock in _locks(plan_of(UpgradePlan, earlier), earlier):
-                    lock.release()
-            self._has_superseded = True
-        super().begin(**facts)
+    def intent(self) -> Intent:
+        plan = self.plan
+        changes = tuple(switch.change for switch in plan.switches)
+        return Intent(hosts=tuple(switch.change.host for switch in plan.prepared), restarted=changes)
+
+    def way_forward(self) -> list[str]:
+        return list(dict.fromkeys(["balsadm upgrade --rollback", *super().way_forward()]))
 
     @contextmanager
-    def running(self, context: Context) -> Iterator[None]:
-        with super().running(context):
-            try:
-                yield
-            except Problem:
-                if PLAN in self.journal.done and self.plan.action != Action.ROLLBACK and self._has_switched():
-                    context.output.note("upgrade.may-roll-back")
-                raise
-            finally:
-                if END in self.journal.done:
-                    self.journal.discard(program.ARCHIVE)
+    def running(self) -> Iterator[None]:
+        try:
+            yield
+        except Problem as problem:
+            if self.plan.action != Action.ROLLBACK and self._has_switched():
+                self.runtime.output.note("upgrade.may-roll-back")
+                problem.suggest(*problem.next_commands, "balsadm upgrade --rollback", "balsadm doctor")
+            raise
+        finally:
+            if END in self.journal.done:
+                self.journal.discard(program.ARCHIVE)
 
     def steps(self) -> list[Step]:
         plan = self.plan
@@ -161,11 +153,7 @@ class Rollout(RollingRepair[UpgradePlan]):
         except Problem as problem:
             if problem.id == "host-unreachable":
                 raise
-            raise self.stop_roll(problem) from None
-
-
-def _locks(plan: UpgradePlan, journal: Journal) -> list[HostLock]:
-    return [HostLock(switch.change.host, journal.stamp) for switch in plan.prepared]
+            raise self.fail(problem) from None
 
 
 def _switched(switch: Switch) -> Note:

@@ -163,5 +163,5 @@ TEXTS: Final[dict[str, str]] = {
     "guard.entry-resume": "Automatic repairs resumed",
     "guard.window": "maintenance window ({operation}) until {time}",
     "guard.window-failed": "Warning: the guards could not be informed of this operation, and may alert about its restarts. {reason}",
-    "problem.guard-busy": "Another operation is in progress on {host}: {activity}. Wait until it ends. If it is no longer running: balsadm guard resume",
+    "problem.guard-busy": "Another operation is in progress on {host}: {activity}. Wait until it has finished. If it is no longer running, its lock expires within a minute.",
 }

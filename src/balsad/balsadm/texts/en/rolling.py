@@ -14,7 +14,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.roll-backup": "Save a snapshot to {path} and verify it with a test restore",
     "step.roll-restart": "Restart {member} on {host} (after a leadership transfer if it is the leader), then check its health and hash",
     "step.roll-change": "Change the files of {member} on {host}, restart it, then check its health and hash; undo the change on failure",
-    "step.roll-revive": "Change the files of {members} (out of service) and restart, then check health and hash",
+    "step.roll-revive": "Restart {members} (out of service) with any changes shown above, then check health and hash",
     "finding.roll-not-undone": "{about} keeps its new program, because the cluster version has already risen and the old one would not start. Fix the cause, or replace the member with `balsadm recover member`.",
     "roll.diff": "Changes for {member}:",
     "roll.stopped": "The rolling restart has stopped. The remaining members were not restarted.",

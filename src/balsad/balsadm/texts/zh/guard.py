@@ -163,5 +163,5 @@ TEXTS: Final[dict[str, str]] = {
     "guard.entry-resume": "自动修复已恢复",
     "guard.window": "维护窗口（{operation}），至 {time}",
     "guard.window-failed": "警告：无法把此操作告知 guard，它们可能会对重启发出告警。{reason}",
-    "problem.guard-busy": "{host} 上有另一个操作正在进行：{activity}。请等待其结束。如果它已不再运行：balsadm guard resume",
+    "problem.guard-busy": "{host} 上正在执行另一个操作：{activity}。请等待它结束。如果它已不再运行，锁会在一分钟内过期。",
 }

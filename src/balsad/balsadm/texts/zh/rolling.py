@@ -14,7 +14,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.roll-backup": "将快照保存到 {path}，并通过试恢复验证",
     "step.roll-restart": "重启 {host} 上的 {member}（若为 leader 则先转移领导权），然后检查健康状态和哈希",
     "step.roll-change": "修改 {host} 上 {member} 的文件并重启，然后检查健康状态和哈希；失败则回滚",
-    "step.roll-revive": "修改 {members}（已停止服务）的文件并重启，然后检查健康状态和哈希",
+    "step.roll-revive": "重启已停止服务的 {members}（应用上面列出的更改），然后检查健康状态和哈希",
     "finding.roll-not-undone": "{about} 保留新程序，因为集群版本已经提升，旧程序无法启动。请排除故障原因，或用 `balsadm recover member` 替换该成员。",
     "roll.diff": "{member} 的变更：",
     "roll.stopped": "滚动重启已停止，其余成员未重启。",

@@ -1,0 +1,53 @@
+"""Connects the flags of a command to the runner of operations."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.guard.maintenance import Window
+from balsad.balsadm.invocation.context import Context, Done
+from balsad.balsadm.operations.engine.journal import refuse_second
+from balsad.balsadm.operations.engine.runner import Runner
+from balsad.balsadm.operations.engine.timing import TIMING
+
+
+def make_runner(context: Context) -> Runner:
+    """From now on, every failure of the command names the next commands. Raises Problem."""
+    TIMING.load(os.environ)
+    common = {*context.command.root.persistent_flags.flags, "yes"}
+    given = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)
+    context.output.retry_command = command_line("balsadm", *context.name.split(), *context.args, *context.given(*given))
+    decisive = (name for name in given if name not in ("dry-run", "timeout", "observe"))
+    return Runner(
+        session=context.session,
+        output=context.output,
+        command=[context.name, *context.args, *(f"--{name}={context.flags.flags[name].value}" for name in decisive)],
+        confirm=context.confirm,
+        make_claim=partial(Window, context),
+        observe_s=_observe_s(context.flag("observe")),
+    )
+
+
+def start(context: Context, *, supersedes: bool = False) -> Runner:
+    """The runner for a new operation. If this same command was interrupted, it is resumed instead.
+
+    Raises: Done after resuming; Problem if another operation is unfinished, unless this one `supersedes` it.
+    """
+    runner = make_runner(context)
+    journal = runner.interrupted
+    if journal is not None and journal.facts.get("command") == runner.command and not context.flags.on("dry-run"):
+        runner.resume(journal, timeout_s=parse_duration(context.flag("timeout")) if context.given("timeout") else None)
+        raise Done
+    if not supersedes:
+        refuse_second(state_dir(os.environ, "repairs"), context.session.connection.title)
+    return runner
+
+
+def _observe_s(text: str) -> float:
+    if not text:
+        return TIMING.observe_s
+    return 0.0 if text in ("0", "0s") else parse_duration(text)

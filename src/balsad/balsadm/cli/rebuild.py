@@ -1,0 +1,195 @@
+"""`recover quorum`, `recover reset`, `recover data` and `restore`: the commands that create a new cluster."""
+
+from __future__ import annotations
+
+import os
+from functools import partial
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cli.damaged_data import salvage_member
+from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cli.operation import make_runner, start
+from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
+from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
+from balsad.balsadm.history.sources import snapshot_file
+from balsad.balsadm.history.verifier import prepared_source
+from balsad.balsadm.hosts.host import noted_host
+from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
+from balsad.balsadm.operations.engine.journal import Journal, new_stamp
+from balsad.balsadm.operations.engine.runner import Runner
+from balsad.balsadm.operations.membership.relocation import plan_relocation
+from balsad.balsadm.operations.recover.new_cluster import NewCluster
+from balsad.balsadm.operations.recover.new_data import members_and_zombies, write_archives
+from balsad.balsadm.operations.recover.rebuild import RebuildPlanner, RebuildRequest, refuse_serving, wanted_members
+
+
+def quorum(context: Context) -> None:
+    """Make a new cluster of what is left of one without a majority. Raises Problem while there is one."""
+    runner, cluster = _start(context), connect(context.session, may_be_down=True)
+    refuse_serving(context.session, cluster)
+    context.output.say("quorum.lost", name=context.session.connection.title)
+    _from_survivors(context, runner, cluster)
+
+
+def reset(context: Context) -> None:
+    runner, cluster = _start(context), connect(context.session, may_be_down=True)
+    if not context.flags.text("from"):
+        refuse_different_keys(context, cluster)
+    context.output.say("reset.begins", name=context.session.connection.title)
+    _from_survivors(context, runner, cluster)
+
+
+def data(context: Context) -> None:
+    """Salvage a damaged db or WAL when no healthy member and no backup has the data."""
+    refuse_empty(context, "from", "only", "members")
+    runner, cluster = start(context), connect(context.session, may_be_down=True)
+    refuse_serving(context.session, cluster)
+    with runner.prepared() as journal:
+        planner = _planner(context, cluster, journal)
+        runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, planner.from_damaged_data))
+
+
+def _start(context: Context) -> Runner:
+    refuse_empty(context, "from", "only", "members", "print")
+    if not context.flags.text("print"):
+        return start(context)
+    if not context.flags.text("from"):
+        raise Problem("print-without-source", code=USAGE)
+    return make_runner(context)
+
+
+def _from_survivors(context: Context, runner: Runner, cluster: ClusterClient) -> None:
+    """Rebuild from a surviving member, or from the source that --from names: a backup, a file or a data dir."""
+    wanted = context.flags.text("from")
+    if context.flags.text("print"):
+        with snapshot_file(context.sources, wanted) as path:
+            print_hosts(context, path)
+        return
+    with runner.prepared() as journal:
+        planner = _planner(context, cluster, journal)
+        if not wanted or wanted in planner.find_members().names:
+            runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, planner.from_survivor))
+            return
+    rebuild(context, wanted)
+
+
+def rebuild(context: Context, source: str, when: str = "") -> None:
+    """All members get the keys of a backup, a file or a data dir. Raises Problem."""
+    try:
+        with snapshot_file(context.sources, source, when) as path:
+            _from_snapshot(context, path, str(context.output.result["backup"]))
+    except Problem as problem:
+        if problem.id == "snapshot-damaged":
+            problem.code = REFUSED  # like every source that does not restore
+        raise
+
+
+def _from_snapshot(context: Context, snapshot: str, name: str) -> None:
+    """It is restored before anything is stopped. Raises Problem."""
+    in_snapshot = _members_of_source(context, snapshot)
+    try:
+        context.session.check_cluster()
+    except Problem as problem:
+        # If no member responds, that may be the reason for the rebuild.
+        if problem.code == REFUSED:
+            if not _is_empty_successor(context, in_snapshot):
+                raise
+            context.output.say("rebuild.reborn", name=context.session.connection.title, id=problem.facts["found"])
+    runner, cluster = make_runner(context), connect(context.session, may_be_down=True)
+    with runner.prepared() as journal:
+        planner = _planner(context, cluster, journal)
+        choose_source = partial(planner.from_snapshot, snapshot, name, in_snapshot)
+        runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, choose_source))
+
+
+def _request(context: Context) -> RebuildRequest:
+    return RebuildRequest(
+        members=members_flag(context),
+        only=context.flags.texts("only"),
+        gone=context.flags.texts("gone"),
+        source=context.flag("from"),
+        needs_outage=context.name in ("recover quorum", "recover data"),
+    )
+
+
+def _planner(context: Context, cluster: ClusterClient, journal: Journal) -> RebuildPlanner:
+    return RebuildPlanner(
+        session=context.session,
+        output=context.output,
+        cluster=cluster,
+        journal=journal,
+        request=_request(context),
+        relocate=partial(plan_relocation, context, journal),
+        check_certificates=lambda members: refuse_expired_certificates(context, cluster.client, members),
+        salvage=lambda host: salvage_member(context, host, journal),
+    )
+
+
+def _members_of_source(context: Context, path: str) -> Membership:
+    members, zombies = members_and_zombies(path)
+    for zombie in zombies:
+        context.output.find("zombie-left-out", severity="info", about=zombie.name, member_id=zombie.id)
+    return members
+
+
+def _is_empty_successor(context: Context, known: Membership) -> bool:
+    """Whether a cluster with a new id is the one that was backed up, without its data: the same members, no keys."""
+    try:
+        listed = context.session.call(context.session.client.cluster.members(timeout=context.session.timeout_s)).members
+        keys = context.session.call(
+            context.session.client.kv.get(b"\0", from_key=True, count_only=True, timeout=context.session.timeout_s)
+        ).count
+    except Problem:
+        return False
+    return keys == 0 and {(member.name, tuple(member.peerURLs)) for member in listed} == known.places
+
+
+def members_flag(context: Context) -> Membership:
+    """--members NAME=URL,..., several URLs of one under its name again; no members if not given. Raises Problem."""
+    members: dict[str, list[str]] = {}
+    for entry in context.flags.texts("members"):
+        name, equals, url = entry.partition("=")
+        if not name or not equals or not is_peer_url(url):
+            raise Problem("members-flag", code=USAGE, text=entry)
+        members.setdefault(name, []).append(url)
+    known = (KnownMember(name=name, peer_urls=tuple(urls)) for name, urls in members.items())
+    return Membership(members=tuple(known), source="--members")
+
+
+def print_hosts(context: Context, path: str) -> None:
+    directory = os.path.abspath(context.flags.text("print"))
+    named = members_flag(context)
+    known = named if named.members else _members_of_source(context, path)
+    wanted = wanted_members(context.output, _request(context), known)
+    members = [member for member in known.members if member.name in wanted]
+    if os.path.exists(directory) and os.listdir(directory):
+        raise Problem("folder-not-empty", code=USAGE, path=directory)
+    if context.flags.on("dry-run"):  # a new directory needs no confirmation
+        context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
+    hosts = [
+        noted_host(member.name, member.peer_urls, context.session.connection.host_settings(member.name))
+        for member in members
+    ]
+    stamp = new_stamp()
+    with prepared_source(path, str(context.output.result.get("backup", path))) as source:
+        os.makedirs(directory, mode=0o700, exist_ok=True)
+        restored = write_archives(source, hosts, directory, f"restored-{stamp}")
+    for host in hosts:
+        write_script(host, directory, stamp)
+    context.output.result.update(
+        path=directory, revision=restored.revision, members=[member.name for member in members]
+    )
+    context.output.say("restore.printed", count=len(hosts), path=directory, revision=restored.revision)
+    unknown_dir = context.text("restore.data-there")
+    files = [
+        (host.name, ", ".join(host.peer_urls), host.data_dir or unknown_dir)
+        + (f"{script_name(host.name)}, {archive_name(host.name)}",)
+        for host in hosts
+    ]
+    context.output.table(("member", "peer-urls", "data-dir", "file"), files)
+    context.output.say("restore.printed-next")
+    config = context.session.connection.cluster
+    if config is not None and config.text("id"):
+        context.output.say("restore.printed-id", path=config.path, id=f"{restored.cluster_id:x}")

@@ -1,0 +1,30 @@
+"""Gives up an interrupted operation. Its journal, snapshots and old files remain, so it can still be rolled back."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.engine.lease_lock import LeaseLock
+from balsad.balsadm.operations.engine.lock import attempt_release
+
+LOCKED: Final = "locked_hosts"
+"""The journal fact with the hosts whose locks the operation took."""
+
+
+def abandon(cluster: ClusterClient, journal: Journal, changed: Sequence[MemberHost]) -> None:
+    """Close a journal and release the locks that can be reached. Earlier releases locked only the `changed` hosts."""
+    journal.abandon()
+    owner = Owner.of(journal)
+    releases = [HostLock(host, owner).release for host in locked_hosts(journal) or changed]
+    on_all([*releases, LeaseLock(cluster, owner).release], attempt_release)
+
+
+def locked_hosts(journal: Journal) -> list[MemberHost]:
+    return [of_plain(MemberHost, host) for host in journal.facts.get(LOCKED, ())]

@@ -1,0 +1,59 @@
+"""Records the members, and a new cluster ID or endpoint in the cluster file, when an operation has changed them."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.config.cluster_file import replace_values
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.steps import Outcome
+from balsad.balsadm.output.printer import Output
+from balsad.errors import RequestError
+
+
+def record_cluster(session: ClusterSession, output: Output, outcome: Outcome, cluster: ClusterClient) -> None:
+    """Raises Problem."""
+    moved: dict[str, str] = {}
+    try:
+        with suppress(RequestError):  # the verification reports it
+            moved = _record_members(session, cluster, outcome)
+    finally:
+        _update_cluster_file(session, output, outcome.cluster_id, moved)
+
+
+def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Outcome) -> dict[str, str]:
+    """Record the members. Returns the new URL of each endpoint in the cluster file whose member has moved."""
+    config, recorded, statuses = session.connection.cluster, session.noted[-1:], cluster.look()
+    session.note_members(statuses, is_new=bool(outcome.cluster_id))
+    if config is None:
+        return {}
+    before = [*outcome.known, *(member for membership in recorded for member in membership.members)]
+    return {
+        url: status.member.clientURLs[0]
+        for status in statuses
+        for url in (url for member in before if member.name == status.member.name for url in member.client_urls)
+        if url in config.endpoints and status.member.clientURLs and url not in status.member.clientURLs
+    }
+
+
+def _update_cluster_file(session: ClusterSession, output: Output, cluster_id: str, moved: dict[str, str]) -> None:
+    """Save a new cluster ID and the new addresses of endpoints. Raises Problem."""
+    config = session.connection.cluster
+    if config is None:
+        return
+    changed = dict(moved)
+    if config.text("id") and cluster_id:
+        changed[config.text("id")] = cluster_id
+    if not changed:
+        return
+    try:
+        replace_values(config.path, changed, config.name)
+    except Problem as problem:
+        # The repair must not be run again, and the exit code of `problem` would say that nothing was changed.
+        changes = ", ".join(f"{old} -> {new}" for old, new in changed.items())
+        cause = output.text(f"problem.{problem.id}", **problem.facts)
+        raise Problem("cluster-file-outdated", name=config.name, changes=changes, cause=cause) from problem
+    if moved:
+        output.say("recover.moved", path=config.path, endpoints=", ".join(moved.values()))

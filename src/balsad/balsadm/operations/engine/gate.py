@@ -1,0 +1,115 @@
+"""The quorum gate: whether a member may be stopped, removed or defragmented now.
+
+The runner asks it before each step that declares a `Disruption`. Planners ask it too, to refuse before the prompt.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
+from balsad.balsadm.cluster.verdict import Health, quorum_of
+from balsad.balsadm.hosts import service
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Disruption:
+    """A member is about to stop serving."""
+
+    name: str
+    member_id: int | None = None
+    """Identifies the member instead of its name, which need not be unique."""
+    removes: bool = False
+    """Whether it leaves the member list first, which lowers the quorum."""
+    is_planned: bool = False
+    """A planned change can wait, so it needs all other members to be healthy voters, and no alarm."""
+    cures: str = ""
+    """An alarm that does not block the change, because the change removes its cause."""
+    may_pause: bool = False
+    """Whether the plan says that a cluster without a spare voter is unavailable meanwhile."""
+    known_down: tuple[str, ...] = ()
+    """The members that this plan already counts as down."""
+    host: MemberHost | None = None
+    """Shows whether an interrupted step has already stopped the member, even if the cluster does not respond."""
+
+    def affects(self, member: MemberStatus) -> bool:
+        return member.name == self.name if self.member_id is None else self.member_id == member.member.ID
+
+
+def require_quorum(members: Sequence[MemberStatus], disruption: Disruption) -> None:
+    """Raises Problem unless the cluster survives the disruption."""
+    others = [member for member in members if not disruption.affects(member)]
+    if disruption.is_planned:
+        require_healthy(others)
+        _require_no_alarm(members, disruption.cures)
+    voters = [member for member in others if not member.member.isLearner]
+    down = [member.name for member in voters if not is_in_quorum(member)]
+    size = len(voters) if disruption.removes else sum(not member.member.isLearner for member in members)
+    if len(voters) - len(down) >= quorum_of(size):
+        return
+    if disruption.may_pause and set(down) <= set(disruption.known_down):
+        return
+    if not voters:
+        raise Problem("last-member" if disruption.removes else "only-member", code=REFUSED, name=disruption.name)
+    problem = Problem("quorum-would-be-lost", code=REFUSED, name=disruption.name, silent=", ".join(down) or "-")
+    if cluster_health(members).has_quorum:
+        problem.suggest("balsadm doctor")  # `recover quorum` would refuse
+    raise problem
+
+
+def await_quorum(cluster: ClusterClient, disruption: Disruption) -> list[MemberStatus]:
+    """`require_quorum`, with time for an election to finish. Returns the members. Raises Problem."""
+
+    def attempt() -> list[MemberStatus]:
+        members = cluster.look()
+        require_quorum(members, disruption)
+        return members
+
+    return cluster.settled(attempt)
+
+
+def check_ready(cluster: ClusterClient, *, cures: str = "") -> list[MemberStatus]:
+    """The members, leader last, if a planned change may begin with any of them. Raises Problem."""
+    members = cluster.look()
+    require_healthy(members)
+    _require_no_alarm(members, cures)
+    return sorted(members, key=lambda member: member.role == "leader")
+
+
+def require_healthy(members: Sequence[MemberStatus], problem_id: str = "roll-unhealthy") -> None:
+    """Raises Problem unless all these members are healthy voters."""
+    for member in members:
+        if not member.member.name or member.member.isLearner:
+            problem = Problem(
+                "roll-learner" if member.member.name else "roll-unstarted", code=REFUSED, member=member.name
+            )
+            raise problem.suggest(command_line("balsadm", "member", "remove", member.name))
+    for member in members:
+        if not member.is_healthy:
+            raise Problem(problem_id, code=REFUSED, member=member.name, state=member.health.value)
+
+
+def _require_no_alarm(members: Sequence[MemberStatus], cures: str) -> None:
+    alarms = {member_id: alarm for member_id, alarm in cluster_health(members).alarms if alarm != cures}
+    if alarms:
+        names = [member.name for member in members if member.member.ID in alarms]
+        problem = Problem("roll-alarm", code=REFUSED, members=", ".join(names) or "-")
+        raise problem.suggest("balsadm doctor" if "CORRUPT" in alarms.values() else "balsadm recover space")
+
+
+def is_in_quorum(member: MemberStatus) -> bool:
+    """Whether a member keeps the cluster available. A corrupt one has wrong keys but still votes."""
+    return member.is_healthy or member.health is Health.CORRUPT
+
+
+def is_out_of_service(host: MemberHost, members: Sequence[MemberStatus]) -> bool:
+    """Whether the cluster does not depend on a member. That it does not respond to this machine is no proof."""
+    healthy = [member.name for member in members if member.is_healthy and not member.member.isLearner]
+    if host.name in healthy:
+        return False
+    return len(healthy) >= quorum_of(len(members)) or not service.running_pid(host)

@@ -1,0 +1,98 @@
+"""What the result of an operation is compared with: the cluster before it, and the changes that it declares."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.connection import Connection
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.files import FileChange
+from balsad.balsadm.hosts.host import MemberHost, find_host
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+
+TIMEOUT_S: Final = 300.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberChange:
+    """What a roll does to one member. Without files, the member is only restarted."""
+
+    host: MemberHost
+    files: tuple[FileChange, ...] = ()
+    version: str = ""
+    """The version that it must report afterwards, or only its series ("3.6"); empty for any."""
+    timeout_s: float = TIMEOUT_S
+    """How long it may take to become healthy."""
+    reverses: str = ""
+    """The stamp of an earlier roll that changed these files. If it is set, their previous versions are restored."""
+    settings: Mapping[str, str | None] = field(default_factory=dict)
+    """What its process must have afterwards; None for a setting that it must not have."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Intent:
+    """The changes of an operation. Whatever it does not mention must be as in the `Baseline`."""
+
+    hosts: tuple[MemberHost, ...] = ()
+    """The hosts that it changes. It cannot run without their locks."""
+    removed: tuple[int, ...] = ()
+    """The IDs of members that leave, or that give up their peer URLs."""
+    joined: tuple[KnownMember, ...] = ()
+    """Members that join, with their peer URLs."""
+    restarted: tuple[MemberChange, ...] = ()
+    clears_alarm: str = ""
+    is_new_cluster: bool = False
+    """Whether `joined` are all members."""
+    left_behind: tuple[KnownMember, ...] = ()
+    """Members of the old cluster that cannot be stopped. They must not serve beside the new one."""
+    is_manual: bool = False
+    """Whether the operator starts `joined` later (--print). No host is contacted."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Baseline:
+    """The cluster when the operation began. The journal stores it."""
+
+    members: tuple[KnownMember, ...] = ()
+    """Empty if no member responded."""
+    healthy: tuple[str, ...] = ()
+    """Member IDs."""
+    hosts: tuple[MemberHost, ...] = ()
+    """All hosts that could be inspected, including those that do not change."""
+
+
+def take_baseline(cluster: ClusterClient, connection: Connection, intent: Intent) -> Baseline:
+    members = [] if intent.is_new_cluster else cluster.probe_if_up()
+    changed = {host.name for host in intent.hosts}
+    others = [
+        member
+        for member in members
+        # Waiting for the host of a member that is down would delay its repair.
+        if member.health not in (Health.DOWN, Health.UNSTARTED) and member.member.ID not in intent.removed
+        if member.name not in changed and not intent.is_manual
+    ]
+
+    def inspect(member: MemberStatus) -> MemberHost | None:
+        try:
+            return find_host(member.name, member.member.peerURLs, connection.host_settings(member.name))
+        except Problem:
+            return None  # the operation does not change this host, so it needs no access to it
+
+    return Baseline(
+        members=tuple(map(known_member, members)),
+        healthy=tuple(f"{member.member.ID:x}" for member in members if member.is_healthy),
+        hosts=(*intent.hosts, *filter(None, on_all(others, inspect))),
+    )
+
+
+def known_member(status: MemberStatus) -> KnownMember:
+    member = status.member
+    return KnownMember(
+        id=f"{member.ID:x}", name=status.name, peer_urls=tuple(member.peerURLs), is_learner=member.isLearner
+    )

@@ -1,0 +1,102 @@
+"""The lock inside the cluster: a lease with a fixed ID. It writes no key, and expires with its holder.
+
+    0x62616c73_00000000   the lock
+    0x62616c73_TOKEN      granted after it, so that a resumed operation recognizes the lock as its own
+
+It is unavailable without a quorum. Under an alarm it can be read and renewed, but not granted.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any, Final
+
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.host_lock import LockedError, Owner
+from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.client.client import Client
+from balsad.client.loops import sleep
+from balsad.errors import LeaseExistError, LeaseNotFoundError, RequestError
+
+LOCK_ID: Final = 0x62616C73 << 32
+LOCK_IDS: Final = range(LOCK_ID, LOCK_ID + (1 << 32))
+_SLACK_S: Final = 3.0
+"""The remaining time is rounded, and an expired lease is revoked a moment later."""
+
+
+class LeaseLock:
+    """Each call opens its own connection, so it works in any thread and with certificates that were just replaced."""
+
+    def __init__(self, cluster: ClusterClient, owner: Owner, predecessor: Owner | None = None) -> None:
+        self._cluster = cluster
+        self._own_id = LOCK_ID + owner.token
+        self._own_ids = [LOCK_ID + known.token for known in (owner, predecessor) if known]
+
+    def await_free(self) -> None:
+        """Wait for the lock of a dead holder to expire. Raises LockedError if it is renewed."""
+        self._if_available(self._await_free)
+
+    def take(self) -> bool:
+        """Returns False if this lock is unavailable. Raises LockedError."""
+        return self._if_available(self._await_free, self._hold)
+
+    def renew(self) -> None:
+        """Take the lock again if it is gone, as in a restored cluster. Raises LockedError if it was taken over."""
+        self._if_available(self._hold)
+
+    def release(self) -> None:
+        self._if_available(self._release)
+
+    def _if_available(self, *actions: Callable[[Client], Coroutine[Any, Any, None]]) -> bool:
+        async def run(client: Client) -> None:
+            await client.connect()
+            for action in actions:
+                await action(client)
+
+        with self._cluster.reconnected() as cluster:
+            for endpoint in cluster.serving(cluster.client.endpoints):
+                with suppress(RequestError):
+                    cluster.at(endpoint, run)
+                    return True
+        return False
+
+    async def _remaining_s(self, client: Client, lease_id: int) -> int:
+        """Negative if the lease has expired or does not exist."""
+        return (await client.lease.time_to_live(lease_id, timeout=self._cluster.timeout_s)).TTL
+
+    async def _is_own(self, client: Client) -> bool:
+        return max([await self._remaining_s(client, lease_id) for lease_id in self._own_ids]) >= 0
+
+    async def _await_free(self, client: Client) -> None:
+        previous_s = await self._remaining_s(client, LOCK_ID)
+        if previous_s < 0 or await self._is_own(client):
+            return
+        expires_at = time.monotonic() + previous_s + _SLACK_S
+        while (remaining_s := await self._remaining_s(client, LOCK_ID)) >= 0:
+            if remaining_s > previous_s or time.monotonic() + remaining_s > expires_at:
+                raise LockedError("cluster-locked")
+            previous_s = remaining_s
+            await sleep(client.loop, TIMING.poll_s)
+
+    async def _hold(self, client: Client) -> None:
+        ttl_s, timeout_s = math.ceil(TIMING.lock_ttl_s), self._cluster.timeout_s
+        if not await self._is_own(client):
+            try:
+                await client.lease.grant(ttl_s, LOCK_ID, timeout=timeout_s)
+            except LeaseExistError as error:
+                raise LockedError("cluster-locked") from error
+        # In this order, the lock never expires before the lease that claims it.
+        for lease_id in (self._own_id, LOCK_ID):
+            try:
+                await client.lease.keep_alive_once(lease_id, timeout=timeout_s)
+            except LeaseNotFoundError:
+                await client.lease.grant(ttl_s, lease_id, timeout=timeout_s)
+
+    async def _release(self, client: Client) -> None:
+        if await self._is_own(client):
+            for lease_id in (*self._own_ids, LOCK_ID):
+                with suppress(LeaseNotFoundError):
+                    await client.lease.revoke(lease_id, timeout=self._cluster.timeout_s)

@@ -1,0 +1,161 @@
+"""The lock of a whole cluster. It takes every lock that is available, and refuses if another operation holds any.
+
+    lease_lock.py   in the cluster; needs a quorum
+    host_lock.py    on each reachable host
+    TargetClaim     in the backup target; it also tells the guards which restarts are planned
+
+Threads renew the locks, so all of them expire within `TIMING.lock_ttl_s` of their holder's death.
+"""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Protocol
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner
+from balsad.balsadm.operations.engine.lease_lock import LeaseLock
+from balsad.balsadm.operations.engine.timing import TIMING
+
+
+class TargetClaim(Protocol):
+    """All methods but `close` raise LockedError. An unreachable target is no error."""
+
+    def open(self) -> None: ...
+
+    def renew(self) -> None: ...
+
+    def restarting(self, member: str, duration_s: float = ..., *, outage: bool = False) -> None: ...
+
+    def close(self, *, has_succeeded: bool) -> None: ...
+
+
+class ClusterLock:
+    """`predecessor` is an interrupted operation whose locks are taken over."""
+
+    def __init__(self, cluster: ClusterClient, owner: Owner, predecessor: Owner | None = None) -> None:
+        self._owner = owner
+        self._predecessor = predecessor
+        self._lease = LeaseLock(cluster, owner, predecessor)
+        self._has_lease = False
+        self._hosts: dict[tuple[str, str], HostLock] = {}
+        self._claim: TargetClaim | None = None
+        self._renewers: list[_Renewer] = []
+
+    @property
+    def hosts(self) -> list[MemberHost]:
+        return [lock.host for lock in self._hosts.values()]
+
+    def await_free_lease(self) -> None:
+        """Changes nothing. Raises LockedError."""
+        self._lease.await_free()
+
+    def await_free_hosts(self, hosts: Sequence[MemberHost]) -> None:
+        """Changes nothing. Raises LockedError, Problem."""
+        on_all(hosts, lambda host: HostLock(host, self._owner, self._predecessor).await_free())
+
+    def take_lease(self) -> None:
+        self._has_lease = self._lease.take()
+        if self._has_lease:
+            self._renewers.append(_Renewer(self._lease.renew))
+
+    def take_hosts(self, hosts: Sequence[MemberHost], *, is_required: bool = False) -> None:
+        """Unless `is_required`, skip hosts that fail or have no data dir. In order, so one of two rivals wins."""
+        for host in sorted(hosts, key=lambda host: host.name):
+            lock, place = HostLock(host, self._owner, self._predecessor), (host.ssh, host.data_dir)
+            try:
+                if place not in self._hosts and lock.take(creates=is_required):
+                    self._hosts[place] = lock
+                    self._renewers.append(_Renewer(lock.renew))
+            except Problem as problem:
+                if is_required or isinstance(problem, LockedError):
+                    raise
+
+    def take_claim(self, claim: TargetClaim) -> None:
+        claim.open()
+        self._claim = claim
+        if not self._has_lease and not self._hosts:  # each renewal is an entry in the guards' log
+            self._renewers.append(_Renewer(claim.renew))
+
+    def require_held(self) -> None:
+        """Raises LockedError if another operation has taken over, as while this process was suspended."""
+        for renewer in self._renewers:
+            renewer.check()
+
+    def release(self, *, has_succeeded: bool = True, is_interrupted: bool = False) -> None:
+        """A lock that cannot be reached expires by itself."""
+        on_all(self._renewers, _Renewer.stop)
+        releases = [lock.expire if is_interrupted else lock.release for lock in self._hosts.values()]
+        if self._has_lease:
+            releases.append(self._lease.release)
+        if self._claim is not None:
+            self._claim.close(has_succeeded=has_succeeded)
+        on_all(releases, attempt_release)
+
+
+def attempt_release(release: Callable[[], None]) -> None:
+    with suppress(*FAILURES):
+        release()
+
+
+def acquire(lock: ClusterLock, hosts: Sequence[MemberHost], claim: TargetClaim | None = None) -> None:
+    """The caller releases the lock, also after a refusal. Raises LockedError."""
+    lock.take_lease()
+    lock.take_hosts(hosts)
+    if claim is not None:
+        lock.take_claim(claim)
+
+
+@contextmanager
+def locked(cluster: ClusterClient, hosts: Sequence[MemberHost] = ()) -> Iterator[None]:
+    """Hold the lock for a single action that needs no journal. Raises LockedError."""
+    lock = ClusterLock(cluster, Owner.unique())
+    try:
+        acquire(lock, hosts)
+        yield
+    finally:
+        lock.release()
+
+
+class _Renewer:
+    """Renews one lock in its own thread, so that an unreachable host does not delay the others."""
+
+    def __init__(self, renew: Callable[[], None]) -> None:
+        self._renew = renew
+        self._attempted_at = time.time()  # the monotonic clock stands still while a machine sleeps
+        self._loss: LockedError | None = None
+        self._mutex = threading.Lock()
+        self._stop = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="lock", daemon=True)
+        self._thread.start()
+
+    def check(self) -> None:
+        if time.time() - self._attempted_at > TIMING.lock_ttl_s / 2:
+            self._attempt()
+        if self._loss is not None:
+            raise self._loss
+
+    def stop(self) -> None:
+        self._stop.set()
+        self._thread.join(TIMING.lock_ttl_s / 2)
+
+    def _run(self) -> None:
+        while not self._stop.wait(TIMING.renew_s):
+            self._attempt()
+
+    def _attempt(self) -> None:
+        with self._mutex:
+            try:
+                self._renew()
+            except LockedError as error:
+                self._loss = error
+            except FAILURES:
+                pass  # the other locks still hold, and a step that needs this host reports it
+            self._attempted_at = time.time()

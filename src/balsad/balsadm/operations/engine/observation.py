@@ -1,0 +1,56 @@
+"""The checks of a member that was just restarted, before the next one is changed. All functions raise Problem."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts import service
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.intent import MemberChange
+from balsad.balsadm.operations.engine.same_keys import check_same_keys
+from balsad.balsadm.operations.engine.timing import TIMING
+
+
+def observe(cluster: ClusterClient, change: MemberChange, duration_s: float) -> None:
+    """Require that the member keeps its process for this long, and is healthy at the end.
+
+    A supervisor restarts a crashed member within seconds, so its health alone could hide a crash.
+    """
+    host, began = change.host, time.monotonic()
+    pid = service.running_pid(host)
+    while (remaining_s := began + duration_s - time.monotonic()) > 0:
+        time.sleep(min(remaining_s, 8 * TIMING.poll_s))
+        if service.running_pid(host) != pid:
+            raise Problem("member-crashed", member=host.name, seconds=int(time.monotonic() - began))
+    await_healthy(cluster, replace(change, timeout_s=min(change.timeout_s, TIMING.settle_s)))
+
+
+def await_healthy(cluster: ClusterClient, change: MemberChange) -> None:
+    """Wait until the member serves, has caught up, runs what was intended and has the leader's keys."""
+    committed = 0
+
+    def check() -> MemberStatus | None:
+        nonlocal committed
+        members = cluster.look()
+        member = next((member for member in members if member.name == change.host.name), None)
+        leader = next((member.status for member in members if member.role == "leader"), None)
+        if member is None or member.status is None or leader is None or not member.is_healthy:
+            return None
+        committed = committed or leader.raftIndex
+        return member if member.status.raftAppliedIndex >= committed else None
+
+    try:
+        member = cluster.until("catch-up", check, change.timeout_s)
+    except Problem as problem:
+        raise Problem("roll-timeout", member=change.host.name, seconds=int(change.timeout_s)) from problem
+    require_applied(change, member)
+    check_same_keys(cluster, member)
+
+
+def require_applied(change: MemberChange, member: MemberStatus) -> None:
+    assert member.status is not None
+    if change.version and not f"{member.status.version}.".startswith(f"{change.version}."):
+        raise Problem("roll-version", member=member.name, found=member.status.version, expected=change.version)

@@ -1,0 +1,146 @@
+"""Verifies the result of an operation from outside, with new connections. All functions raise Problem.
+
+members     the member list is the intended one; changed members, and all that were healthy, are healthy
+writes      no alarm is active, a write commits, and the database has space for more
+processes   restarted members run the intended version and settings
+peers       the members reach the peer ports of those that changed, and the reverse
+old members no other cluster serves at the addresses of members that were left behind
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health, log_in
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
+from balsad.balsadm.operations.engine.observation import require_applied
+from balsad.balsadm.output.printer import Output
+
+_FULL_SHARE: Final = 0.95
+_ALMOST_FULL_SHARE: Final = 0.8
+
+
+def verify(cluster: ClusterClient, output: Output, intent: Intent, baseline: Baseline) -> None:
+    with cluster.reconnected() as fresh:
+
+        def check() -> list[MemberStatus]:
+            fresh.run(log_in(fresh.client))
+            members = fresh.look()
+            _require_members(members, intent, baseline)
+            _require_health(members, intent, baseline)
+            return members
+
+        members = fresh.settled(check)
+        require_silent(fresh, intent.left_behind)
+        if intent.is_manual:
+            return  # an alarm lasts until the operator has replaced the data
+        healthy = [member for member in members if member.is_healthy]
+        fresh.follow([member.endpoint for member in healthy if not member.member.isLearner])
+        _require_writes(fresh, members)
+        _require_space(fresh, output, healthy, is_goal=intent.clears_alarm == "NOSPACE")
+    for change in intent.restarted:
+        require_applied(change, next(member for member in members if member.name == change.host.name))
+    urls = {member.name: tuple(member.member.peerURLs) for member in healthy}
+    hosts = [host for host in baseline.hosts if host.name in urls]
+    require_peer_ports(output, hosts, urls, _started_names(intent))
+
+
+def _started_names(intent: Intent) -> set[str]:
+    return {member.name for member in intent.joined} | {change.host.name for change in intent.restarted}
+
+
+def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:
+    if not baseline.members and not intent.is_new_cluster:
+        return  # the cluster was down, and the operation changes no membership
+    kept = [member for member in baseline.members if int(member.id, 16) not in intent.removed]
+    expected, found = _describe([*kept, *intent.joined]), _describe(map(known_member, members))
+    if found != expected:
+        raise Problem("members-unexpected", expected=expected, found=found)
+
+
+def _describe(members: Iterable[KnownMember]) -> str:
+    learners = {"+".join(sorted(member.peer_urls)): member.is_learner for member in members}
+    return ", ".join(f"{urls} (learner)" if learners[urls] else urls for urls in sorted(learners))
+
+
+def _require_health(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:
+    started = set() if intent.is_manual else _started_names(intent)
+    if missing := started - {member.name for member in members}:
+        raise Problem("member-unhealthy-after", member=min(missing), state=Health.UNSTARTED.value)
+    has_quorum = cluster_health(members).has_quorum
+    for member in members:
+        is_needed = member.name in started or f"{member.member.ID:x}" in baseline.healthy or not has_quorum
+        if is_needed and not member.is_healthy:
+            raise Problem("member-unhealthy-after", member=member.name, state=member.health.value)
+
+
+def require_silent(cluster: ClusterClient, left_behind: Sequence[KnownMember]) -> None:
+    """Members that were left behind must not have formed a quorum of the old cluster."""
+    peer_urls = {member.peer_urls for member in left_behind}
+    for endpoint in cluster.serving([url for member in left_behind for url in member.client_urls]):
+        listed = {member.peer_urls for found in cluster.memberships([endpoint]) for member in found.members}
+        if not listed or listed & peer_urls:  # otherwise, the address now belongs to an unrelated cluster
+            names = ", ".join(member.name for member in left_behind)
+            raise Problem("old-cluster-serves", code=REFUSED, endpoint=endpoint, members=names)
+
+
+def _require_writes(cluster: ClusterClient, members: Sequence[MemberStatus]) -> None:
+    alarms = {alarm for _, alarm in cluster_health(members).alarms}
+    if "CORRUPT" in alarms:
+        raise Problem("alarm-remains")
+    if alarms or not cluster.settled(cluster.accepts_writes):
+        problem = Problem("still-full", reason="database space exceeded")
+        statuses = [member.status for member in members if member.status is not None]
+        raise problem.suggest(_quota_command(max(status.dbSize for status in statuses)), "balsadm recover space")
+
+
+def _require_space(cluster: ClusterClient, output: Output, members: Sequence[MemberStatus], *, is_goal: bool) -> None:
+    """`is_goal`: whether the operation was meant to free space, and so has failed without it."""
+    for member in members:
+        assert member.status is not None
+        used, quota = member.status.dbSizeInUse, cluster.quota_bytes(member)
+        if quota is None and is_goal:
+            output.find("quota-unobserved", about=member.name)
+        if quota and used >= _ALMOST_FULL_SHARE * quota:
+            facts = {"member": member.name, "size": humanize_bytes(used), "quota": humanize_bytes(quota)}
+            if is_goal and used >= _FULL_SHARE * quota:
+                raise Problem("almost-full", code=FAILED, **facts).suggest(_quota_command(quota))
+            output.report(Finding(id="almost-full", about=member.name, remedy=_quota_command(quota), facts=facts))
+            return
+
+
+def _quota_command(size: int) -> str:
+    return f"balsadm restart --set quota-backend-bytes={2 * size}"
+
+
+def require_peer_ports(
+    output: Output, hosts: Sequence[MemberHost], urls: Mapping[str, Sequence[str]], changed: Collection[str]
+) -> None:
+    """Connect from these hosts to the peer `urls` of the other members, where one of the two has `changed`.
+
+    A member with a closed peer port seems healthy, because it connects to the others itself.
+    """
+
+    def reaches(host: MemberHost, name: str) -> bool:
+        return any(host.machine.can_connect(url) for url in urls[name] if url.startswith("http"))
+
+    for name in urls:
+        sources = [host for host in hosts if host.name != name and (name in changed or host.name in changed)]
+        results = on_all(sources, partial(reaches, name=name))
+        for source in (source for source, is_open in zip(sources, results, strict=True) if not is_open):
+            facts = {"member": name, "url": urls[name][0], "host": source.place}
+            if not reaches(source, source.name):
+                # The host is outside the members' network, as with containers, or has no tool to connect with.
+                output.report(Finding(id="peer-port-unobserved", about=name, remedy="", facts=facts))
+            elif not reaches(source, name):
+                raise Problem("peer-port-closed", code=FAILED, **facts)
