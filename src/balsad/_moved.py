@@ -118,6 +118,7 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.operations.recover.damaged_data": "balsad.balsadm.cli.damaged_data",
     "balsad.balsadm.rolling": "balsad.balsadm.operations.restart",
     "balsad.balsadm.hosts.members": "balsad.balsadm.cluster.member_records",
+    "balsad.balsadm.hosts.service": "balsad.balsadm.hosts.supervisor",
     "balsad.balsadm.hosts.hosts": "balsad.balsadm.hosts.host",
     "balsad.balsadm.operations.recover.hosts": "balsad.balsadm.hosts.data_transfer",
     "balsad.balsadm.operations.restart.engine": "balsad.balsadm.operations.engine.rolling",

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.hosts.host import find_host
+from balsad.balsadm.hosts.inspection import find_host
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import keys_of
 from tests.kit.hosts.recover_hosts import operated

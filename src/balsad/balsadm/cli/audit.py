@@ -8,7 +8,7 @@ from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
 from balsad.balsadm.cli.names import limit_of, shown
 from balsad.balsadm.history import audit
 from balsad.balsadm.history.audit_rows import Keys, row_of
-from balsad.balsadm.hosts.servers import find_all
+from balsad.balsadm.hosts.linux import find_local
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
 
@@ -66,10 +66,10 @@ def _guard_actions(context: Context) -> list[dict[str, Any]]:
 
 def _local_log(context: Context, *, is_needed: bool) -> list[str]:
     """The log of the member that runs here. Raises Problem if it is needed and there is none."""
-    for server in find_all():
-        if server.audit_log:
-            context.output.say("audit.chosen", path=server.audit_log, name=server.name, source=server.source)
-            return [server.audit_log]
+    for server in find_local():
+        if path := server.path("audit-log-path"):
+            context.output.say("audit.chosen", path=path, name=server.name, source=server.source)
+            return [path]
     if is_needed:
         raise Problem("audit-which", code=USAGE)
     return []

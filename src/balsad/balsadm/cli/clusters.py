@@ -13,7 +13,7 @@ from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.members import reach
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
-from balsad.balsadm.hosts.servers import find_local
+from balsad.balsadm.hosts.linux import find_running
 from balsad.balsadm.invocation.context import Context
 from balsad.client.client import Client
 from balsad.client.messages import MemberListResponse
@@ -75,7 +75,7 @@ def _choose_connection(context: Context) -> Connection:
     has_connection_flags = any(context.flags.flags[name].changed for name in _CONNECTION_FLAGS)
     if has_connection_flags or any(os.environ.get("ETCDCTL_" + name) for name in ("ENDPOINTS", "CACERT", "CERT")):
         return replace(context.session.connection, cluster=None)
-    servers = find_local()
+    servers = find_running()
     if not servers:
         raise Problem("no-local-etcd", code=USAGE, name=context.args[0])
     server = servers[0]
@@ -84,7 +84,7 @@ def _choose_connection(context: Context) -> Connection:
     )
     if len(servers) > 1:
         context.output.note("cluster.found-more", count=len(servers) - 1)
-    return Connection(endpoints=server.endpoints, cacert=server.cacert, cert=server.cert, key=server.key)
+    return Connection(endpoints=server.endpoints, **server.client_files())
 
 
 def _all_endpoints(context: Context, connection: Connection, listed: MemberListResponse) -> list[str]:

@@ -31,14 +31,16 @@ def add(context: Context) -> None:
     )
     runner, cluster = start(context), _connect(context)
     with runner.prepared() as journal:
-        runner.carry_out(cluster, journal, AddMember, lambda: plan_add(context, cluster, journal, request))
+        runner.carry_out(
+            cluster, journal, AddMember, lambda: plan_add(context.session, context.output, cluster, journal, request)
+        )
 
 
 def remove(context: Context) -> None:
     is_gone = context.flags.on("gone")  # an interrupted operation cannot finish without that host
     runner, cluster = start(context, supersedes=is_gone), _connect(context)
     with runner.prepared(supersedes=is_gone) as journal:
-        plan = partial(plan_remove, context, context.args[0], is_gone=is_gone)
+        plan = partial(plan_remove, context.session, context.output, context.args[0], is_gone=is_gone)
         runner.carry_out(cluster, journal, RemoveMember, plan)
 
 
@@ -46,7 +48,9 @@ def move(context: Context) -> None:
     address, timeout_s = parse_address(_required(context, "to")), parse_duration(context.flags.text("timeout"))
     runner, cluster = start(context), _connect(context)
     with runner.prepared() as journal:
-        plan = partial(plan_move, context, context.args[0], address, _ca_keys(context), timeout_s)
+        plan = partial(
+            plan_move, context.session, context.output, context.args[0], address, _ca_keys(context), timeout_s
+        )
         runner.carry_out(cluster, journal, MoveMember, plan)
 
 
@@ -58,7 +62,7 @@ def create(context: Context) -> None:
     plan = CreatePlan(
         name=name,
         cluster_file=os.path.abspath(config.path_to_write(os.environ)),
-        hosts=parse_hosts(context.flags.texts("hosts")),
+        hosts=parse_hosts(context.flags.texts("hosts"), context.flags.text("program-dir")),
         timeout_s=parse_duration(context.flags.text("timeout")),
     )
     context.session.connection = plan.connection(has_certificates=False)
@@ -66,7 +70,7 @@ def create(context: Context) -> None:
     require_new_name(context, name)
 
     def make_plan() -> CreatePlan:
-        check_plan(context, plan, release, journal)
+        check_plan(context.output, plan, release, journal)
         return plan
 
     with runner.prepared() as journal:

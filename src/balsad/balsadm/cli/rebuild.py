@@ -13,9 +13,12 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_pe
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import prepared_source
-from balsad.balsadm.hosts.host import noted_host
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
+from balsad.balsadm.hosts.inspection import host_for_script
+from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.journal import Journal, new_stamp
 from balsad.balsadm.operations.engine.runner import Runner
@@ -115,13 +118,14 @@ def _request(context: Context) -> RebuildRequest:
 
 
 def _planner(context: Context, cluster: ClusterClient, journal: Journal) -> RebuildPlanner:
+    ca_keys = [parse_key_file(text) for text in context.flags.texts("ca-key")]
     return RebuildPlanner(
         session=context.session,
         output=context.output,
         cluster=cluster,
         journal=journal,
         request=_request(context),
-        relocate=partial(plan_relocation, context, journal),
+        relocate=partial(plan_relocation, context.session, context.output, journal, ca_keys),
         check_certificates=lambda members: refuse_expired_certificates(context, cluster.client, members),
         salvage=lambda host: salvage_member(context, host, journal),
     )
@@ -168,10 +172,8 @@ def print_hosts(context: Context, path: str) -> None:
         raise Problem("folder-not-empty", code=USAGE, path=directory)
     if context.flags.on("dry-run"):  # a new directory needs no confirmation
         context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
-    hosts = [
-        noted_host(member.name, member.peer_urls, context.session.connection.host_settings(member.name))
-        for member in members
-    ]
+    settings = context.session.connection.host_settings
+    hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
     stamp = new_stamp()
     with prepared_source(path, str(context.output.result.get("backup", path))) as source:
         os.makedirs(directory, mode=0o700, exist_ok=True)

@@ -15,7 +15,7 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import make_runner, start
-from balsad.balsadm.cluster.member_records import is_peer_url
+from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden
@@ -23,7 +23,9 @@ from balsad.balsadm.history.contents import shares
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import find_host, host_for_script
+from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
@@ -31,7 +33,12 @@ from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
 from balsad.balsadm.operations.engine.journal import Journal, unfinished
 from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
 from balsad.balsadm.operations.engine.lock import locked
-from balsad.balsadm.operations.engine.member_hosts import has_data, refuse_host_of_another, report_data_dir
+from balsad.balsadm.operations.engine.member_hosts import (
+    has_data,
+    inspect_member,
+    refuse_host_of_another,
+    report_data_dir,
+)
 from balsad.balsadm.operations.recover.free_space import BACKUP, FreeSpace, SpacePlan, plan_space, save_history
 from balsad.balsadm.operations.recover.replace_member import MemberPlan, ReplaceMember, find_member, old_version
 from balsad.ctl.go_text import humanize_bytes
@@ -63,12 +70,13 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
     if old.status is None and old.member.ID:
         refuse_expired_certificates(context, cluster.client, [old])
         report_hidden(context, members)
-    find = noted_host if script_dir else find_host  # the printed script inspects the host itself
-    host = find(
-        old.name,
-        [peer_url] if peer_url else old.member.peerURLs,
-        context.session.connection.host_settings(old.name),
+    known = KnownMember(
+        name=old.name, id=f"{old.member.ID:x}", peer_urls=(peer_url,) if peer_url else tuple(old.member.peerURLs)
     )
+    if script_dir:
+        host = host_for_script(known, context.session.connection.host_settings(old.name), Task.REPLACE_MEMBER)
+    else:
+        host = inspect_member(context.session, known).require_control(Task.REPLACE_MEMBER)
     refuse_host_of_another(host, old, others)
     report_data_dir(context.output, host)
     db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)

@@ -17,7 +17,7 @@ from balsad.balsadm.operations.upgrade.next_start import check_next_start
 def run(context: Context) -> None:
     settings, timeout_s = _settings(context), parse_duration(context.flags.text("timeout"))
     runner, cluster = start(context), connect(context.session, may_be_down=True)
-    next_version = partial(check_next_start, context, settings)
+    next_version = partial(check_next_start, context.output, settings)
     plan = partial(
         plan_restart, context.session, context.output, cluster, context.args, settings, timeout_s, next_version
     )

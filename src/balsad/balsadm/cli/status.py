@@ -53,9 +53,9 @@ def front(context: Context) -> None:
     if is_selected or context.session.cluster_file.clusters:
         _show(context, summarize(context, is_thorough=True), findings_max=_FRONT_FINDINGS_MAX)
         return
-    from balsad.balsadm.hosts.servers import find_local
+    from balsad.balsadm.hosts.linux import find_running
 
-    servers = find_local()
+    servers = find_running()
     if servers:
         output.say("front.found", name=servers[0].name, source=servers[0].unit or servers[0].source)
     else:

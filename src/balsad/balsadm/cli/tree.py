@@ -276,7 +276,14 @@ def _cluster() -> Command:
         "cluster",
         commands=[
             _subcommand("add NAME", "clusters:add"),
-            _subcommand("create NAME", "membership:create", *lists("hosts"), text("from"), *_roll_flags()),
+            _subcommand(
+                "create NAME",
+                "membership:create",
+                *lists("hosts"),
+                text("from"),
+                text("program-dir", default="/opt"),
+                *_roll_flags(),
+            ),
             _subcommand("list", "clusters:list_all"),
             _subcommand("show [NAME]", "clusters:show"),
             _subcommand("use NAME", "clusters:use"),

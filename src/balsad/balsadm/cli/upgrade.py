@@ -57,7 +57,7 @@ def _show(context: Context) -> None:
         [(row["name"], row["release"] or "-", row["program"] or "-") for row in rows],
         header=True,
     )
-    pending = pending_switch(context, members)
+    pending = pending_switch(context.session, members)
     context.output.result.update(members=rows, held="" if pending is None else pending.name)
     if pending is not None:
         context.output.say("upgrade.held", member=pending.name, release=str(pending.old.release))
@@ -100,7 +100,9 @@ def _finalize(context: Context, timeout_s: float) -> None:
     with runner.prepared() as journal:
 
         def make_plan() -> UpgradePlan | None:
-            return plan_finalize(context, cluster, survey(context.session, cluster), journal, timeout_s)
+            return plan_finalize(
+                context.session, context.output, cluster, survey(context.session, cluster), journal, timeout_s
+            )
 
         if not runner.carry_out(cluster, journal, Rollout, make_plan):
             context.output.result["switched"] = []
@@ -119,7 +121,7 @@ def _roll_back(context: Context, timeout_s: float) -> None:
 
     def make_plan() -> UpgradePlan:
         members = survey(context.session, cluster)
-        return plan_rollback(context, cluster, members, upgrades[-1], context.flags.texts("only"), timeout_s)
+        return plan_rollback(context.output, cluster, members, upgrades[-1], context.flags.texts("only"), timeout_s)
 
     with runner.prepared(supersedes=supersedes) as journal:
         runner.carry_out(cluster, journal, Rollout, make_plan)
@@ -135,4 +137,6 @@ def _connect(context: Context) -> ClusterClient:
 def _prepare_check(context: Context, cluster: ClusterClient, release: Release, scratch: str) -> UpgradeCheck:
     members = survey(context.session, cluster)
     target = with_level(release, context.flags.text("level"), lowest_series(members))
-    return UpgradeCheck(context=context, cluster=cluster, members=members, target=target, scratch=scratch)
+    return UpgradeCheck(
+        session=context.session, output=context.output, cluster=cluster, members=members, target=target, scratch=scratch
+    )

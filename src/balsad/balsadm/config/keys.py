@@ -87,6 +87,8 @@ _HOST: Final = {
     "service": _string("The systemd unit that runs the member."),
     "stop": _string("Shell command that stops the member, run on its host."),
     "start": _string("Shell command that starts the member, run on its host."),
+    "program-dir": _string("Directory on the host below which new releases are installed. Default: `/opt`."),
+    "distribution": _string("`talos`, `k3s` or `rke2`, for a host without ssh. Commands then print its own procedure."),
 }
 _CHANNEL: Final = {
     "command": Key(Kind.STRINGS, "Program and arguments to run for each alert.", is_secret=True),

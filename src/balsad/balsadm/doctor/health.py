@@ -173,7 +173,7 @@ def _with_starts(
 def _start_command(context: Context, member: MemberFacts) -> str:
     """The command that starts or restarts a member from this machine; empty if its service manager is unknown."""
     # Imported late: it would add a third to the start-up time of `status`, which rarely needs it.
-    from balsad.balsadm.hosts.host import start_of
+    from balsad.balsadm.hosts.inspection import start_of
 
     settings = context.session.connection.host_settings(member.name)
     is_running = member.health is not Health.STOPPED
@@ -182,7 +182,8 @@ def _start_command(context: Context, member: MemberFacts) -> str:
 
 def _lost_data_dir(context: Context, member: MemberFacts) -> str:
     """The data dir of a stopped member if it is on this machine and has no data. No other machine is contacted."""
-    from balsad.balsadm.hosts.host import find_host, noted_host
+    from balsad.balsadm.hosts.host import noted_host
+    from balsad.balsadm.hosts.inspection import find_host
 
     place = member.name, member.peer_urls, context.session.connection.host_settings(member.name)
     host = noted_host(*place)
@@ -192,7 +193,7 @@ def _lost_data_dir(context: Context, member: MemberFacts) -> str:
         host = host if host.data_dir else find_host(*place)
         os.stat(f"{host.data_dir}/member")
     except FileNotFoundError:
-        return "" if host.source == "-" else host.data_dir  # "-": it is only etcd's default location
+        return host.data_dir
     except (OSError, Problem):
         pass  # this user may not inspect it
     return ""
@@ -200,12 +201,13 @@ def _lost_data_dir(context: Context, member: MemberFacts) -> str:
 
 def _are_pods(context: Context) -> bool:
     """Whether the members are static pods: they are if we use kubeadm's certificates, or if the local one is."""
-    from balsad.balsadm.hosts.servers import KUBEADM, find_all
+    from balsad.balsadm.hosts.linux import find_local
+    from balsad.balsadm.hosts.servers import KUBEADM_PKI
 
-    if os.path.dirname(context.session.connection.cert) == f"/{KUBEADM}":
+    if os.path.dirname(context.session.connection.cert) == KUBEADM_PKI:
         return True
     ours = {address(url) for url in context.session.connection.endpoints}
-    return any(server.manifest and ours & {address(url) for url in server.endpoints} for server in find_all())
+    return any(server.manifest and ours & {address(url) for url in server.endpoints} for server in find_local())
 
 
 def gather(context: Context, facts: Facts, wanted: frozenset[str], ids: Sequence[str] = ()) -> Facts:
@@ -292,12 +294,12 @@ def _gather_backups(context: Context, gatherer: Gatherer) -> None:
 def _gather_machine(context: Context, gatherer: Gatherer) -> None:
     """This machine, and the member of the cluster that runs on it, if one does."""
     from balsad.balsadm.doctor.machine import inspect_machine
-    from balsad.balsadm.hosts.servers import find_local
+    from balsad.balsadm.hosts.linux import find_running
 
     facts = gatherer.facts
     root = context.flag("root") or "/"
     ours = {address(url) for member in facts.members for url in member.client_urls}
-    own = next((server for server in find_local(root) if ours & {address(url) for url in server.endpoints}), None)
+    own = next((server for server in find_running(root) if ours & {address(url) for url in server.endpoints}), None)
     flags, data_dir = ({}, "") if own is None else (own.flags, own.data_dir)
     if data_dir and not data_dir.startswith(root):
         data_dir = os.path.join(root, data_dir.lstrip("/"))

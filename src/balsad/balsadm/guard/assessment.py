@@ -10,6 +10,7 @@ from typing import Final
 from balsad.balsadm.backup.timelines.health import stored_revision
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import cluster_health
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import METRICS
@@ -19,12 +20,13 @@ from balsad.balsadm.guard.alerts import Key
 from balsad.balsadm.guard.history import Facts, Member
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.guard.rules import COMPACTION, MEMBER, Decision
-from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
-from balsad.balsadm.hosts.servers import all_of_member, of_member
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import CONNECTION, error_texts, finding_text, run_balsadm
 from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.leftovers import on_host
+from balsad.balsadm.operations.engine.member_hosts import inspect_member
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.errors import RequestError
 
@@ -146,8 +148,7 @@ def _may_have_been_stopped(host: MemberHost) -> bool:
     """
     if not (host.stop and host.start):
         return False
-    servers = host.machine.servers(host.service)
-    if any(server.pid for server in all_of_member(servers, host.name, host.peer_urls)):
+    if host.supervisor.running() is not None:
         return False  # it hangs
     database = shlex.quote(f"{host.data_dir}/member/snap/db")
     return bool(host.machine.run(f"if [ -e {database} ]; then echo yes; fi").strip())
@@ -179,8 +180,8 @@ def _keys_differ(context: Context, name: str) -> str:
 def _compaction_obstacles(context: Context, due: Decision) -> Iterator[str]:
     """No member may use auto-compaction, and the revisions to be compacted must be archived."""
     for name, urls in _peer_urls(context).items():
-        host = noted_host(name, urls, context.session.connection.host_settings(name))
-        server = of_member(host.machine.servers(host.service), name, urls)
+        installation = inspect_member(context.session, KnownMember(name=name, peer_urls=urls))
+        host, server = installation.host, installation.server
         if server is None:
             yield context.text("guard.flags-unknown", member=name, host=host.place)
         elif (retention := server.flags.get("auto-compaction-retention", "")) not in _NO_AUTO_COMPACTION:

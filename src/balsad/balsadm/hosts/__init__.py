@@ -1,9 +1,20 @@
-"""The members of clusters, and the hosts that run them.
+"""The host model: how a member is installed, and how it is stopped, started and changed.
 
-members.py     a cluster's membership at one log index, and its recorded history beside the cluster file
-hosts.py       a member's host: how it is reached, where its data is, how its etcd is started and stopped
-servers.py     finds every etcd on a machine from its processes, static pods, containers and units
-containers.py  a machine's containers, as docker and podman describe them
-zombies.py     members that were removed and reappeared in the member list
-machine.py     runs commands on this machine or over ssh
+Operations use two things: `inspection.inspect_installation` and `MemberHost.supervisor`.
+
+    inspection.py        selects a member's server on its host; evidence.py confirms its data directory
+    installation.py      the result; host.py has the part of it that journals store
+    supervisor.py        the interface that stops, starts and reconfigures a member
+    systemd.py, static_pods.py, containers.py, commands.py
+                         one module for each supervisor: what it reports, and how it is controlled
+    platform.py          the seam below all of this; linux.py implements it with ssh, probe.py and processes.py
+    servers.py           the servers that a platform reports
+    settings.py          flags, variables and the config file; unit_settings.py and pod_settings.py edit their formats
+    unit.py, config_file.py
+                         the syntax of command lines, environment files and etcd's YAML file
+    machine.py, files.py, data_transfer.py, placement.py
+                         commands, files and data directories on a host
+    host_script.py       the script of `--print`; script_detection.py is for hosts that were not inspected
+    installers.py        kubeadm, kubespray, k3s, RKE2 and Talos
+    release.py           the release of a program or an image
 """

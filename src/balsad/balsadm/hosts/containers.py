@@ -3,21 +3,30 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
-from dataclasses import dataclass
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
+
+from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.hosts.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.settings import MemberSettings
 
 RUNTIMES: Final = ("docker", "podman")
 _MANAGED: Final = ("io.kubernetes.", "com.docker.swarm.")
 """Labels of containers that another user would start again."""
+_SERVER_ENVIRONMENT: Final = {"ETCD_DATA_DIR", "ETCD_ADVERTISE_CLIENT_URLS", "ETCD_INITIAL_ADVERTISE_PEER_URLS"}
+"""Variables that only a server has, where a script starts it."""
 _BITNAMI: Final = "/bitnami/etcd/data"
 """The data dir in Bitnami's image, unless the environment names another."""
 
 # A line of JSON for each. Of the environment only etcd's part, as secrets may be in it.
 _FORMAT: Final = (
     '{"id":{{json .ID}},"name":{{json .Name}},"path":{{json .Path}},"args":{{json .Args}},"mounts":{{json .Mounts}},'
-    '"folder":{{json .Config.WorkingDir}},"user":{{json .Config.User}},"labels":{{json .Config.Labels}},'
+    '"directory":{{json .Config.WorkingDir}},"user":{{json .Config.User}},"labels":{{json .Config.Labels}},'
     '"is_temporary":{{json .HostConfig.AutoRemove}},"status":{{json .State.Status}},"code":{{json .State.ExitCode}},'
+    '"image":{{json .Config.Image}},'
     '"env":[{{range .Config.Env}}{{if eq (index (split . "_") 0) "ETCD"}}{{json .}},{{end}}{{end}}""]}'
 )
 DESCRIBE: Final = f"""for runtime in {" ".join(RUNTIMES)}; do
@@ -35,7 +44,8 @@ class Container:
     name: str
     command: tuple[str, ...]
     environ: Mapping[str, str]
-    folder: str
+    directory: str
+    image: str
     user: str
     """`1001:0`; empty for a name, which the host may not know."""
     mounts: Mapping[str, str]
@@ -65,7 +75,8 @@ def containers_in(output: str) -> list[Container]:
             name=fields["name"].lstrip("/"),
             command=(fields["path"], *(fields["args"] or ())),
             environ=environ | dict(text.split("=", 1) for text in fields["env"] if "=" in text),
-            folder=fields["folder"] or "/",
+            directory=fields["directory"] or "/",
+            image=fields.get("image", ""),
             user=(user if ":" in user else f"{user}:0") if user.replace(":", "").isdecimal() else "",
             mounts={mount["Destination"].rstrip("/"): mount["Source"] for mount in fields["mounts"] or ()},
             unit=labels.get("PODMAN_SYSTEMD_UNIT", ""),
@@ -74,3 +85,50 @@ def containers_in(output: str) -> list[Container]:
         )
         containers.append(container)
     return containers
+
+
+def read_containers(probe: Probe, units: Sequence[EtcdServer], *, uses_sudo: bool) -> list[EtcdServer]:
+    """The servers in containers that keep their data on the host. Raises Problem."""
+    containers = containers_in(replace(probe.machine, as_root=False).run(DESCRIBE))
+    if uses_sudo:  # root and the ssh user may each have containers of their own
+        of_root = containers_in(probe.machine.run(DESCRIBE))
+        containers = [*(replace(item, runtime=f"sudo -n {item.runtime}") for item in of_root), *containers]
+    unique = {container.id: container for container in containers}.values()
+    return [server for container in unique if (server := describe_container(probe, container, units)) is not None]
+
+
+def describe_container(probe: Probe, container: Container, units: Sequence[EtcdServer]) -> EtcdServer | None:
+    """None for another program, and for a server whose data ends with its container."""
+    settings = MemberSettings(
+        arguments=container.command,
+        environment=container.environ,
+        directory=container.directory,
+        mounts=container.mounts,
+        image=container.image,
+    )
+    if not settings.is_direct and not container.environ.keys() & _SERVER_ENVIRONMENT:
+        return None
+    settings = replace(settings, files=probe.read(settings.config_path))
+    server = describe_server(settings, source=f"container {container.name}", user=container.user)
+    volumes = tuple(f"{source.rstrip('/')}/" for source in container.mounts.values())
+    if not all(f"{path}/".startswith(volumes) for path in (server.data_dir, server.wal_dir or server.data_dir)):
+        return None
+    server = replace(server, container=container.name, container_id=container.id, is_stopped=container.is_stopped)
+    if unit := next((unit for unit in units if _runs(unit, container, probe)), None):
+        return replace(server, unit=unit.unit, is_stopped=unit.is_stopped)
+    # podman-compose labels every container with a unit that rarely exists, and that would run the whole project.
+    if container.unit and not container.unit.startswith("podman-compose@"):
+        return replace(server, unit=container.unit)
+    if container.is_temporary:
+        return server
+    stop, start = (f"{container.runtime} {action} {shlex.quote(container.name)}" for action in ("stop", "start"))
+    return replace(server, stop=stop, start=start)
+
+
+def _runs(unit: EtcdServer, container: Container, probe: Probe) -> bool:
+    """Whether the unit starts the container, itself or through a script as kubespray's does."""
+    if unit.settings is None:
+        return False
+    text = " ".join([*unit.settings.command, probe.text("script", unit.unit)])
+    name = rf"""["']?{re.escape(container.name)}(?:["'\s]|$)"""
+    return bool(re.search(rf"(?s)\b(?:{'|'.join(RUNTIMES)})\s.*(?:--name[\s=]|\bstart (?:-\S+ )*){name}", text))

@@ -1,23 +1,17 @@
-"""Work on the host of a member: stop its etcd, fetch its data, put new data there, start it.
-
-The host runs `repair.host_script`, which is sent beside the member's data. It may be run again, wherever it was
-interrupted.
-"""
+"""Work on the host of a member: stop its etcd, fetch its data, put new data there, start it."""
 
 from __future__ import annotations
 
 import os
 import shlex
 import shutil
-import tempfile
 from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.disk_space import check_space, require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.host_script import archive_name, script, script_name, write_script
-from balsad.balsadm.hosts.servers import all_of_member
+from balsad.balsadm.hosts.host_script import archive_name, write_script
 
 # A log is a large file with little in it: where tar can leave out the holes, it does.
 # Its exit code 1 only says that a file grew meanwhile. Links are followed: here they would lead to other data.
@@ -51,30 +45,23 @@ class HostWork:
         """The directory to which its old data is moved."""
         return os.path.join(self.host.data_dir, f"member.{self.stamp}")
 
-    @property
-    def _directory(self) -> str:
-        """A directory beside the data: it has enough disk space and is private."""
-        return f"{self.host.data_dir}/repair.{self.stamp}"
-
     def stop(self) -> None:
         """Returns once its member does not run any more, which then holds no lock on its data."""
-        self._run("stop")
+        self.host.supervisor.stop()
 
     def replace(self, archive: str) -> None:
         """Move the old data aside, put the new there, and start. Done again, it only starts."""
-        self._send(archive, archive_name(self.name))
-        self._run("start", is_last=True)
+        self.host.supervisor.place_data(archive, self.stamp)
+        self.host.supervisor.start()
 
     def retire(self) -> None:
         """Move its data aside, and ensure that etcd does not start there."""
-        self._run("retire", is_last=True)
+        self.host.supervisor.retire(self.stamp)
 
     def serves_at(self) -> tuple[str, ...]:
         """The client URLs of its etcd, by the process that runs; empty until it does."""
-        host = self.host
-        servers = [server for server in host.machine.servers(host.service) if server.pid]
-        own = [server for server in servers if server.data_dir.rstrip("/") == host.data_dir]
-        return next((server.endpoints for server in own or all_of_member(servers, host.name, host.peer_urls)), ())
+        process = self.host.supervisor.running()
+        return () if process is None else process.endpoints
 
     def write_files(self, archive: str, directory: str) -> None:
         """Write them to a local directory, for the operator to copy to the host."""
@@ -108,25 +95,3 @@ class HostWork:
         free_kib = self.host.machine.run(_FREE_KIB.format(path=shlex.quote(self.host.data_dir)))
         if free_kib.isdecimal():  # without `df`, the script still writes everything before it moves anything
             check_space(self.place, self.host.data_dir, 2 * db_bytes, 1024 * int(free_kib))
-
-    def _run(self, subcommand: str, *, is_last: bool = False) -> None:
-        """Send the script and run it. Its directory is removed after the last subcommand."""
-        with tempfile.NamedTemporaryFile("w") as file:
-            file.write(script(self.host, self.stamp))
-            file.flush()
-            sent = self._send(file.name, script_name(self.name))
-        self.host.machine.run(f"sh {sent} {subcommand}")
-        if is_last:
-            self.host.machine.run(f"rm -rf {shlex.quote(self._directory)}")
-
-    def _send(self, path: str, name: str) -> str:
-        """Returns the file's path on the host, quoted."""
-        directories, target = (
-            shlex.join([self.host.data_dir, self._directory]),
-            shlex.quote(f"{self._directory}/{name}"),
-        )
-        # A connection that breaks ends the file, too.
-        whole = f'test "$(wc -c < {target}.$$)" -eq {os.path.getsize(path)}'
-        write = f"umask 077 && cat > {target}.$$ && {whole} && mv {target}.$$ {target}"
-        self.host.machine.run(f"mkdir -m 700 -p {directories} && {write}", send=path)
-        return target

@@ -18,7 +18,6 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.servers import MANIFESTS, STOPPED_MANIFESTS
 
 # The marks protect leading and trailing whitespace, which `Machine.run` strips.
 _READ: Final = "if [ -e {path} ]; then printf '<' && cat {path} && printf '>'; fi"
@@ -43,6 +42,9 @@ if [ -n "${{mode:-}}" ]; then chmod "$mode" "$new"; fi
 sync "$new" 2> /dev/null || sync
 mv "$new" "$path"
 """
+START_MARK: Final = "# balsadm"
+"""Ends the lines that each start of a static pod rewrites. They are not part of the text that is read and changed."""
+_MARKED_LINE: Final = re.compile(rf"(?m)^ +(?:annotations:|balsad/started: \S+) {START_MARK}\n")
 # On Debian, rpm would create a database in the home directory.
 _IS_PACKAGED: Final = """for path in {path} "$(readlink -f {path})" {unmerged}; do
     if dpkg -S "$path" || {{ test ! -s /var/lib/dpkg/status && rpm -qf "$path"; }} || apk info -qW "$path"
@@ -116,18 +118,24 @@ def _digest(text: str | None) -> str:
 def read_file(machine: Machine, path: str) -> str | None:
     """The text of a file; None if it does not exist. Never use this for a private key."""
     marked = machine.run(_READ.format(path=shlex.quote(path)))
-    return marked[1:-1] if marked else None
+    return without_start_mark(marked[1:-1]) if marked else None
+
+
+def without_start_mark(text: str) -> str:
+    return _MARKED_LINE.sub("", text)
 
 
 def is_packaged(machine: Machine, path: str) -> bool:
-    """Whether dpkg, rpm or apk owns the file."""
+    """Whether a package update or a generator would overwrite the file. Packages preserve changes in /etc."""
+    if path.startswith(("/etc/", "/run/systemd/")):
+        return path.startswith("/run/")
     unmerged = path.removeprefix("/usr") if path.startswith("/usr/lib/") else path
     return bool(machine.run(_IS_PACKAGED.format(path=shlex.quote(path), unmerged=shlex.quote(unmerged))))
 
 
 def kept_path(path: str, stamp: str) -> str:
-    """Where the previous version of a file is kept. kubelet would run a copy inside the manifests directory."""
-    return f"{path.replace(f'/{MANIFESTS}/', f'/{STOPPED_MANIFESTS}/')}.before-{stamp}"
+    """Where the previous version of a file is kept."""
+    return f"{path}.before-{stamp}"
 
 
 def run_with_input(machine: Machine, command: str, data: bytes) -> str:
@@ -155,7 +163,7 @@ def write_file(
     run_with_input(machine, "mode=\n" + script, data)
 
 
-def apply_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "") -> None:
+def apply_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "", kept: str = "") -> None:
     """Apply a change unless it is applied already. `at`: where the file is at the moment, if it was moved."""
     path = at or change.path
     current = read_file(machine, path)
@@ -171,18 +179,18 @@ def apply_change(machine: Machine, change: FileChange, stamp: str, *, at: str = 
         write_file(machine, staged, new, stamp, kept=staged)
         machine.run(f"mv {shlex.join([staged, path])}")
     else:
-        write_file(machine, path, new, stamp, kept=kept_path(change.path, stamp))
+        write_file(machine, path, new, stamp, kept=kept)
 
 
-def is_reversible(machine: Machine, change: FileChange, stamp: str, current: Mapping[str, str]) -> bool:
+def is_reversible(machine: Machine, change: FileChange, kept: str, current: Mapping[str, str]) -> bool:
     """Whether `undo_change` would succeed. `current` has the text of the member's files by path."""
     digest = _digest(current.get(change.path))
     if digest != change.new_sha256:
         return digest == change.old_sha256
-    return not change.old_sha256 or _digest(read_file(machine, kept_path(change.path, stamp))) == change.old_sha256
+    return not change.old_sha256 or _digest(read_file(machine, kept)) == change.old_sha256
 
 
-def undo_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "") -> None:
+def undo_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "", kept: str = "") -> None:
     """Put the previous version back, or remove a file that the change created."""
     path = at or change.path
     current = _digest(read_file(machine, path))
@@ -193,7 +201,7 @@ def undo_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "
     if not change.old_sha256:
         machine.run(f"rm {shlex.quote(path)}")
         return
-    kept = kept_path(change.path, stamp)
+    kept = kept or kept_path(path, stamp)
     old = read_file(machine, kept)
     if old is None or _digest(old) != change.old_sha256:
         raise Problem("file-changed", code=REFUSED, host=machine.place, path=kept)

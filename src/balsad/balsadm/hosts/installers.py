@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.balsadm.base.shell import quote
 
 
 class Installer(StrEnum):
@@ -37,6 +38,9 @@ class Task(StrEnum):
     REMOVE_MEMBER = "remove-member"
     MOVE_MEMBER = "move-member"
     UPGRADE = "upgrade"
+    REPLACE_MEMBER = "replace-member"
+    RECOVER_QUORUM = "recover-quorum"
+    RESTORE = "restore"
 
 
 _COMMANDS: Final = {
@@ -82,24 +86,22 @@ DATA_DIRS: Final = {
     Installer.K3S: "/var/lib/rancher/k3s/server/db/etcd",
     Installer.RKE2: "/var/lib/rancher/rke2/server/db/etcd",
 }
-# k3s embeds etcd, so there is no process or unit to find.
-_WITHOUT_SERVER: Final = """if [ -d /var/lib/rancher/k3s/server/db/etcd ]; then echo k3s
-elif [ -d /var/lib/rancher/rke2/server/db/etcd ]; then echo rke2
-elif grep -qs '^ID=talos' /etc/os-release; then echo talos
-else echo none; fi"""
+_UNITS: Final = {Installer.K3S: "k3s", Installer.RKE2: "rke2-server"}
+# k3s embeds etcd, so there is no process to find, and after a disaster there may be no data directory either.
+PROBE: Final = """section distribution
+for name in k3s rke2; do
+    if [ -d /var/lib/rancher/$name/server ]; then echo $name; break; fi
+done
+if [ -d /system/secrets/etcd ]; then echo talos; fi"""
 
 
-def recognize(machine: Machine, server: EtcdServer | None) -> Installer:
-    """`server` is the member's server, or None if none was found on the machine. Raises Problem."""
-    if server is None or not (server.pid or server.peer_urls):
-        return Installer(machine.run(_WITHOUT_SERVER).splitlines()[-1])
-    paths = " ".join((server.data_dir, *server.flags.values()))
+def recognize(paths: Iterable[str], *, is_static_pod: bool) -> Installer:
+    """The installer that puts a server's files at these paths."""
+    text = " ".join(paths)
     for part, installer in _PATHS.items():
-        if part in paths:
+        if part in text:
             return installer
-    if server.manifest and "/pki/etcd/" in paths:
-        return Installer.KUBEADM
-    return Installer.NONE
+    return Installer.KUBEADM if is_static_pod and "/pki/etcd/" in text else Installer.NONE
 
 
 def own_command(installer: Installer, task: Task) -> str:
@@ -107,8 +109,16 @@ def own_command(installer: Installer, task: Task) -> str:
     return _COMMANDS[installer][task]
 
 
-def refuse_owned(installer: Installer, member: str, task: Task) -> None:
-    """Raises Problem, with the installer's own command, if balsadm must leave the task to the installer."""
-    if installer.owns_files:
-        command = own_command(installer, task)
-        raise Problem("installer-owns", code=REFUSED, member=member, installer=installer.value, command=command)
+def refuse_owned(installer: Installer, member: str, task: Task, address: str) -> None:
+    """Raises Problem, with the installer's own procedure, if balsadm must leave the task to the installer."""
+    if not installer.owns_files:
+        return
+    # k3s and RKE2 name a member after its node, with a random suffix.
+    node = quote(address if installer is Installer.TALOS else re.sub("-[0-9a-f]{8}$", "", member))
+    facts = {"member": member, "installer": installer.value}
+    if task in _COMMANDS[installer]:
+        command = own_command(installer, task).replace("NODE", "NODE" if task is Task.ADD_MEMBER else node)
+        raise Problem("installer-owns", code=REFUSED, command=command, **facts)
+    if installer is Installer.TALOS:
+        raise Problem(f"talos-{task}", code=REFUSED, node=node, **facts)
+    raise Problem(f"rancher-{task}", code=REFUSED, node=node, host=address, unit=_UNITS[installer], **facts)

@@ -1,15 +1,9 @@
-"""A machine: this one, or one that the system's `ssh` reaches, with the operator's own keys and settings.
-
-It needs a POSIX `sh`, and tar, grep, sed and mv as in BusyBox.
-"""
+"""Runs shell commands on a host, through the current platform."""
 
 from __future__ import annotations
 
-import atexit
 import os
-import re
 import shlex
-import shutil
 import socket
 import subprocess
 import tarfile
@@ -18,53 +12,32 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import cache
 from typing import IO, Final, TypeVar
 from urllib.parse import urlsplit
 
-from balsad.balsadm.base.problem import REFUSED, Problem, ignored
-from balsad.balsadm.hosts.containers import DESCRIBE, containers_in
-from balsad.balsadm.hosts.servers import ENVIRONMENTS, MANIFESTS, STOPPED_MANIFESTS, UNITS, EtcdServer, find_all
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.platform import current_platform
 
 T = TypeVar("T")
 R = TypeVar("R")
-_SSH: Final = ("ssh", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15")
 _SSH_FAILED: Final = 255
 _BLOCK_BYTES: Final = 1 << 20
 _CONNECT: Final = """if command -v bash > /dev/null; then timeout 5 bash -c ': < "/dev/tcp/$0/$1"' {host} {port}
 else nc -z -w 5 {host} {port}; fi"""
 
-# The files that `inventory.servers` reads, as an archive. Of a process's environment only etcd's part, as secrets may
-# be in it.
-_SETTINGS: Final = """t=$(mktemp -d) || exit 1
-trap 'rm -rf "$t"' EXIT
-config_files() {{
-    sed -n -e 's/^--*config-file=//p' -e 's/^ETCD_CONFIG_FILE=//p' -e '/^--*config-file$/{{n;p;}}'
-}}
-cd "$t" && {{
-    grep -l -e etcd -e balsad /proc/[0-9]*/cmdline | while read -r f; do
-        p=${{f%/cmdline}}
-        mkdir -p ".$p" && cat "$f" > ".$f"
-        tr '\\0' '\\n' < "$p/environ" | grep ^ETCD_ | tr '\\n' '\\0' > ".$p/environ"
-        cat "$p/cgroup" > ".$p/cgroup"
-        ln -s "$(readlink "$p/cwd")" ".$p/cwd"
-    done
-    units=$(grep -l -i -e etcd -e balsad {units}; ls {service})
-    {{ printf '%s\\n' $units {environments}
-    grep -l -e etcd -e balsad {manifests}
-    cat $units | sed -n 's/^EnvironmentFile=-*//p'
-    for p in proc/*; do
-        cat "$p/cmdline" "$p/environ" | tr '\\0' '\\n' | config_files | while read -r f; do
-            case "$f" in /*) echo "$f" ;; *) echo "$(readlink "$p/cwd")/$f" ;; esac
-        done
-    done
-    cat $units {environments} $(cat $units | sed -n 's/^EnvironmentFile=-*//p') {manifests} |
-        sed 's/^Environment=//; s/^ *- //' | tr -d '"\\047\\\\' | tr -s ' \\t' '\\n\\n' | config_files
-    }} | while read -r f; do
-        if [ -f "$f" ]; then mkdir -p ".${{f%/*}}" && cat "$f" > ".$f"; fi
-    done
-}} 2> /dev/null
-tar cf - ."""
+
+class HostUnreachable(Problem):
+    """The connection to a host failed or broke."""
+
+    def __init__(self, host: str, member: str, reason: str) -> None:
+        super().__init__("host-unreachable", host=host, member=member, reason=reason)
+
+
+class HostFailed(Problem):
+    """A command failed on a host."""
+
+    def __init__(self, host: str, member: str, reason: str) -> None:
+        super().__init__("host-failed", host=host, member=member, reason=reason)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +47,8 @@ class Machine:
     ssh: str
     member: str
     """The member that it is asked about, for messages."""
+    as_root: bool = True
+    """False runs commands as the ssh user, with that user's umask."""
 
     @property
     def place(self) -> str:
@@ -88,14 +63,6 @@ class Machine:
                 pass
             out.seek(0)
             return out.read().decode(errors="replace").strip()
-
-    def can_connect(self, url: str) -> bool:
-        """Whether it can open a TCP connection to a URL."""
-        parts = urlsplit(url)
-        with ignored("host-failed"):
-            self.run(_CONNECT.format(host=shlex.quote(parts.hostname or ""), port=parts.port))
-            return True
-        return False
 
     def fetch(self, command: str, directory: str) -> None:
         """Unpack the tar archive that a command prints into a directory here.
@@ -115,16 +82,18 @@ class Machine:
             except tarfile.TarError as error:
                 broken = error  # unless the command says why
         if broken is not None:
-            raise Problem("host-failed", host=self.place, member=self.member, reason=str(broken)) from broken
+            raise HostFailed(self.place, self.member, str(broken)) from broken
 
     @contextmanager
     def _started(
         self, command: str, source: IO[bytes] | int, out: IO[bytes] | int
     ) -> Iterator[subprocess.Popen[bytes]]:
         """A command of the shell, which has ended when the block has. Raises Problem if it fails."""
-        argv = [*_SSH, *_shared(self.ssh), "--", self.ssh, command] if self.ssh else ["sh", "-c", command]
+        if self.as_root:
+            command = f"umask 022; {command}"  # the member's user must be able to enter new directories
         with tempfile.TemporaryFile() as errors:
             try:
+                argv = current_platform().command_line(self.ssh, command, as_root=self.as_root)
                 process = subprocess.Popen(argv, stdin=source, stdout=out, stderr=errors)
             except OSError as error:
                 raise Problem("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
@@ -133,38 +102,19 @@ class Machine:
             if code := process.returncode:
                 errors.seek(0)
                 output = errors.read().decode(errors="replace").strip().splitlines()
-                kind = "host-unreachable" if self.ssh and code == _SSH_FAILED else "host-failed"
+                kind = HostUnreachable if self.ssh and code == _SSH_FAILED else HostFailed
                 output = [line for line in output if not line.startswith("tar: Exiting with")]  # names no cause
                 why = output[-1] if output else f"exit code {code}"
-                raise Problem(kind, host=self.place, member=self.member, reason=why)
+                raise kind(self.place, self.member, why)
 
-    def servers(
-        self, service: str, is_enough: Callable[[Sequence[EtcdServer]], bool] = lambda found: True
-    ) -> list[EtcdServer]:
-        """Every etcd that runs there, or would; `service` is a unit that may not name etcd.
-
-        Its containers are only asked for if what was found without them is not enough.
-        """
-        with self._settings(service) as root:
-            found = find_all(root, service)
-            return found if is_enough(found) else find_all(root, service, containers_in(self.run(DESCRIBE)))
-
-    @contextmanager
-    def _settings(self, service: str) -> Iterator[str]:
-        """The root of its file system, or of copies of the files that `inventory.servers` reads."""
-        if not self.ssh:
-            yield "/"
-            return
-        unit = shlex.quote(service)
-        texts = {
-            "units": " ".join(f"/{directory}/*.service /{directory}/*.service.d/*.conf" for directory in UNITS),
-            "service": " ".join(f"/{directory}/{unit} /{directory}/{unit}.d/*.conf" for directory in UNITS),
-            "environments": " ".join(f"/{name}" for name in ENVIRONMENTS),
-            "manifests": f"/{MANIFESTS}/* /{STOPPED_MANIFESTS}/*.stopped",
-        }
-        with tempfile.TemporaryDirectory() as root:
-            self.fetch(_SETTINGS.format(**texts), root)
-            yield root
+    def can_connect(self, url: str) -> bool:
+        """Whether the host can open a TCP connection to a URL."""
+        parts = urlsplit(url)
+        try:
+            self.run(_CONNECT.format(host=shlex.quote(parts.hostname or ""), port=parts.port))
+        except HostFailed:
+            return False
+        return True
 
 
 def ssh_to(address: str) -> str:
@@ -192,21 +142,3 @@ def on_all(hosts: Sequence[T], action: Callable[[T], R]) -> list[R]:
     with ThreadPoolExecutor(max(1, len(hosts))) as pool:
         futures = [pool.submit(action, host) for host in hosts]
     return [future.result() for future in futures]
-
-
-@cache
-def _shared(ssh: str) -> tuple[str, ...]:
-    """Options by which all commands of a host use one connection; none where the operator's own config has some."""
-    output = subprocess.run(["ssh", "-G", "--", ssh], stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout
-    if re.search(r"^controlpath (?!none$)", output, re.MULTILINE):
-        return ()
-    options = ("ControlMaster=auto", f"ControlPath={_sockets()}/%C", "ControlPersist=15")
-    return tuple(word for option in options for word in ("-o", option))
-
-
-@cache
-def _sockets() -> str:
-    """A directory that lasts as long as this process. Its path is short, as Unix sockets require."""
-    directory = tempfile.mkdtemp(prefix="balsadm-")
-    atexit.register(shutil.rmtree, directory, ignore_errors=True)
-    return directory

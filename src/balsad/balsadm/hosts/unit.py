@@ -1,4 +1,4 @@
-"""The syntax of systemd units and environment files, as far as editing a member's settings needs it.
+"""The syntax of systemd's command lines and environment files. A test compares it with real systemd.
 
 Edits replace single words in the original text, so comments, line breaks and quoting elsewhere are preserved.
 """
@@ -6,17 +6,26 @@ Edits replace single words in the original text, so comments, line breaks and qu
 from __future__ import annotations
 
 import re
-import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 # Comment lines may appear between continuation lines.
 _DIRECTIVE: Final = re.compile(r"^[ \t]*(\w+)[ \t]*=[ \t]*((?:.*\\\n(?:[ \t]*[#;].*\n)*)*.*)", re.MULTILINE)
-_WORD: Final = re.compile(r"""\n[ \t]*[#;].*|((?:"(?:\\.|[^"\\])*"|'[^']*'|\\[^\n]|[^\s"'\\])+)""")
-_ASSIGNMENT: Final = re.compile(
-    r"""^[ \t]*(?:export[ \t]+)?(\w+)=("(?:\\.|[^"\\])*"|'[^']*'|(?:.*\\\n)*.*)[ \t]*\n?""", re.MULTILINE
+_CONTINUATION: Final = re.compile(r"\\\n(?:[ \t]*[#;].*\n)*")
+_QUOTED: Final = r""""(?:\\[\s\S]|[^"\\])*"?|'(?:\\[\s\S]|[^'\\])*'?"""
+_WORD: Final = re.compile(rf"""{_CONTINUATION.pattern}|((?:{_QUOTED}|\\[^\n]|[^ \t\r\n"'\\])+)""")
+_ESCAPE: Final = re.compile(r"\\(x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|[0-3][0-7]{2}|.)")
+_ESCAPED: Final = dict(zip("abfnrtvs\\\"'", "\a\b\f\n\r\t\v \\\"'", strict=True))
+# In an environment file, quotes count only at the start of a value and directly after other quotes.
+_VALUE_QUOTED: Final = re.compile(r"""[ \t]*(?:"((?:\\[\s\S]|[^"\\])*)"?|'([^']*)'?)""")
+_LINE: Final = re.compile(
+    r"[ \t]*(?:[#;](?:\\[\s\S]|[^\r\n])*"
+    rf"|(?P<name>[^\s][^=\r\n]*?)[ \t]*=(?P<quoted>(?:{_VALUE_QUOTED.pattern})*)[ \t]*"
+    r"(?P<rest>(?:\\[\s\S]|[^\r\n])*)|[^\r\n]*)(?:\r\n|[\r\n]|\Z)"
 )
+PREFIXES: Final = "@-:+!"
+"""The characters before a program that change how systemd runs it."""
 _PLAIN: Final = re.compile(r"[\w@+=:,./\[\]-]*")
 
 
@@ -36,33 +45,85 @@ def directives(text: str, name: str) -> list[Span]:
 
 def words(text: str) -> list[Span]:
     """The unquoted words of a directive's value."""
-    return [Span("".join(shlex.split(match[1])), *match.span(1)) for match in _WORD.finditer(text) if match[1]]
+    return [
+        Span(_unquote(_CONTINUATION.sub(" ", match[1]), _unescape), *match.span(1))
+        for match in _WORD.finditer(text)
+        if match[1]
+    ]
+
+
+def split_value(text: str) -> list[str]:
+    """The arguments that `$NAME` becomes if the variable has this value."""
+    raw_words = re.findall(rf"""(?:{_QUOTED}|\\[\s\S]?|[^ \t\r\n"'\\])+""", text)
+    return [_unquote(word, lambda part: re.sub(r"(?s)\\(.?)", r"\1", part)) for word in raw_words]
+
+
+def _unquote(word: str, unescape: Callable[[str], str]) -> str:
+    parts = re.findall(r"""(?s)"((?:\\.?|[^"\\])*)"?|'((?:\\.?|[^'\\])*)'?|((?:\\.?|[^"'\\])+)""", word)
+    return "".join(unescape("".join(part)) for part in parts)
+
+
+def _unescape(text: str) -> str:
+    def character(match: re.Match[str]) -> str:
+        code = match[1]
+        if len(code) == 1:
+            return _ESCAPED.get(code, match[0])
+        return chr(int(code, 8) if code.isdigit() else int(code[1:], 16))
+
+    return _ESCAPE.sub(character, text)
 
 
 def quote(word: str) -> str:
     """A word of `ExecStart=` that systemd passes on unchanged."""
-    word = word.replace("%", "%%").replace("$", "$$")
-    return word if _PLAIN.fullmatch(word) else _double_quoted(word)
+    return quote_value(word.replace("%", "%%").replace("$", "$$")).replace("\n", "\\n")
+
+
+def quote_value(text: str) -> str:
+    """Unquoted where possible: docker's --env-file, which kubespray uses, keeps quotes as part of the value."""
+    return text if _PLAIN.fullmatch(text) else _double_quoted(text)
 
 
 def _double_quoted(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
-def expand(command: str, environ: Mapping[str, str], instance: str) -> list[str]:
-    """The arguments of a command line after systemd has replaced variables and the instance name."""
-    specifiers = {"%%": "%", "%i": instance, "%I": instance, "$$": "$"}
+def reported_words(command: str) -> list[str]:
+    """The words of `ExecStart=` that systemd reports as `argv[]`, before it replaces specifiers."""
+    first, *rest = (word.value for word in words(command))
+    program = first.lstrip(PREFIXES)
+    return rest if "@" in first.removesuffix(program) else [program, *rest]
 
-    def replacement(match: re.Match[str]) -> str:
-        return environ.get(match[1], "") if match[1] else specifiers[match[0]]
 
-    arguments = []
-    for word in words(command):
-        if re.fullmatch(r"\$\w+", word.value):
-            arguments += [part.value for part in words(environ.get(word.value[1:], ""))]
+def learn_specifiers(command: str, reported: str) -> dict[str, str] | None:
+    """The values of a command line's specifiers, from systemd's report of it. None if the two do not match."""
+    pattern = ""
+    for part in re.split(r"(%[%a-zA-Z])", " ".join(reported_words(command))):
+        if not re.fullmatch("%[a-zA-Z]", part):
+            pattern += "%%?" if part == "%%" else re.escape(part)  # systemd 219 reports specifiers as they are
+        elif f"(?P<{part[1]}>" in pattern:
+            pattern += f"(?P={part[1]})"
         else:
-            arguments.append(re.sub(r"\$\{(\w+)\}|%[%iI]|\$\$", replacement, word.value))
+            pattern += rf"(?P<{part[1]}>\S*)"
+    match = re.fullmatch(pattern, reported)
+    return None if match is None else match.groupdict()
+
+
+def expand(command: str, environ: Mapping[str, str], specifiers: Mapping[str, str]) -> list[str]:
+    """The program and its arguments, after systemd has replaced specifiers and variables."""
+    values = {**specifiers, "%": "%"}
+    first, *rest = (re.sub("%(.)", lambda match: values.get(match[1], match[0]), word.value) for word in words(command))
+    program = first.lstrip(PREFIXES)
+    prefixes = first.removesuffix(program)
+    arguments = [program]
+    for word in rest[1:] if "@" in prefixes else rest:
+        arguments += [word] if ":" in prefixes else _expand_word(word, environ)
     return arguments
+
+
+def _expand_word(word: str, environ: Mapping[str, str]) -> list[str]:
+    if re.match(r"\$(?![{$])", word):
+        return split_value(environ.get(word[1:], ""))
+    return [re.sub(r"\$\{([^}:]*)\}|\$\$", lambda match: "$" if match[1] is None else environ.get(match[1], ""), word)]
 
 
 def flags(arguments: list[str]) -> Iterator[tuple[str, str, int, int]]:
@@ -91,13 +152,13 @@ def variable_sources(command: str, environ: Mapping[str, str]) -> dict[str, str]
     previous = ""
     for word in (span.value for span in words(command)):
         if re.fullmatch(r"\$\w+|\$\{\w+\}", word):
-            arguments = ["etcd", previous, *expand(word, environ, "")]
+            arguments = ["etcd", previous, *_expand_word(word, environ)]
             sources |= {name: word for name, _, _, last in flags(arguments) if last > 1}
         previous = word
     return sources
 
 
-def set_flag(command: str, name: str, value: str | None) -> str:
+def set_flag(command: str, name: str, value: str | None, *, quote: Callable[[str], str] = quote) -> str:
     """Replace, append or (with None) remove a flag in the raw value of `ExecStart=`."""
     spans = words(command)
     found = [(first, last) for flag, _, first, last in flags([span.value for span in spans]) if flag == name]
@@ -115,21 +176,35 @@ def set_flag(command: str, name: str, value: str | None) -> str:
 
 
 def variables(text: str) -> dict[str, str]:
-    """The variables of an environment file."""
-    found = {}
-    for name, raw in _ASSIGNMENT.findall(text):
-        is_quoted = raw[:1] in ("'", '"')
-        found[name] = "".join(word.value for word in words(raw)) if is_quoted else raw.replace("\\\n", "").strip()
-    return found
+    """The variables of an environment file. `export NAME=VALUE` sets nothing."""
+    values = {}
+    for line in _LINE.finditer(text):
+        if re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", line["name"] or ""):
+            parts = _VALUE_QUOTED.findall(line["quoted"])
+            quoted = (single + re.sub(r'\\(?:(["\\`$])|\n)', r"\1", double) for double, single in parts)
+            values[line["name"]] = "".join(quoted) + re.sub(r"\\(?:[\r\n]|(.?))|[ \t]+\Z", r"\1", line["rest"])
+    return values
 
 
 def set_variable(text: str, name: str, value: str | None) -> str:
     """Replace, append or (with None) remove a variable in an environment file."""
-    # Unquoted where possible: docker's --env-file, which kubespray uses, keeps quotes as part of the value.
-    line = "" if value is None else f"{name}={value if _PLAIN.fullmatch(value) else _double_quoted(value)}\n"
+    line = "" if value is None else f"{name}={quote_value(value)}\n"
     if name in variables(text):
-        return _ASSIGNMENT.sub(lambda match: line if match[1] == name else match[0], text)
+        return _LINE.sub(lambda match: line if match["name"] == name else match[0], text)
     return ending_in_newline(text) + line if line else text
+
+
+def has_inline_variable(text: str, name: str) -> bool:
+    return set_inline_variable(text, name, None) != text
+
+
+def inline_variable(name: str, value: str) -> str:
+    """The line of a unit that sets a variable."""
+    return f"Environment={_assignment(name, value)}\n"
+
+
+def _assignment(name: str, value: str) -> str:
+    return _double_quoted(f"{name}={value}".replace("%", "%%")).replace("\n", "\\n")
 
 
 def set_inline_variable(text: str, name: str, value: str | None) -> str:
@@ -141,7 +216,7 @@ def set_inline_variable(text: str, name: str, value: str | None) -> str:
                 continue
             start, end = directive.start + span.start, directive.start + span.end
             if value is not None:
-                text = text[:start] + _double_quoted(f"{name}={value}".replace("%", "%%")) + text[end:]
+                text = text[:start] + _assignment(name, value) + text[end:]
             elif len(spans) > 1:
                 text = text[:start] + text[end:]
             else:  # an empty `Environment=` would reset all other variables

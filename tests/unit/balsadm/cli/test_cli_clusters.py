@@ -11,7 +11,9 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli.tree import common_flags
 from balsad.balsadm.cluster.connection import Connection, connection_of
 from balsad.balsadm.config import cluster_file
-from balsad.balsadm.hosts.servers import find_all, find_local, of_member
+from balsad.balsadm.hosts.linux import find_running
+from balsad.balsadm.hosts.pod_settings import PodSettings
+from balsad.balsadm.hosts.servers import describe_server
 from balsad.ctl.flags import FlagSet
 from tests.kit.balsadm.balsadm_kit import balsadm
 
@@ -218,21 +220,20 @@ def test_a_running_etcd_is_found_by_flags_environment_and_config_file(tmp_path: 
     process(
         tmp_path,
         9,
-        ["/opt/bin/python3.11", "-E", "-P", "-S", "/opt/bin/etcd", "--config-file=/etcd.yaml"],
+        ["/opt/bin/python3.11", "-E", "-P", "-S", "/opt/bin/etcd", f"--config-file={config}"],
         {"ETCD_NAME": "other"},
     )
     process(tmp_path, 10, ["etcd", "gateway", "start"], {})
     process(tmp_path, 11, ["/usr/bin/vim", "etcd"], {})
 
-    servers = find_local(str(tmp_path))
+    servers = find_running(str(tmp_path))
 
     assert [(server.name, server.endpoints, server.data_dir) for server in servers] == [
         ("m1", ("http://10.0.0.1:2379",), "/var/lib/m1.etcd"),
         ("m2", ("http://localhost:2379",), "/var/lib/data"),
         ("m3", ("https://10.0.0.3:2379",), "/var/lib/m3.etcd"),
     ]
-    assert (servers[2].cacert, servers[2].cert, servers[2].key) == ("/var/lib/ca.pem", "/c", "/k")
-    assert servers[0].unit == "etcd.service"
+    assert servers[2].client_files() == {"cacert": "/var/lib/ca.pem", "cert": "/c", "key": "/k"}
 
 
 def test_kubeadm_s_etcd_is_found_with_the_certificate_for_health_checks(tmp_path: Path) -> None:
@@ -240,17 +241,17 @@ def test_kubeadm_s_etcd_is_found_with_the_certificate_for_health_checks(tmp_path
     manifest.parent.mkdir(parents=True)
     manifest.write_text(
         "spec:\n  containers:\n  - command: [etcd, --name=cp1, '--advertise-client-urls=https://10.0.0.1:2379',"
-        " --data-dir=/var/lib/etcd]\n"
+        f" --data-dir=/var/lib/etcd, --trusted-ca-file={tmp_path}/etc/kubernetes/pki/etcd/ca.crt]\n"
     )
     certificates = tmp_path / "etc" / "kubernetes" / "pki" / "etcd"
     certificates.mkdir(parents=True)
     for name in ("ca.crt", "healthcheck-client.crt", "healthcheck-client.key"):
         (certificates / name).touch()
 
-    (server,) = find_local(str(tmp_path))
+    server = describe_server(PodSettings.parse(str(manifest), manifest.read_text()))
 
     assert (server.name, server.endpoints, server.data_dir) == ("cp1", ("https://10.0.0.1:2379",), "/var/lib/etcd")
-    assert server.cert == str(certificates / "healthcheck-client.crt")
+    assert server.client_files()["cert"] == str(certificates / "healthcheck-client.crt")
 
 
 def test_the_data_dir_of_a_pod_maps_to_its_host_path(tmp_path: Path) -> None:
@@ -272,51 +273,6 @@ spec:
 """
     )
 
-    (server,) = find_local(str(tmp_path))
+    server = describe_server(PodSettings.parse(str(manifest), manifest.read_text()))
 
     assert (server.name, server.data_dir, server.wal_dir) == ("cp1", "/data/etcd/data", "/fast/etcd")
-
-
-def test_a_stopped_etcd_is_found_by_its_unit_and_the_files_that_it_names(tmp_path: Path) -> None:
-    units = tmp_path / "lib" / "systemd" / "system"
-    units.mkdir(parents=True)
-    (units / "etcd.service").write_text(
-        "[Service]\nEnvironment=ETCD_NAME=other ETCD_DATA_DIR=/other\nEnvironmentFile=-/etc/etcd.env\n"
-        "ExecStart=/usr/bin/etcd \\\n  --wal-dir /fast/wal\n"
-    )
-    more = tmp_path / "etc" / "systemd" / "system" / "etcd.service.d"
-    more.mkdir(parents=True)
-    (more / "own.conf").write_text('[Service]\nEnvironment="ETCD_NAME=m1"\n')
-    (tmp_path / "etc" / "etcd.env").write_text("# ETCD_DATA_DIR=/no\nETCD_DATA_DIR='/data/etcd 1'\n")
-
-    (server,) = find_all(str(tmp_path))
-
-    assert (server.name, server.data_dir, server.wal_dir, server.source) == (
-        "m1",
-        "/data/etcd 1",
-        "/fast/wal",
-        "etcd.service",
-    )
-    assert find_local(str(tmp_path)) == []
-
-
-def test_settings_are_not_taken_from_another_member_on_the_same_host(tmp_path: Path) -> None:
-    for pid, name in ((7, "m1"), (8, "m2")):
-        process(
-            tmp_path, pid, ["etcd", f"--name={name}", f"--initial-advertise-peer-urls=http://10.0.0.{pid}:2380"], {}
-        )
-    servers = find_all(str(tmp_path))
-
-    assert of_member(servers, "m1", ["http://10.0.0.8:2380"]) is servers[1]
-    assert of_member(servers, "m1", ["http://10.0.0.9:2380"]) is None
-
-    (tmp_path / "etc" / "default").mkdir(parents=True)
-    settings = tmp_path / "etc" / "default" / "etcd"
-    for text, is_its_own in (
-        ("ETCD_NAME=m1\nETCD_INITIAL_ADVERTISE_PEER_URLS=http://old:2380", True),
-        ("ETCD_NAME=x\nETCD_INITIAL_ADVERTISE_PEER_URLS=http://x:2380", False),
-        ("ETCD_DATA_DIR=/data", True),
-    ):
-        settings.write_text(text)
-        unit = find_all(str(tmp_path))[-1]
-        assert of_member(find_all(str(tmp_path)), "m1", ["http://10.0.0.9:2380"]) == (unit if is_its_own else None)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from balsad.balsadm.hosts.containers import containers_in
-from balsad.balsadm.hosts.servers import EtcdServer, find_all
+from balsad.balsadm.hosts.containers import containers_in, describe_container
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.hosts.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.settings import MemberSettings
 
 ID = "6f7aaad9a1c1" + "0" * 52
 FLAGS = ["--name=m1", "--data-dir=/etcd-data/here", "--initial-advertise-peer-urls=http://10.0.0.31:2380"]
@@ -19,7 +21,7 @@ ETCD: dict[str, Any] = {  # as `podman inspect` has it
     "path": "/usr/local/bin/etcd",
     "args": FLAGS,
     "mounts": [{"Type": "bind", "Source": "/data/etcd", "Destination": "/etcd-data"}],
-    "folder": "/",
+    "directory": "/",
     "user": "",
     "labels": None,
     "is_temporary": False,
@@ -37,40 +39,32 @@ BITNAMI = ETCD | {  # as `docker inspect` has it
 }
 
 
-def found(root: Path, *containers: dict[str, Any], runtime: str = "podman") -> list[EtcdServer]:
-    output = "\n".join([runtime, *map(json.dumps, containers), ""])
-    return find_all(str(root), containers=containers_in(output))
+def found(container: dict[str, Any], *units: EtcdServer, runtime: str = "podman") -> list[EtcdServer]:
+    listed = containers_in(f"{runtime}\n{json.dumps(container)}\n")
+    return [server for item in listed if (server := describe_container(Probe(Machine("", "-")), item, units))]
 
 
-def run(root: Path, *words: str) -> None:
-    """A process of that container."""
-    process = root / "proc" / "4711"
-    process.mkdir(parents=True)
-    (process / "cmdline").write_bytes("\0".join(words).encode() + b"\0")
-    (process / "cgroup").write_text(f"0::/machine.slice/libpod-{ID}.scope/container\n")
+def unit(name: str, command: str) -> EtcdServer:
+    return describe_server(MemberSettings(arguments=tuple(command.split())), unit=name)
 
 
-def test_a_container_is_stopped_by_its_runtime_and_its_data_dir_is_a_host_path(tmp_path: Path) -> None:
-    run(tmp_path, "etcd", *FLAGS)
+def test_a_container_is_stopped_by_its_runtime_and_its_data_dir_is_a_host_path() -> None:
+    (server,) = found(ETCD)
 
-    running, stopped = found(tmp_path, ETCD)
-
-    assert (running.pid, stopped.pid, stopped.source) == ("4711", "", "container etcd-1")
-    for server in (running, stopped):
-        assert (server.data_dir, server.stop, server.start) == (
-            "/data/etcd/here",
-            "podman stop etcd-1",
-            "podman start etcd-1",
-        )
+    assert (server.data_dir, server.stop, server.start) == (
+        "/data/etcd/here",
+        "podman stop etcd-1",
+        "podman start etcd-1",
+    )
 
 
-def test_a_container_started_by_a_script_is_identified_by_its_environment(tmp_path: Path) -> None:
+def test_a_container_started_by_a_script_is_identified_by_its_environment() -> None:
     ended = BITNAMI | {"status": "exited"}
-    (server,) = found(tmp_path, ended, runtime="docker")
+    (server,) = found(ended, runtime="docker")
 
     assert (server.name, server.data_dir) == ("m1", "/var/lib/docker/volumes/v/_data/data")
     assert (server.stop, server.user, server.is_stopped) == ("docker stop etcd", "1001:0", True)
-    (failed,) = found(tmp_path, ended | {"code": 137}, runtime="docker")
+    (failed,) = found(ended | {"code": 137}, runtime="docker")
     assert not failed.is_stopped
 
 
@@ -83,12 +77,12 @@ def test_a_container_started_by_a_script_is_identified_by_its_environment(tmp_pa
         {"path": "/usr/bin/postgres", "args": []},
     ],
 )
-def test_an_unsupported_container_is_skipped(other: dict[str, Any], tmp_path: Path) -> None:
-    assert found(tmp_path, ETCD | other) == []
+def test_an_unsupported_container_is_skipped(other: dict[str, Any]) -> None:
+    assert found(ETCD | other) == []
 
 
-def test_a_container_that_is_removed_on_stop_has_no_command(tmp_path: Path) -> None:
-    (server,) = found(tmp_path, ETCD | {"is_temporary": True})
+def test_a_container_that_is_removed_on_stop_has_no_command() -> None:
+    (server,) = found(ETCD | {"is_temporary": True})
 
     assert (server.data_dir, server.stop, server.unit) == ("/data/etcd/here", "", "")
 
@@ -97,24 +91,21 @@ def test_a_container_that_is_removed_on_stop_has_no_command(tmp_path: Path) -> N
     "start",
     [
         "/usr/bin/docker run --rm --name etcd-1 etcd:v3 /usr/local/bin/etcd",
-        "/usr/bin/docker run --name=%N -v /data/etcd:/etcd-data etcd:v3 /usr/local/bin/etcd",
+        "/usr/bin/docker run --name=etcd-1 -v /data/etcd:/etcd-data etcd:v3 /usr/local/bin/etcd",
         "/usr/bin/podman start -a etcd-1",
     ],
 )
-def test_a_unit_that_runs_the_container_would_start_it_again(start: str, tmp_path: Path) -> None:
-    units = tmp_path / "etc" / "systemd" / "system"
-    units.mkdir(parents=True)
-    (units / "etcd-1.service").write_text(f"[Service]\nRestart=always\nExecStart={start}\n")
-    (units / "other.service").write_text("[Service]\nExecStart=/usr/bin/docker run --name etcd-11 e /bin/etcd\n")
+def test_a_unit_that_runs_the_container_would_start_it_again(start: str) -> None:
+    other = unit("other.service", "/usr/bin/docker run --name etcd-11 e /bin/etcd")
 
-    (container,) = [server for server in found(tmp_path, ETCD) if server.container]
+    (container,) = found(ETCD, other, unit("etcd-1.service", start))
 
     assert (container.unit, container.stop, container.data_dir) == ("etcd-1.service", "", "/data/etcd/here")
-    (noted,) = found(tmp_path / "none", ETCD | {"labels": {"PODMAN_SYSTEMD_UNIT": "quadlet.service"}})
+    (noted,) = found(ETCD | {"labels": {"PODMAN_SYSTEMD_UNIT": "quadlet.service"}})
     assert (noted.unit, noted.stop) == ("quadlet.service", "")
 
 
-def test_the_unit_label_of_podman_compose_is_not_taken_for_a_unit(tmp_path: Path) -> None:
-    (server,) = found(tmp_path, ETCD | {"labels": {"PODMAN_SYSTEMD_UNIT": "podman-compose@etcd.service"}})
+def test_the_unit_label_of_podman_compose_is_not_taken_for_a_unit() -> None:
+    (server,) = found(ETCD | {"labels": {"PODMAN_SYSTEMD_UNIT": "podman-compose@etcd.service"}})
 
     assert (server.unit, server.stop) == ("", "podman stop etcd-1")

@@ -12,10 +12,12 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost, find_any_data, find_host, noted_host, start_of
-from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.servers import all_of_member, find_all
+from balsad.balsadm.hosts.host import MemberHost, noted_host
+from balsad.balsadm.hosts.inspection import find_any_data, find_host, start_of
+from balsad.balsadm.hosts.platform import use_platform
+from balsad.balsadm.hosts.servers import EtcdServer
 from balsad.base.ports import HeldPort
+from tests.kit.hosts.described import DescribedPlatform
 from tests.kit.programs.fake_etcd import running
 from tests.unit.balsadm.inventory.test_inventory_containers import ETCD, ID
 
@@ -31,7 +33,7 @@ def fake_ssh(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tools.mkdir()
     bin.mkdir()
     subprocess.run([busybox, "--install", "-s", tools], check=True)
-    command = f"""$(printf '%s' "$last" | sed 's,/etc/init.d,{folder}/init.d,')"""
+    command = f"""$(printf '%s' "$last" | sed 's,/etc/init.d,{folder}/init.d,; s,/run/systemd,/nonexistent,')"""
     script = f'#!/bin/sh\n[ "$1" != -G ] || exit 0\nfor last; do :; done\nPATH={tools} exec {tools}/sh -c "{command}"\n'
     (bin / "ssh").write_text(script)
     (bin / "ssh").chmod(0o755)
@@ -82,33 +84,6 @@ def test_a_separate_wal_dir_is_found_if_the_cluster_file_names_only_the_data_dir
         assert find_host("m1", [url], {**settings, "wal-dir": "/own"}).wal_dir == "/own"
 
 
-def test_kubeadm_etcd_and_another_etcd_each_get_their_own_supervisor(tmp_path: Path) -> None:
-    manifest = tmp_path / "etc" / "kubernetes" / "manifests" / "etcd.yaml"
-    manifest.parent.mkdir(parents=True)
-    manifest.write_text(
-        "spec:\n  containers:\n  - command: [etcd, --name=node1, --data-dir=/var/lib/etcd,"
-        " '--initial-advertise-peer-urls=https://10.0.0.1:2380']\n"
-    )
-    (manifest.parent / "kube-apiserver.yaml").write_text(
-        "spec:\n  containers:\n  - command: [kube-apiserver, '--etcd-servers=https://10.0.0.1:2379']\n"
-    )
-    units = tmp_path / "etc" / "systemd" / "system"
-    units.mkdir(parents=True)
-    (units / "dcs.service").write_text(
-        "[Service]\nUser=postgres\nExecStart=/usr/bin/etcd --name node1 --data-dir /pg/etcd"
-        " --initial-advertise-peer-urls http://10.0.0.1:2382\n"
-    )
-    (units / "proxy.service").write_text("[Service]\nExecStart=/usr/bin/etcd grpc-proxy start\n")
-
-    servers = find_all(str(tmp_path))
-
-    (pod,) = all_of_member(servers, "node1", ["https://10.0.0.1:2380"])
-    (unit,) = all_of_member(servers, "node1", ["http://10.0.0.1:2382"])
-    assert (pod.manifest, pod.unit, pod.data_dir) == ("/etc/kubernetes/manifests/etcd.yaml", "", "/var/lib/etcd")
-    assert (unit.manifest, unit.unit, unit.data_dir, unit.user) == ("", "dcs.service", "/pg/etcd", "postgres")
-    assert all_of_member(servers, "node1", ["https://10.0.0.9:2380"]) == [pod, unit]  # both may await a new address
-
-
 def test_an_address_is_never_parsed_as_an_ssh_option(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It may come from a backup."""
     (tmp_path / "ssh").write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/said\n')
@@ -141,9 +116,7 @@ def test_the_start_command_comes_from_the_recorded_settings(
 
 
 def test_a_host_with_openrc_gets_openrc_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    fake_ssh(tmp_path, monkeypatch)
-    (tmp_path / "init.d").mkdir()
-    (tmp_path / "init.d" / "etcd").touch()
+    openrc_host(tmp_path, monkeypatch, "stopped")
 
     host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
 
@@ -206,29 +179,9 @@ def test_openrc_distinguishes_a_stopped_member_from_a_failed_one(
     assert find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"}).is_stopped == (status == "stopped")
 
 
-def test_the_kubelet_of_a_host_with_openrc_is_started_by_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    openrc_host(tmp_path, monkeypatch, "stopped")
-    manifests = tmp_path / "etc" / "kubernetes" / "manifests"
-    manifests.mkdir(parents=True)
-    (manifests / "etcd.yaml").write_text("spec:\n  containers:\n  - command: [etcd, --name=m1, --data-dir=/data]\n")
-    monkeypatch.setattr(Machine, "servers", lambda *_: find_all(str(tmp_path)))
+def test_the_kubelet_of_a_host_with_openrc_is_started_by_it() -> None:
+    pod = EtcdServer(name="m1", endpoints=(), data_dir="/data", manifest="/etcd.yaml")
+    with use_platform(DescribedPlatform(pod, has_openrc=True)):
+        host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
 
-    host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
-
-    assert host.start_command == "ssh alpine 'rc-service kubelet start'"
-
-
-def test_variables_in_the_command_of_a_unit_are_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A data dir with one that is not known is not taken for lost: new data would go where etcd never looks."""
-    units = tmp_path / "etc" / "systemd" / "system"
-    units.mkdir(parents=True)
-    unit = "[Service]\nEnvironmentFile=/etc/own\nExecStart=/usr/bin/etcd $OPTIONS --data-dir ${BASE}/etcd\n"
-    (units / "etcd.service").write_text(unit)
-    monkeypatch.setattr(Machine, "servers", lambda *_: find_all(str(tmp_path)))
-
-    (tmp_path / "etc" / "own").write_text(f'OPTIONS="--name m1"\nBASE={tmp_path}\n')
-    assert find_host("m1", ELSEWHERE, {"ssh": "", **COMMANDS}).data_dir == f"{tmp_path}/etcd"
-
-    (tmp_path / "etc" / "own").write_text('OPTIONS="--name m1"\n')
-    with pytest.raises(Problem, match="no-data-dir"):
-        find_host("m1", ELSEWHERE, {"ssh": "", **COMMANDS})
+    assert host.start_command == "ssh alpine rc-service kubelet start"

@@ -12,9 +12,12 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts import host as hosts
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import find_host
+from balsad.balsadm.hosts.platform import use_platform
 from balsad.balsadm.hosts.servers import EtcdServer
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
+from tests.kit.hosts.described import DescribedPlatform
 from tests.kit.programs.fake_etcd import running
 
 DEFAULT_PEER_URLS = ["http://localhost:2380"]
@@ -26,14 +29,11 @@ def test_a_loopback_peer_url_takes_the_host_from_the_endpoints(monkeypatch: pyte
 
 
 @pytest.mark.parametrize(("name", "port"), [("prod1", 2379), ("default", 12379)])
-def test_another_etcd_on_this_machine_is_not_taken_for_the_member(
-    name: str, port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_another_etcd_on_this_machine_is_not_taken_for_the_member(name: str, port: int, tmp_path: Path) -> None:
     local = EtcdServer(name="default", endpoints=("http://localhost:2379",), data_dir=str(tmp_path))
-    monkeypatch.setattr(Machine, "servers", lambda *arguments: [local])
 
-    with pytest.raises(Problem) as caught:
-        hosts.find_host(name, DEFAULT_PEER_URLS, {"endpoints": f"http://127.0.0.1:{port}"})
+    with use_platform(DescribedPlatform(local)), pytest.raises(Problem) as caught:
+        find_host(name, DEFAULT_PEER_URLS, {"endpoints": f"http://127.0.0.1:{port}"})
 
     assert caught.value.id == "loopback-host"
 
@@ -46,7 +46,7 @@ def test_a_config_file_after_a_space_is_read_over_ssh(tmp_path: Path, monkeypatc
     (tmp_path / "etcd.yml").write_text(f"name: {tmp_path.name}\ndata-dir: {tmp_path}/data\n")
 
     with running(tmp_path, "unused", "http://localhost:1", None, "--config-file", str(tmp_path / "etcd.yml")):
-        servers = Machine("mock", "m1").servers("etcd.service")
+        servers = MemberHost(name="m1", ssh="mock").survey().servers
 
     assert [server.data_dir for server in servers if server.name == tmp_path.name] == [f"{tmp_path}/data"]
 

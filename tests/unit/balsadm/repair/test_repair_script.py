@@ -17,41 +17,21 @@ from balsad.balsadm.operations.recover.new_data import pack
 M1 = MemberHost(name="m1", peer_urls=("http://127.0.0.1:2380",))
 
 
-def script_of(folder: Path, unit: str, environment: str = "", host: MemberHost = M1) -> str:
-    """Write m1.sh for a host with these settings; gives the PATH to run it with, whose `systemctl` is our own."""
+def script_of(folder: Path, flags: str = "", user: str = "") -> str:
+    """Write m1.sh for a host whose unit has these flags; returns the PATH to run it with.
+
+    tests/operator/on_host has the cases that depend on real systemd.
+    """
+    command = f"/usr/bin/etcd --initial-advertise-peer-urls={M1.peer_urls[0]} {flags.format(folder)}"
+    report = f"ExecStart={{ path=/usr/bin/etcd ; argv[]={command} ; ignore_errors=no }}" if flags else ""
+    cases = f"*ExecStart*) echo '{report}' ;; *User*) echo User={user} ;; is-active*) echo inactive ;;"
     tools = folder / "bin"
     tools.mkdir()
-    (tools / "systemctl").write_text(
-        f"#!/bin/sh\necho $@ >> {folder}/systemctl.log\n[ $1 != cat ] || echo '{unit.format(folder)}'\n"
-    )
+    (tools / "systemctl").write_text(f'#!/bin/sh\necho $@ >> {folder}/systemctl.log\ncase "$*" in {cases} esac\n')
     (tools / "systemctl").chmod(0o755)
-    (folder / "default").write_text(environment.format(folder))
-    text = script(host, "now")
-    text = text.replace("/etc/kubernetes/", f"{folder}/")
-    for path in ("/etc/default/etcd", "/etc/etcd/etcd.conf", "/etc/etcd.env"):
-        text = text.replace(path, f"{folder}/default" if path.endswith("default/etcd") else f"{folder}/none")
-    (folder / "m1.sh").write_text(text)
+    text = script(M1, "now").replace("/etc/kubernetes/", f"{folder}/").replace("/run/balsadm", f"{folder}/run")
+    (folder / "m1.sh").write_text(text.replace("-x kubelet", "-x no-kubelet"))
     return f"{tools}:/usr/bin:/bin"
-
-
-@pytest.mark.parametrize(
-    ("unit", "environment", "expected"),
-    [
-        ("ExecStart=/usr/bin/etcd --data-dir={0}/flag --name m1", "ETCD_DATA_DIR={0}/file", "flag"),
-        ("Environment=ETCD_DATA_DIR={0}/unit", "# ETCD_DATA_DIR={0}/no\nETCD_DATA_DIR={0}/file", "file"),
-        ('Environment="ETCD_DATA_DIR={0}/unit"', "", "unit"),
-    ],
-)
-def test_the_data_dir_comes_from_the_settings_of_the_host(
-    unit: str, environment: str, expected: str, tmp_path: Path
-) -> None:
-    path = script_of(tmp_path, unit, environment)
-    (tmp_path / expected / "member").mkdir(parents=True)
-
-    done = subprocess.run(["sh", tmp_path / "m1.sh", "retire"], env={"PATH": path}, capture_output=True, text=True)
-
-    assert (done.returncode, done.stderr) == (0, "")
-    assert (tmp_path / expected / "member.now").is_dir()
 
 
 POD = """\
@@ -60,6 +40,7 @@ spec:
   - command:
     - etcd
     - --data-dir=/var/lib/etcd/data
+    - --initial-advertise-peer-urls=http://127.0.0.1:2380
     livenessProbe:
       httpGet:
         path: /health
@@ -95,7 +76,7 @@ def test_data_of_a_pod_is_in_its_volume(file: str, tmp_path: Path) -> None:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="gives files to another user, which only root can")
 def test_a_lost_data_dir_is_recreated_for_the_user_of_the_unit(tmp_path: Path) -> None:
-    path = script_of(tmp_path, "User=nobody\nExecStart=/usr/bin/etcd --data-dir={0}/data")
+    path = script_of(tmp_path, "--data-dir={0}/data", "nobody")
     (tmp_path / "made" / "member" / "snap").mkdir(parents=True)
     pack(str(tmp_path / "made"), str(tmp_path / "m1.tar.gz"))
 
@@ -104,54 +85,6 @@ def test_a_lost_data_dir_is_recreated_for_the_user_of_the_unit(tmp_path: Path) -
     assert (done.returncode, done.stderr) == (0, "")
     assert {path.owner() for path in (tmp_path / "data", tmp_path / "data/member/snap")} == {"nobody"}
     assert (tmp_path / "data").stat().st_mode & 0o777 == 0o700
-
-
-PATRONI = "ExecStart=/usr/bin/etcd --name pg1 --data-dir={0}/pg --initial-advertise-peer-urls=http://10.0.0.31:2382"
-KUBEADM = """\
-spec:
-  containers:
-  - command:
-    - etcd
-    - --name={name}
-    - --data-dir=/var/lib/etcd
-    - --initial-advertise-peer-urls=https://10.0.0.31:2380
-"""
-
-
-@pytest.mark.parametrize(
-    ("name", "address", "stopped"),
-    [
-        ("pg1", "http://10.0.0.31:2382", "unit"),
-        ("cp1", "https://10.0.0.31:2380", "pod"),
-        ("pg1", "http://10.0.0.99:2382", "unit"),  # it moves to a new address
-        ("cp9", "http://10.0.0.99:2380", ""),  # of neither
-    ],
-)
-def test_only_the_etcd_that_is_the_member_is_stopped(name: str, address: str, stopped: str, tmp_path: Path) -> None:
-    path = script_of(tmp_path, PATRONI, host=MemberHost(name=name, peer_urls=(address,)))
-    manifest = tmp_path / "manifests" / "etcd.yaml"
-    manifest.parent.mkdir()
-    manifest.write_text(KUBEADM.replace("{name}", "cp1"))
-
-    done = subprocess.run(["sh", tmp_path / "m1.sh", "stop"], env={"PATH": path}, capture_output=True, text=True)
-
-    assert done.returncode == (0 if stopped else 1), done.stderr
-    assert manifest.exists() == (stopped != "pod")
-    assert ("stop etcd.service" in (tmp_path / "systemctl.log").read_text()) == (stopped == "unit")
-
-
-def test_a_host_with_two_candidate_processes_is_left_unchanged(tmp_path: Path) -> None:
-    """Both use the host's name, and the member's new address does not distinguish them."""
-    path = script_of(tmp_path, PATRONI, host=MemberHost(name="pg1", peer_urls=("http://10.0.0.99:2380",)))
-    manifest = tmp_path / "manifests" / "etcd.yaml"
-    manifest.parent.mkdir()
-    manifest.write_text(KUBEADM.replace("{name}", "pg1"))
-
-    done = subprocess.run(["sh", tmp_path / "m1.sh", "stop"], env={"PATH": path}, capture_output=True, text=True)
-
-    assert (done.returncode, "data-dir" in done.stderr) == (1, True)
-    assert manifest.exists()
-    assert "stop" not in (tmp_path / "systemctl.log").read_text()
 
 
 @pytest.mark.parametrize(
@@ -266,15 +199,15 @@ def run_script(folder: Path, path: str, *verbs: str) -> subprocess.CompletedProc
     [
         ("--data-dir={0}/data --wal-dir {0}/log", "log"),
         ("--data-dir={0}/data --wal-dir={0}/data/member/wal", "data/member/wal"),
-        ("--data-dir=${{ETCD_DATA_DIR}}\nEnvironmentFile=-{0}/own.env", "data/member/wal"),
         ("--config-file {0}/own.yaml", "log"),
     ],
 )
 def test_the_new_wal_is_placed_where_etcd_reads_it(flags: str, log: str, tmp_path: Path) -> None:
     """Else etcd would start on the old log and the new db, or on all of its old data."""
-    path = script_of(tmp_path, f"ExecStart=/usr/bin/etcd {flags}")
-    (tmp_path / "own.env").write_text(f"ETCD_DATA_DIR={tmp_path}/data\n")
-    (tmp_path / "own.yaml").write_text(f"name: 'm1'\ndata-dir: '{tmp_path}/data'\nwal-dir: {tmp_path}/log\n")
+    path = script_of(tmp_path, flags)
+    (tmp_path / "own.yaml").write_text(
+        f"initial-advertise-peer-urls: {M1.peer_urls[0]}\ndata-dir: '{tmp_path}/data'\nwal-dir: {tmp_path}/log\n"
+    )
     (tmp_path / log / "old").mkdir(parents=True)
 
     done = run_script(tmp_path, path, "stop", "start")
@@ -283,19 +216,15 @@ def test_the_new_wal_is_placed_where_etcd_reads_it(flags: str, log: str, tmp_pat
     assert os.listdir(tmp_path / log) == ["new"]
 
 
-@pytest.mark.parametrize(
-    "start",
-    [
-        "/usr/bin/etcd --name m1 --data-dir=${{BASE}}/etcd",
-        "/usr/bin/etcd --name m1 --data-dir=relative",
-        "/usr/bin/docker run --rm -v /data:{0}/inside etcd:v3 etcd --name m1 --data-dir={0}/inside",
-    ],
-)
-def test_nothing_is_stopped_where_the_data_dir_is_not_known(start: str, tmp_path: Path) -> None:
-    done = run_script(tmp_path, script_of(tmp_path, f"ExecStart={start}"), "stop")
+def test_the_script_fails_unless_an_etcd_opens_the_new_data(tmp_path: Path) -> None:
+    path = script_of(tmp_path, "--data-dir={0}/data")
+    (tmp_path / "m1.sh").write_text((tmp_path / "m1.sh").read_text().replace("wait_s=120", "wait_s=0"))
+    (tmp_path / "made/member/snap").mkdir(parents=True)
+    (tmp_path / "made/member/snap/db").touch()
 
-    assert (done.returncode, "data-dir" in done.stderr) == (1, True)
-    assert "stop" not in (tmp_path / "systemctl.log").read_text()
+    done = run_script(tmp_path, path, "start")
+
+    assert (done.returncode, f"{tmp_path}/data/member/snap/db" in done.stderr) == (1, True)
 
 
 CONTAINER = """\
@@ -335,7 +264,7 @@ def test_the_container_of_the_member_is_found(mount: str, tmp_path: Path) -> Non
 @pytest.mark.parametrize("owned", ["disk", "disk/member/snap"])
 def test_new_data_belongs_to_the_owner_of_the_old(owned: str, tmp_path: Path) -> None:
     """The data dir is a link of root's to another disk."""
-    path = script_of(tmp_path, "ExecStart=/usr/bin/etcd --data-dir={0}/data")
+    path = script_of(tmp_path, "--data-dir={0}/data")
     (tmp_path / owned).mkdir(parents=True)
     shutil.chown(tmp_path / owned, "nobody")
     (tmp_path / "data").symlink_to(tmp_path / "disk")
@@ -349,12 +278,12 @@ def test_new_data_belongs_to_the_owner_of_the_old(owned: str, tmp_path: Path) ->
 @pytest.mark.skipif(not shutil.which("flock"), reason="flock is not installed")
 @pytest.mark.parametrize(("killed_after_s", "code"), [(95, 0), (1000, 1)])
 def test_stop_waits_until_a_hanging_etcd_is_killed(killed_after_s: int, code: int, tmp_path: Path) -> None:
-    """`sleep` only counts the seconds here, and removes the locked db when they are over."""
+    """`sleep` only counts fifths of a second here, and removes the locked db when they are over."""
     manifest, db = tmp_path / "already-moved.yaml", tmp_path / "data" / "member" / "snap" / "db"
     db.parent.mkdir(parents=True)
     db.touch()
     host = MemberHost(name="m1", data_dir=str(tmp_path / "data"), manifest=str(manifest), is_certain=True)
-    sleep = f'slept=0; sleep() {{ slept=$((slept + $1)); [ "$slept" -lt {killed_after_s} ] || rm "$db"; }}\n'
+    sleep = f'slept=0; sleep() {{ slept=$((slept + 1)); [ "$slept" -lt {5 * killed_after_s} ] || rm "$db"; }}\n'
     (tmp_path / "m1.sh").write_text(sleep + script(host, "now"))
 
     with db.open() as held:

@@ -7,10 +7,12 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.files import FileChange, apply_change, undo_change
+from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.installers import Installer, Task, recognize, refuse_owned
 from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.balsadm.texts import Texts
 
 HERE = Machine("", "etcd01")
 
@@ -66,12 +68,25 @@ def test_a_file_that_was_edited_after_planning_is_left_alone(tmp_path: Path) -> 
     ],
 )
 def test_installers_are_recognized_by_their_paths(path: str, manifest: str, installer: Installer) -> None:
-    server = EtcdServer(name="a", endpoints=(), pid="1", manifest=manifest, flags={"cert-file": path})
-    assert recognize(HERE, server) is installer
+    assert recognize([path], is_static_pod=bool(manifest)) is installer
 
 
 def test_an_installer_that_owns_its_files_gets_its_own_command() -> None:
     with pytest.raises(Problem) as raised:
-        refuse_owned(Installer.K3S, "a", Task.RENEW)
+        refuse_owned(Installer.K3S, "a", Task.RENEW, "host")
     assert raised.value.code == REFUSED
     assert "k3s certificate rotate" in str(raised.value.facts["command"])
+
+
+@pytest.mark.parametrize("language", ["en", "zh"])
+@pytest.mark.parametrize("distribution", ["k3s", "rke2", "talos"])
+def test_a_distribution_has_a_procedure_for_every_task(distribution: str, language: str) -> None:
+    member = KnownMember(name="node-1-0a1b2c3d", peer_urls=("https://127.0.0.9:2380",))
+    messages = {}
+    for task in Task:
+        with pytest.raises(Problem) as raised:
+            inspect_installation(member, {"distribution": distribution}).require_control(task)
+        messages[task] = Texts(language)(f"problem.{raised.value.id}", **raised.value.facts)
+
+    expected = "--nodes 127.0.0.9 reset" if distribution == "talos" else "kubectl delete node node-1`"
+    assert expected in messages[Task.REPLACE_MEMBER]

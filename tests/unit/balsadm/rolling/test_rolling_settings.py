@@ -2,10 +2,21 @@
 
 from __future__ import annotations
 
+import re
+from pathlib import Path
+
 import pytest
+import yaml
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.files import read_file
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.pod_settings import PodSettings
+from balsad.balsadm.hosts.probe import Probe
 from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.hosts.systemd import parse_environment, read_units
+from balsad.balsadm.hosts.unit_settings import UnitSettings
 from balsad.server.config.config_file import read_config
 
 UNIT = "/usr/lib/systemd/system/etcd.service"
@@ -40,8 +51,14 @@ POD = """spec:
 
 def unit(text: str, packaged: tuple[str, ...] = ()) -> MemberSettings:
     files = {UNIT: text, "/etc/etcd.env": ENVIRONMENT, "/etc/etcd.yml": CONFIG}
-    return MemberSettings(
-        member="etcd01", files=files, service="etcd.service", unit_paths=(UNIT,), is_packaged=packaged.__contains__
+    return UnitSettings(
+        environment=parse_environment(" ".join(re.findall("Environment=(.*)", text))),
+        environment_files=tuple(re.findall("EnvironmentFile=-(.*)", text)),
+        member="etcd01",
+        files=files,
+        service="etcd.service",
+        unit_paths=(UNIT,),
+        is_packaged=packaged.__contains__,
     )
 
 
@@ -77,12 +94,10 @@ def test_a_plan_holds_no_unchanged_line() -> None:
         assert "hunter2" not in repr(unit(WITH_ENVIRONMENT, packaged).edit({"max-wals": "9"}))
 
 
-@pytest.mark.parametrize(("text", "path"), [(WITH_ENVIRONMENT, "/etc/etcd.env"), (WITH_CONFIG, "/etc/etcd.yml")])
-def test_packaged_files_are_replaced_by_copies(text: str, path: str) -> None:
-    files = edited(unit(text, (UNIT, path)), {"max-wals": "9", "debug": None})
-    copy = f"/etc/balsad/etcd{path.replace('/', '-')}"
-    assert list(files) == [copy, DROP_IN]
-    assert copy in files[DROP_IN]
+def test_a_variable_of_a_packaged_unit_is_cleared_in_a_drop_in() -> None:
+    assert edited(unit(WITH_ENVIRONMENT, (UNIT,)), {"debug": None}) == {
+        DROP_IN: '[Service]\nEnvironment="ETCD_DEBUG="\n'
+    }
 
 
 def test_a_config_file_keeps_its_comments_and_types() -> None:
@@ -94,7 +109,7 @@ def test_a_config_file_keeps_its_comments_and_types() -> None:
 
 
 def test_a_manifest_is_edited_in_place() -> None:
-    settings = MemberSettings(member="etcd01", files={"/pod": POD}, manifest="/pod")
+    settings = PodSettings.parse("/pod", POD)
     text = edited(settings, {"enable-v2": None, "max-wals": "9"}, image="etcd:3.6")["/pod"]
     assert text == POD.replace("--enable-v2=true", "--max-wals=9").replace("3.5", "3.6")
     assert settings.host_path("/pki/ca.crt") == "/etc/pki/etcd/ca.crt"
@@ -105,7 +120,7 @@ WITH_VARIABLES = '[Service]\nEnvironment="ARGS=--enable-v2" WALS=3\nExecStart=/b
 
 @pytest.mark.parametrize(
     ("name", "value", "variable"),
-    [("enable-v2", None, "$ARGS"), ("max-wals", "9", "${WALS}"), ("max-wals", None, "${WALS}")],
+    [("max-wals", "9", "${WALS}"), ("max-wals", None, "${WALS}")],
 )
 def test_the_variable_that_prevents_an_edit_is_named(name: str, value: str | None, variable: str) -> None:
     with pytest.raises(Problem, match="setting-in-variable") as raised:
@@ -113,8 +128,8 @@ def test_the_variable_that_prevents_an_edit_is_named(name: str, value: str | Non
     assert raised.value.facts == {"member": "etcd01", "name": name, "variable": variable, "path": UNIT}
 
 
-def test_a_flag_inside_a_variable_is_overridden() -> None:
-    assert edited(unit(WITH_VARIABLES), {"enable-v2": "false"})[UNIT].endswith(" $ARGS --enable-v2=false\n")
+def test_a_flag_inside_a_variable_is_edited_there() -> None:
+    assert edited(unit(WITH_VARIABLES), {"enable-v2": "false"})[UNIT] == WITH_VARIABLES.replace("-v2", "-v2=false")
 
 
 def test_flags_of_a_wrapper_are_not_mistaken_for_settings() -> None:
@@ -139,8 +154,61 @@ def test_flag_values_get_the_types_that_a_config_file_needs() -> None:
 
 
 @pytest.mark.parametrize("value", ["x", None])
-@pytest.mark.parametrize("name", ["peer-cert-allowed-cn", "client-crl-file", "socket-reuse-port", "discovery-token"])
+@pytest.mark.parametrize("name", ["raft-read-timeout", "client-crl-file", "socket-reuse-port", "discovery-token"])
 def test_a_flag_that_etcd_would_ignore_in_a_config_file_is_refused(name: str, value: str | None) -> None:
     with pytest.raises(Problem) as raised:
         unit(WITH_CONFIG).edit({name: value})
-    assert raised.value.id == "settings-not-editable"
+    assert raised.value.id == "setting-without-key"
+
+
+def test_a_flag_is_written_under_the_key_that_etcd_reads() -> None:
+    changes = {"peer-cert-allowed-cn": "a,b", "experimental-snapshot-catchup-entries": "7"}
+    settings = unit(WITH_CONFIG).edited(changes)
+
+    document = yaml.safe_load(settings.files["/etc/etcd.yml"])
+
+    assert document["peer-transport-security"]["allowed-cn"] == ["a", "b"]
+    assert document["experimental-snapshot-catch-up-entries"] == 7
+    assert changes.items() <= settings.values.items()
+
+
+def test_the_program_behind_a_shell_is_replaced() -> None:
+    text = '[Service]\nExecStart=/bin/bash -c "GOMAXPROCS=$(nproc) /bin/etcd"\n'
+    assert edited(unit(text), {}, program="/opt/etcd") == {UNIT: text.replace("/bin/etcd", "/opt/etcd")}
+
+
+def test_the_annotation_of_kubeadm_follows_the_client_urls() -> None:
+    head = "metadata:\n  annotations:\n    kubeadm.kubernetes.io/etcd.advertise-client-urls: https://old:2379\n"
+    text = edited(PodSettings.parse("/pod", head + POD), {"advertise-client-urls": "https://new:2379"})["/pod"]
+    assert text.startswith(head.replace("old", "new"))
+
+
+@pytest.mark.parametrize("annotations", ["", "  annotations:\n", "  annotations:\n     a: b\n"])
+def test_each_start_makes_a_new_pod_and_an_edit_can_still_be_undone(annotations: str, tmp_path: Path) -> None:
+    manifest, text = tmp_path / "manifests" / "etcd.yaml", f"metadata:\n{annotations}  name: etcd\n{POD}"
+    manifest.parent.mkdir()
+    manifest.write_text(text)
+    host = MemberHost(name="a", data_dir=str(tmp_path), manifest=str(manifest))
+    files, marks = PodSettings.parse(str(manifest), text).edit({"max-wals": "9"}), set()
+
+    for undo in (False, True):
+        host.supervisor.reconfigure(files, "1", undo=undo)
+        marks.add(yaml.safe_load(manifest.read_text())["metadata"]["annotations"]["balsad/started"])
+
+    assert len(marks) == 2
+    assert read_file(host.machine, str(manifest)) == text
+    assert list(manifest.parent.iterdir()) == [manifest]
+
+
+def test_the_report_of_systemd_219_is_understood() -> None:
+    probe = Probe(Machine("", "-"))
+    probe.sections["file"] = {UNIT: WITH_ENVIRONMENT, "/etc/etcd.env": ENVIRONMENT}
+    probe.sections["unit"]["etcd.service"] = (
+        f"Id=etcd.service\nLoadState=loaded\nFragmentPath={UNIT}\nEnvironment=ETCD_DEBUG=true A=b c\n"
+        "ExecStart={ path=/bin/etcd ; argv[]=/bin/etcd ; ignore_errors=no ; pid=0 }\n"
+        "EnvironmentFile=/etc/etcd.env (ignore_errors=yes)\n"
+    )
+
+    (server,) = read_units(probe, "etcd.service", [])
+
+    assert (server.data_dir, server.settings.environ["A"]) == ("/data", "b c")

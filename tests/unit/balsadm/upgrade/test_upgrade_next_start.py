@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -11,29 +11,35 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.platform import use_platform
 from balsad.balsadm.hosts.release import release_of_service
+from balsad.balsadm.hosts.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.settings import MemberSettings
 from balsad.balsadm.operations.engine import installed_program
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
 from balsad.balsadm.operations.upgrade import next_start
+from tests.kit.hosts.described import DescribedPlatform
 from tests.kit.processes.servers import newest
 
 pytestmark = pytest.mark.slow
+HOST = MemberHost(name="a", data_dir="/data")
+
+
+def unit_of(program: Path, pid: str = "") -> EtcdServer:
+    return describe_server(MemberSettings(arguments=(str(program), "--data-dir=/data")), unit="etcd.service", pid=pid)
 
 
 @pytest.fixture
-def program(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def program(tmp_path: Path) -> Iterator[Path]:
     """The path that the member's unit starts."""
-    files = {"/etcd.service": f"[Service]\nExecStart={tmp_path}/etcd\n"}
-    settings = MemberSettings(member="a", files=files, service="etcd.service", unit_paths=tuple(files))
-    monkeypatch.setattr(installed_program, "read_settings", lambda host: settings)
-    return tmp_path / "etcd"
+    with use_platform(DescribedPlatform(unit_of(tmp_path / "etcd"))):
+        yield tmp_path / "etcd"
 
 
 def outcome(running: str, changes: dict | None = None) -> str:
     """The expected version, or the ID of the refusal."""
     try:
-        return next_start.check_next_start(Mock(), changes or {}, InspectedMember(host=MemberHost(name="a")), running)
+        return next_start.check_next_start(Mock(), changes or {}, Installation(host=HOST), running)
     except Problem as problem:
         return problem.id
 
@@ -69,23 +75,19 @@ def test_an_upgrade_check_does_not_run_a_start_script(tmp_path: Path) -> None:
     script.write_text(f"#!/bin/sh\nrm {script}\n")
     script.chmod(0o755)
 
-    assert release_of_service(MemberHost(name="a").machine, str(script)) is None
+    assert release_of_service(HOST.machine, str(script)) is None
     assert script.exists()
 
 
-def test_the_version_of_a_member_that_does_not_respond_is_that_of_its_process(
-    program: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_version_of_a_member_that_does_not_respond_is_that_of_its_process(program: Path) -> None:
     program.symlink_to(newest("3.6").command[0])
     # This proxy stands in for the member: it is an etcd process that needs no data.
     command = [newest("3.5").command[0], "gateway", "start", "--listen-addr=127.0.0.1:0", "--endpoints=127.0.0.1:1"]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
         try:
-            program.with_name("systemctl").write_text(f"#!/bin/sh\necho {process.pid}\n")
-            program.with_name("systemctl").chmod(0o755)
-            monkeypatch.setenv("PATH", f"{program.parent}:{os.environ['PATH']}")
-            with pytest.raises(Problem, match="restart-other-series") as raised:
-                installed_program.check_installed_program(Mock(), MemberHost(name="a"))
+            platform = DescribedPlatform(unit_of(program, str(process.pid)), unit_of(program))
+            with use_platform(platform), pytest.raises(Problem, match="restart-other-series") as raised:
+                installed_program.check_installed_program(Mock(), HOST)
         finally:
             process.kill()
 

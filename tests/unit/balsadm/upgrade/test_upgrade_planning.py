@@ -10,10 +10,10 @@ import pytest
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.release import Release
-from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.hosts.unit_settings import UnitSettings
 from balsad.balsadm.operations.engine.journal import END, Journal
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
 from balsad.balsadm.operations.upgrade import planner, rollback
 from balsad.balsadm.operations.upgrade.plan import LAST_STEP, Action, Setup, UpgradePlan, plan_switch
 from balsad.balsadm.operations.upgrade.records import Record
@@ -27,25 +27,27 @@ OLD, NEW = "3.5.36", "3.6.17"
 def programs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Programs that only report their version, in a cluster that is ready for a restart."""
     for version in (OLD, NEW):
-        (tmp_path / version).write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")
-        (tmp_path / version).chmod(0o755)
+        (tmp_path / f"etcd-{version}").write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")
+        (tmp_path / f"etcd-{version}").chmod(0o755)
     monkeypatch.setattr(rollback, "check_ready", lambda cluster: [Mock()] * 3)
 
 
 def member(name: str, version: str, directory: Path, flags: str = "") -> SurveyedMember:
-    files = {f"{directory}/{name}.service": f"[Service]\nExecStart={directory}/{version} --name={name} {flags}\n"}
+    files = {
+        f"{directory}/etcd-{name}.service": f"[Service]\nExecStart={directory}/etcd-{version} --name={name} {flags}\n"
+    }
     status = Mock(is_healthy=True, status=Mock(version=version, storageVersion=version, downgradeInfo=None))
     return SurveyedMember(
-        inspected=InspectedMember(host=MemberHost(name=name)),
+        inspected=Installation(host=MemberHost(name=name)),
         status=status,
-        settings=MemberSettings(member=name, files=files, service=f"{name}.service", unit_paths=tuple(files)),
+        settings=UnitSettings(member=name, files=files, service=f"{name}.service", unit_paths=tuple(files)),
         installed=Release(version=version),
     )
 
 
 def upgrade_of(name: str, directory: Path) -> Record:
     """The journal of an upgrade that switched only this member."""
-    before, new = member(name, OLD, directory), Setup(release=Release(version=NEW), program=f"{directory}/{NEW}")
+    before, new = member(name, OLD, directory), Setup(release=Release(version=NEW), program=f"{directory}/etcd-{NEW}")
     switch = plan_switch(before.inspected.host, before.settings, before.release, new, 1)
     journal = Journal("20261226-093000-prod")
     journal.done = {END, LAST_STEP}
@@ -53,9 +55,9 @@ def upgrade_of(name: str, directory: Path) -> Record:
 
 
 def rollback_findings(members: list[SurveyedMember], directory: Path, only: tuple[str, ...] = ()) -> dict[str, dict]:
-    context = Mock(output=Mock(result={}))
-    rollback.plan_rollback(context, Mock(), members, [upgrade_of("a", directory)], only, 1)
-    return {call.args[0]: call.kwargs for call in context.output.find.call_args_list}
+    output = Mock(result={})
+    rollback.plan_rollback(output, Mock(), members, [upgrade_of("a", directory)], only, 1)
+    return {call.args[0]: call.kwargs for call in output.find.call_args_list}
 
 
 def test_a_rollback_that_cannot_complete_the_downgrade_is_refused(tmp_path: Path) -> None:
@@ -85,11 +87,11 @@ def test_a_rollback_reports_a_later_setting_that_the_old_release_lacks(tmp_path:
 
 def test_finalizing_is_refused_if_the_new_program_is_gone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (held,) = upgrade_of("c", tmp_path).plan.switches
-    monkeypatch.setattr(planner, "pending_switch", lambda context, members: held)
+    monkeypatch.setattr(planner, "pending_switch", lambda session, members: held)
     members = [member("a", NEW, tmp_path), member("b", NEW, tmp_path), replace(member("c", OLD, tmp_path), status=None)]
-    (tmp_path / NEW).unlink()
+    (tmp_path / f"etcd-{NEW}").unlink()
 
     with pytest.raises(Problem, match="upgrade-new-missing") as raised:
-        planner.plan_finalize(Mock(), Mock(), members, Journal(str(tmp_path)), 1)
+        planner.plan_finalize(Mock(), Mock(), Mock(), members, Journal(str(tmp_path)), 1)
 
-    assert (raised.value.code, raised.value.facts["path"]) == (REFUSED, f"{tmp_path}/{NEW}")
+    assert (raised.value.code, raised.value.facts["path"]) == (REFUSED, f"{tmp_path}/etcd-{NEW}")

@@ -10,10 +10,11 @@ import pytest
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.release import Release
-from balsad.balsadm.hosts.servers import EtcdServer
-from balsad.balsadm.hosts.settings import MemberSettings
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+from balsad.balsadm.hosts.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.systemd import parse_environment
+from balsad.balsadm.hosts.unit_settings import UnitSettings
 from balsad.balsadm.operations.upgrade import stored_settings
 from tests.kit.processes.servers import newest
 
@@ -24,7 +25,7 @@ HTTPS = "--listen-client-urls=https://127.0.0.1:2379"
 
 
 @pytest.fixture(params=["etcd", "balsad"])
-def check(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Check:
+def check(request: pytest.FixtureRequest, tmp_path: Path) -> Check:
     """Returns the refusal for a unit with these arguments and directives, if there is one."""
     program = tmp_path / "etcd"
     if request.param == "etcd":
@@ -37,9 +38,9 @@ def check(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mo
     def run(arguments: str, directives: str = "", config: str | None = None, changes: dict | None = None):
         files = {UNIT: f"[Service]\n{directives}\nExecStart={program} {arguments}\n".replace("TMP", str(tmp_path))}
         files |= {} if config is None else {CONFIG: config}
-        settings = MemberSettings(member="a", files=files, service="etcd.service", unit_paths=(UNIT,))
-        monkeypatch.setattr(stored_settings, "read_unparsed_settings", lambda host: settings)
-        member = InspectedMember(host=MemberHost(name="a"), server=server)
+        environment = parse_environment(directives.partition("Environment=")[2])
+        settings = UnitSettings(files=files, service="etcd.service", unit_paths=(UNIT,), environment=environment)
+        member = Installation(host=MemberHost(name="a"), running=server, next_start=describe_server(settings))
         try:
             stored_settings.check_stored_settings(member, changes or {}, release)
         except Problem as problem:
@@ -119,3 +120,10 @@ def test_a_valid_config_file_is_accepted(check: Check, config: str) -> None:
 def test_changes_are_accepted_only_if_they_correct_the_error(check: Check) -> None:
     assert check("--max-wals=many", changes={"max-wals": "3"}) is None
     assert check("--max-wals=many", changes={"snapshot-count": "3"}).id == "restart-settings-invalid"
+
+
+@pytest.mark.parametrize("check", ["etcd"], indirect=True)
+def test_a_key_that_the_installed_program_does_not_read_is_refused(check: Check) -> None:
+    assert check(f"--config-file={CONFIG}", config="name: a", changes={"peer-cert-allowed-cn": "a"}) is None
+    problem = check(f"--config-file={CONFIG}", config="name: a", changes={"discovery-fallback": "exit"})
+    assert problem.id == "setting-without-key"

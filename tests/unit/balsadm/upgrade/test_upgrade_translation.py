@@ -10,14 +10,20 @@ import pytest
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.release import Release
 from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.hosts.unit_settings import UnitSettings
 from balsad.balsadm.operations.upgrade.plan import Setup, plan_switch
-from balsad.balsadm.operations.upgrade.translation import changes_for, changes_to_reverse, find_unsupported
+from balsad.balsadm.operations.upgrade.translation import (
+    changes_for,
+    changes_to_reverse,
+    find_obstacles,
+    find_unsupported,
+)
 from balsad.server.config.flag_table import SETTINGS
 from tests.kit.processes.servers import clean_environment, newest
 
 
-def translated(values: dict[str, str], version: str, *, balsad: str = "", is_yaml: bool = False) -> dict[str, str]:
-    changes = changes_for(find_unsupported(values, Release(version=version, balsad=balsad), is_yaml=is_yaml))
+def translated(values: dict[str, str], version: str, *, balsad: str = "") -> dict[str, str]:
+    changes = changes_for(find_unsupported(values, Release(version=version, balsad=balsad)))
     return {name: value for name, value in (values | changes).items() if value is not None}
 
 
@@ -44,7 +50,6 @@ def test_a_downgrade_to_3_5_restores_the_old_spelling_of_flags_and_yaml_keys() -
 
     gate = {"experimental-initial-corrupt-check": "true"}
     assert translated(values, "3.5.36") == gate | {"experimental-snapshot-catchup-entries": "9"}
-    assert translated(values, "3.5.36", is_yaml=True) == gate | {"experimental-snapshot-catch-up-entries": "9"}
     assert translated(values, "3.5", balsad="0.1.0") == values
 
 
@@ -85,7 +90,7 @@ def test_real_etcd_knows_every_translated_flag(series: str) -> None:
 def test_reversing_a_switch_preserves_a_later_edit() -> None:
     def settings_of(command: str) -> MemberSettings:
         files = {"/etcd.service": f"[Service]\nExecStart={command}\n"}
-        return MemberSettings(member="a", files=files, service="etcd.service", unit_paths=tuple(files))
+        return UnitSettings(member="a", files=files, service="etcd.service", unit_paths=tuple(files))
 
     host, old = MemberHost(name="a"), settings_of("/old/etcd --experimental-corrupt-check-time=5m")
     target = Release(version="3.7.4")
@@ -123,3 +128,17 @@ def test_a_rollback_preserves_an_edit_of_a_translated_setting(edit: dict, expect
     changes = changes_to_reverse({name: old.get(name) for name in after}, after, current, release)
 
     assert applied(current, changes) == expected
+
+
+def test_values_that_another_series_rejects_are_dropped() -> None:
+    assert translated({"discovery-fallback": "proxy"}, "3.6.17") == {}
+    assert translated({"feature-gates": "PriorityRequest=true"}, "3.6.17") == {}
+    gates = {"feature-gates": "FastLeaseKeepAlive=false,LeaseCheckpoint=true"}
+    assert translated(gates, "3.6.17") == {"feature-gates": "LeaseCheckpoint=true"}
+
+
+def test_a_setting_that_is_ignored_already_does_not_block_a_patch_upgrade() -> None:
+    values, target = {"log-format": "json"}, Release(version="3.5.36")
+
+    assert find_obstacles(values, Release(version="3.5.1"), target) == []
+    assert [setting.name for setting in find_obstacles(values, Release(version="3.6.17"), target)] == ["log-format"]

@@ -10,7 +10,6 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
@@ -19,10 +18,9 @@ from cryptography import x509
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import Machine, on_all
-from balsad.balsadm.hosts.settings import read_settings
 from balsad.balsadm.operations.certs import pem
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
 
 
 class Role(StrEnum):
@@ -109,7 +107,7 @@ class CertificateFile:
 
 @dataclass(frozen=True, slots=True)
 class Inventory:
-    members: Sequence[InspectedMember]
+    members: Sequence[Installation]
     files: Sequence[CertificateFile]
     failures: Mapping[str, Problem]
     """By member: why its files could not be determined."""
@@ -132,10 +130,10 @@ class Inventory:
         return any(item.name == member and item.server and item.server.pid for item in self.members)
 
 
-def take_inventory(members: Sequence[InspectedMember], connection: Connection) -> Inventory:
+def take_inventory(members: Sequence[Installation], connection: Connection) -> Inventory:
     failures: dict[str, Problem] = {}
 
-    def read_files(member: InspectedMember) -> list[CertificateFile]:
+    def read_files(member: Installation) -> list[CertificateFile]:
         try:
             return _member_files(member)
         except Problem as problem:
@@ -156,7 +154,7 @@ def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ..
     return pem.parse(machine.run(f"sed -n '{pem.SED_RANGE}p' {shlex.quote(path)}"))
 
 
-def _member_files(member: InspectedMember) -> list[CertificateFile]:
+def _member_files(member: Installation) -> list[CertificateFile]:
     if member.server is None:
         raise member.problem or Problem("no-server", member=member.name, host=member.host.place)
     machine = member.host.machine
@@ -179,22 +177,10 @@ def _member_files(member: InspectedMember) -> list[CertificateFile]:
     ]
 
 
-def _member_uses(member: InspectedMember) -> Iterator[tuple[str, Use]]:
+def _member_uses(member: Installation) -> Iterator[tuple[str, Use]]:
     server, name = member.server, member.name
     assert server is not None
-    values, settings = dict(server.flags), None
-    # A start command in the cluster file may have nothing to do with the host's etcd unit.
-    if member.problem is None and (not member.host.start or server.unit == member.host.service):
-        with suppress(Problem):  # a container has no unit or manifest
-            settings = read_settings(member.host)
-    if settings is not None:
-        # What the process was started with counts; its YAML file is only partly in `server.flags`.
-        values = settings.values if settings.config_path or not server.pid else values
-
-    def path(setting: str) -> str:
-        value = values.get(setting, "")
-        return settings.host_path(value) if value and settings is not None else value
-
+    values, path = server.flags, server.path
     sides = (
         ("", "client", Role.SERVER, Trust.CLIENTS, _https(server.endpoints)),
         ("peer-", "peer", Role.PEER, Trust.PEERS, _https(member.host.peer_urls)),

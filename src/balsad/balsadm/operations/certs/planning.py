@@ -15,7 +15,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.hosts.host_script import file_stem
-from balsad.balsadm.hosts.installers import Task, refuse_owned
+from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import bundle_defects, leaf_defects, require_replaceable, require_startable
@@ -28,7 +29,6 @@ from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import MemberChange
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
 from balsad.balsadm.operations.engine.rolling import announce
 
 _RELOAD_METRIC: Final = "balsad_certificate_expiry_timestamp_seconds"
@@ -54,7 +54,7 @@ class RenewOptions:
 def require_editable(inventory: Inventory, task: Task) -> None:
     """Refuse clusters whose installer manages the certificates, and those without any."""
     for member in inventory.members:
-        refuse_owned(member.installer, member.name, task)
+        member.refuse_owned(task)
     if not any(file.members for file in inventory.files):
         raise next(iter(inventory.failures.values()), Problem("no-certificates", code=REFUSED))
     for file in inventory.files:
@@ -257,7 +257,7 @@ def plan_replacement(
     stale = [member for member in running if _needs_restart(inventory, member, bundles)]
     require_startable(inventory, [member.name for member in (*stale, *crashed)])
     for member in stale:
-        check_installed_program(context, member.require_control(Task.RENEW_CA))
+        check_installed_program(context.output, member.require_control(Task.RENEW_CA))
     together, roll = [member.host for member in crashed], []
     if any(item.is_ca and _has_expired(inventory, item, now) for item in replacements):
         together += [member.require_control(Task.RENEW_CA) for member in stale]
@@ -293,7 +293,7 @@ def _has_expired(inventory: Inventory, item: Replacement, now: datetime) -> bool
     return bool(bundles) and all(pem.expiry(other) < now for bundle in bundles for other in bundle if other in versions)
 
 
-def _has_crashed(inventory: Inventory, member: InspectedMember) -> bool:
+def _has_crashed(inventory: Inventory, member: Installation) -> bool:
     """Whether its service has failed. A member that was stopped on purpose, or has lost its data, is left alone."""
     host = member.host
     if member.problem or inventory.is_running(member.name) or host.is_stopped or host.is_lost or host.manifest:
@@ -301,7 +301,7 @@ def _has_crashed(inventory: Inventory, member: InspectedMember) -> bool:
     return bool(host.machine.run(f"ls {shlex.quote(host.data_dir)}/member/snap/db 2> /dev/null || true"))
 
 
-def _needs_restart(inventory: Inventory, member: InspectedMember, bundles: Sequence[CertificateFile]) -> bool:
+def _needs_restart(inventory: Inventory, member: Installation, bundles: Sequence[CertificateFile]) -> bool:
     if not any(member.name in bundle.members for bundle in bundles):
         return False
     for file in inventory.leaves:
@@ -313,7 +313,7 @@ def _needs_restart(inventory: Inventory, member: InspectedMember, bundles: Seque
 
 
 def _plan_roll(
-    context: Context, cluster: ClusterClient, inventory: Inventory, stale: Sequence[InspectedMember], timeout_s: float
+    context: Context, cluster: ClusterClient, inventory: Inventory, stale: Sequence[Installation], timeout_s: float
 ) -> list[MemberChange]:
     if inventory.failures:
         problem = next(iter(inventory.failures.values()))
@@ -327,7 +327,7 @@ def _plan_roll(
     return sorted(changes, key=lambda change: change.host.name == members[-1].name)
 
 
-def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[InspectedMember]) -> Target:
+def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[Installation]) -> Target:
     names = {member.name for member in alive}
     served = [use for other in inventory.files for use in other.uses if use.role is Role.SERVER]
     down = {url for use in served if use.member not in names for url in use.urls}
@@ -340,7 +340,7 @@ def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[Inspect
     return Target(ssh=file.ssh, path=file.path, old=old, key_path=file.key_path, checks=tuple(dict.fromkeys(checks)))
 
 
-def _client_ca_files(members: Sequence[InspectedMember], olds: set[x509.Certificate]) -> Iterator[str]:
+def _client_ca_files(members: Sequence[Installation], olds: set[x509.Certificate]) -> Iterator[str]:
     """The CA files of kube-apiservers on the members' hosts, which they read only at start."""
     for machine in {member.host.ssh: member.host.machine for member in members}.values():
         for path in dict.fromkeys(machine.run(_CLIENT_CA_FILES).splitlines()):

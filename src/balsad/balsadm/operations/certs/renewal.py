@@ -18,7 +18,6 @@ from cryptography import x509
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import make_client
-from balsad.balsadm.hosts import service
 from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import Machine, on_all
@@ -180,7 +179,7 @@ class Renewal(RollingOperation[RenewalPlan]):
         hosts = self.plan.restart_together
         for host in hosts:
             self.runtime.claim.restarting(host.name, duration_s=2 * self.plan.timeout_s, outage=True)
-        on_all(hosts, service.restart)
+        on_all(hosts, lambda host: host.supervisor.restart())
 
     def _await_members(self) -> None:
         """Connect again, because balsadm's own certificate or CA file may have been replaced."""

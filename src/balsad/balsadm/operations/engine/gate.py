@@ -12,7 +12,6 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.verdict import Health, quorum_of
-from balsad.balsadm.hosts import service
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 
@@ -112,4 +111,4 @@ def is_out_of_service(host: MemberHost, members: Sequence[MemberStatus]) -> bool
     healthy = [member.name for member in members if member.is_healthy and not member.member.isLearner]
     if host.name in healthy:
         return False
-    return len(healthy) >= quorum_of(len(members)) or not service.running_pid(host)
+    return len(healthy) >= quorum_of(len(members)) or not host.supervisor.pid()

@@ -12,7 +12,8 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.files import FileChange
-from balsad.balsadm.hosts.host import MemberHost, find_host
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 

@@ -9,78 +9,31 @@ from __future__ import annotations
 import shlex
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.host import MemberHost, find_host, noted_host
-from balsad.balsadm.hosts.installers import DATA_DIRS, Installer, Task, recognize, refuse_owned
+from balsad.balsadm.hosts.host import MemberHost, noted_host
+from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.hosts.servers import EtcdServer, all_of_member
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.output.printer import Output
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class InspectedMember:
-    """`server` is None if the host is unreachable or has no server for this member."""
-
-    host: MemberHost
-    server: EtcdServer | None = None
-    installer: Installer = Installer.NONE
-    problem: Problem | None = None
-    """Why balsadm cannot stop and start this member."""
-
-    @property
-    def name(self) -> str:
-        return self.host.name
-
-    def require_control(self, task: Task) -> MemberHost:
-        """The host, if balsadm may restart the member. Raises Problem."""
-        refuse_owned(self.installer, self.name, task)
-        if self.problem is not None:
-            self.problem.code = REFUSED
-            raise self.problem
-        return self.host
-
-    def host_with_data(self) -> MemberHost:
-        """The host with its data dir, for reading; balsadm need not be able to restart the member. Raises Problem."""
-        if self.problem is None and not self.installer.owns_files:
-            return self.host
-        if self.server is not None and self.server.pid:
-            return replace(self.host, data_dir=self.server.data_dir, wal_dir=self.server.wal_dir)
-        if self.installer in DATA_DIRS:
-            return replace(self.host, data_dir=DATA_DIRS[self.installer])
-        if self.problem is not None:
-            raise self.problem
-        return self.host
-
-
-def inspect_members(session: ClusterSession, cluster: ClusterClient) -> list[InspectedMember]:
+def inspect_members(session: ClusterSession, cluster: ClusterClient) -> list[Installation]:
     """Ask the host of every member. Raises Problem if the members cannot be determined."""
     return on_all(list_members(session, cluster), lambda member: inspect_member(session, member))
 
 
-def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | None = None) -> InspectedMember:
+def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | None = None) -> Installation:
     """`ssh` overrides where the member's host is reached."""
     settings = session.connection.host_settings(member.name)
     if ssh is not None:
         settings["ssh"] = ssh
-    host = noted_host(member.name, member.peer_urls, settings)
-    try:
-        servers = host.machine.servers(host.service, lambda found: any(server.pid for server in found))
-        fitting = all_of_member(servers, member.name, member.peer_urls)
-        server = next(iter([server for server in fitting if server.pid] or fitting), None)
-        inspected = InspectedMember(host=host, server=server, installer=recognize(host.machine, server))
-    except Problem as problem:
-        return InspectedMember(host=host, problem=problem)
-    try:
-        return replace(inspected, host=find_host(member.name, member.peer_urls, settings))
-    except Problem as problem:
-        return replace(inspected, problem=problem)
+    return inspect_installation(member, settings)
 
 
 def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[KnownMember]:
@@ -108,7 +61,7 @@ def _configured_at(session: ClusterSession, endpoint: str) -> list[KnownMember]:
     for name in names:
         host = noted_host(name or endpoint, [url], session.connection.host_settings(name))
         with suppress(Problem):
-            for server in host.machine.servers(host.service):
+            for server in host.survey().servers:
                 urls = [*server.endpoints, *server.flags.get("listen-client-urls", "").split(",")]
                 if urlsplit(url).netloc in {urlsplit(item).netloc for item in urls}:
                     own = KnownMember(name=server.name, peer_urls=server.peer_urls, client_urls=server.endpoints)
@@ -143,8 +96,6 @@ def report_data_dir(output: Output, host: MemberHost) -> None:
         return
     if host.is_lost:
         text_id = "recover.data-lost"
-    elif host.source == "-":
-        text_id = "recover.data-default"
     else:
         text_id = "recover.data"
     output.say(text_id, member=host.name, host=host.place, path=host.data_dir, source=host.source)

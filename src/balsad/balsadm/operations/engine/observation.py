@@ -7,7 +7,6 @@ from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.hosts import service
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
@@ -20,10 +19,10 @@ def observe(cluster: ClusterClient, change: MemberChange, duration_s: float) -> 
     A supervisor restarts a crashed member within seconds, so its health alone could hide a crash.
     """
     host, began = change.host, time.monotonic()
-    pid = service.running_pid(host)
+    pid = host.supervisor.pid()
     while (remaining_s := began + duration_s - time.monotonic()) > 0:
         time.sleep(min(remaining_s, 8 * TIMING.poll_s))
-        if service.running_pid(host) != pid:
+        if host.supervisor.pid() != pid:
             raise Problem("member-crashed", member=host.name, seconds=int(time.monotonic() - began))
     await_healthy(cluster, replace(change, timeout_s=min(change.timeout_s, TIMING.settle_s)))
 

@@ -27,8 +27,6 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.hosts import service
-from balsad.balsadm.hosts.files import apply_change, undo_change
 from balsad.balsadm.operations.engine import observation
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, check_ready
@@ -134,7 +132,7 @@ class RollingOperation(Operation[P]):
         for step_id, change in self._rolled.items():
             if step_id in self.journal.done and change.files and not self.is_urgent:
                 with ignored("host-unreachable"):
-                    if not service.running_pid(change.host):
+                    if not change.host.supervisor.pid():
                         self._recover_from(change)
         if self._rolled.keys() - self.journal.done:
             self.runtime.output.note("roll.stopped")
@@ -173,7 +171,7 @@ class RollingOperation(Operation[P]):
 
     def undo(self, change: MemberChange) -> None:
         """Restore a member's old files, restart it, and wait until it is healthy. Raises Problem."""
-        service.restart(change.host, partial(self._change_files, change, undo=True))
+        self._reconfigure(change, undo=True)
         await_healthy(self.cluster, MemberChange(host=change.host, timeout_s=change.timeout_s))
 
     def _back_up(self) -> None:
@@ -215,7 +213,7 @@ class RollingOperation(Operation[P]):
             transfer_leadership(self.cluster, name, preferred=finished)
         self.journal.write(step_id, "begun", **{_RESTARTING: step_id})
         try:
-            service.restart(change.host, partial(self._change_files, change) if change.files else None)
+            self._reconfigure(change)
             await_healthy(self.cluster, change)
             if is_observed and runtime.observe_s and not self.is_urgent:
                 runtime.output.note("roll.observing", member=name, seconds=f"{runtime.observe_s:g}")
@@ -228,7 +226,7 @@ class RollingOperation(Operation[P]):
 
     def _revive(self, changes: Sequence[MemberChange]) -> None:
         for change in changes:
-            service.restart(change.host, partial(self._change_files, change))
+            self._reconfigure(change)
         try:
             for change in changes:
                 await_healthy(self.cluster, change)
@@ -252,11 +250,8 @@ class RollingOperation(Operation[P]):
                 output.find("roll-undo-failed", severity="error", about=change.host.name, remedy="balsadm doctor")
                 output.note(f"problem.{problem.id}", **problem.facts)
         with ignored("host-failed"):  # the failure is reported already
-            service.start(change.host)  # never leave a unit stopped or a manifest moved aside
+            change.host.supervisor.start()  # never leave a unit stopped or a manifest moved aside
 
-    def _change_files(self, change: MemberChange, manifest_at: str, *, undo: bool = False) -> None:
-        host, stamp = change.host, change.reverses or self.journal.stamp
-        restores = undo != bool(change.reverses)
-        for file in reversed(change.files) if restores else change.files:
-            at = manifest_at if file.path == host.manifest else ""
-            (undo_change if restores else apply_change)(host.machine, file, stamp, at=at)
+    def _reconfigure(self, change: MemberChange, *, undo: bool = False) -> None:
+        stamp, restores = change.reverses or self.journal.stamp, undo != bool(change.reverses)
+        change.host.supervisor.reconfigure(change.files, stamp, undo=restores, timeout_s=change.timeout_s)

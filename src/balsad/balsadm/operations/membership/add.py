@@ -14,11 +14,12 @@ from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem, ignored
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.hosts import service
+from balsad.balsadm.cluster.members import log_in
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.installers import Installer, Task, refuse_owned
-from balsad.balsadm.hosts.machine import ssh_to
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.installers import Installer, Task
+from balsad.balsadm.hosts.static_pods import is_stacked
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine import verification
@@ -26,27 +27,29 @@ from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import require_healthy
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember, inspect_members
+from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
-from balsad.balsadm.operations.membership.addresses import host_of, is_host_specific, with_host
+from balsad.balsadm.operations.membership.addresses import is_host_specific, with_host
 from balsad.balsadm.operations.membership.change import (
     MembershipChange,
+    cluster_file_keys,
     decommission,
     require_unused,
     tolerance_note,
     working_endpoints,
 )
 from balsad.balsadm.operations.membership.installation import (
-    Installation,
+    InstallPlan,
     NewMember,
     can_be_model,
     install,
     installation_step,
     plan_installation,
-    report_replaced,
+    report_installation,
 )
+from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotLearnerError
@@ -63,7 +66,7 @@ class AddRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AddPlan:
-    installation: Installation
+    installation: InstallPlan
     endpoints: tuple[str, ...]
     timeout_s: float
     voters: int
@@ -72,28 +75,31 @@ class AddPlan:
     """Known once the learner is added."""
 
 
-def plan_add(context: Context, cluster: ClusterClient, journal: Journal, request: AddRequest) -> AddPlan:
+def plan_add(
+    session: ClusterSession, output: Output, cluster: ClusterClient, journal: Journal, request: AddRequest
+) -> AddPlan:
     """Changes nothing. Raises Problem."""
-    members = context.session.look()
+    members = session.look()
     if any(member.name == request.name for member in members):
         raise Problem("member-exists", code=REFUSED, name=request.name)
     require_healthy(members, "membership-unhealthy")
     for member in members:
         if not any(map(is_host_specific, member.member.peerURLs)):
             raise Problem("peer-url-local", code=REFUSED, member=member.name, url=member.member.peerURLs[0])
-    inspected = inspect_members(context.session, cluster)
-    model = _choose_model(context, inspected, request)
+    inspected = inspect_members(session, cluster)
+    model = _choose_model(output, inspected, request)
     peer_urls = (with_host(model.host.peer_urls[0], request.address),)
     require_unused(members, request.name, peer_urls)
     everyone = {member.name: tuple(member.member.peerURLs) for member in members} | {request.name: peer_urls}
-    new = NewMember(name=request.name, ssh=request.ssh, peer_urls=peer_urls, cluster=everyone)
-    inventory = take_inventory(inspected, context.session.connection)
+    program_dir = session.connection.host_settings(request.name).get("program-dir", "")
+    new = NewMember(name=request.name, ssh=request.ssh, peer_urls=peer_urls, cluster=everyone, program_dir=program_dir)
+    inventory = take_inventory(inspected, session.connection)
     installation = plan_installation(new, model.host, inventory, request.ca_keys, journal)
     db_bytes = max(member.status.dbSize for member in members if member.status is not None)
     HostWork(installation.host, journal.stamp).require_space(db_bytes)
-    report_replaced(context, installation.host, installation.replaced)
+    report_installation(output, installation)
     if model.installer.reverts_settings:
-        context.output.find("installer-reverts", about=request.name, installer=model.installer.value)
+        output.find("installer-reverts", about=request.name, installer=model.installer.value)
     return AddPlan(
         installation=installation,
         endpoints=working_endpoints(members),
@@ -102,11 +108,11 @@ def plan_add(context: Context, cluster: ClusterClient, journal: Journal, request
     )
 
 
-def _choose_model(context: Context, members: Sequence[InspectedMember], request: AddRequest) -> InspectedMember:
+def _choose_model(output: Output, members: Sequence[Installation], request: AddRequest) -> Installation:
     for member in members:
-        refuse_owned(member.installer, member.name, Task.ADD_MEMBER)
+        member.refuse_owned(Task.ADD_MEMBER)
         if member.installer is Installer.KUBEADM:
-            _print_kubeadm_steps(context, member, request)
+            _print_kubeadm_steps(output, member, request)
             raise Problem("kubeadm-joins", code=REFUSED, name=request.name)
     model = next(filter(can_be_model, members), None)
     if model is None:
@@ -117,13 +123,18 @@ def _choose_model(context: Context, members: Sequence[InspectedMember], request:
     return model
 
 
-def _print_kubeadm_steps(context: Context, member: InspectedMember, request: AddRequest) -> None:
+def _print_kubeadm_steps(output: Output, member: Installation, request: AddRequest) -> None:
     hosts = {"existing": member.host.place, "new": request.ssh or "localhost"}
-    steps = [context.text(f"kubeadm.step-{step}", **hosts) for step in ("certs", "token")]
-    steps.append(context.text("kubeadm.step-join", address=request.address, name=request.name, **hosts))
-    context.output.result["plan"] = steps
+    names = ("certs", "token", "join") if is_stacked(member.host) else ("config", "copy", "add", "manifest", "promote")
+    facts = {
+        "address": request.address,
+        "name": request.name,
+        "url": with_host(member.host.peer_urls[0], request.address),
+    }
+    steps = [output.text(f"kubeadm.step-{step}", **facts, **hosts) for step in names]
+    output.result["plan"] = steps
     for number, step in enumerate(steps, 1):
-        context.output.line(f"  {number}  {step}")
+        output.line(f"  {number}  {step}")
 
 
 class AddMember(MembershipChange[AddPlan]):
@@ -198,8 +209,10 @@ class AddMember(MembershipChange[AddPlan]):
         with self._removing_learner_on_failure():
             self._require_listed()
             self.runtime.claim.restarting(self.plan.installation.host.name, duration_s=2 * self.plan.timeout_s + 300)
-            service.start(self.plan.installation.host)
-            self._await_caught_up()
+            supervisor = self.plan.installation.host.supervisor
+            with supervisor.unlimited_start():
+                supervisor.start()
+                self._await_caught_up()
 
     def _require_listed(self) -> None:
         if not self.cluster.until("members", lambda: self._find() is not None):
@@ -215,6 +228,8 @@ class AddMember(MembershipChange[AddPlan]):
             leader = next((member.status for member in members if member.role == "leader"), None)
             new = next((member for member in members if plan.member_id == member.member.ID and member.is_alive), None)
             if leader is None or new is None or new.status is None:
+                # A snapshot carries no tokens, and a learner cannot issue one. It accepts those that are issued later.
+                self.cluster.run(log_in(self.cluster.client))
                 return None
             # Compared with the previous check: a learner that is slower than the writes never passes.
             has_caught_up = 0 < committed <= new.status.raftAppliedIndex
@@ -267,7 +282,7 @@ class AddMember(MembershipChange[AddPlan]):
         installation = self.plan.installation
         host = installation.host
         new = host.client_urls[:1] if self.is_listed_endpoint(installation.model.client_urls) else ()
-        self.update_cluster_file(host.name, (), new, "" if host.ssh == ssh_to(host_of(host.peer_urls[0])) else host.ssh)
+        self.update_cluster_file(host.name, (), new, cluster_file_keys(host))
         self.journal.discard(program.ARCHIVE)
         try:
             await_healthy(self.cluster, MemberChange(host=host, timeout_s=self.plan.timeout_s))

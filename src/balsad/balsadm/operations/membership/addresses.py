@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts.machine import Machine, ssh_to
 
 PEER_URLS: Final = "initial-advertise-peer-urls"
@@ -18,11 +18,10 @@ _LISTEN_URLS: Final = ("listen-peer-urls", "listen-client-urls", "listen-client-
 _HOST_NAME: Final = re.compile(r"(?![\d.]+$)[A-Za-z0-9]([\w.-]*[A-Za-z0-9])?", re.ASCII)
 _MEMBER_NAME: Final = re.compile(r"\w[\w.-]*")
 _ASSIGNED: Final = """{ ip -o address | sed 's|.* inet6* \\([^ /]*\\).*|\\1|'; hostname -I; } 2> /dev/null || true"""
+_INTERFACES: Final = "ip -o address 2> /dev/null || true"
 _RESOLVE: Final = "getent ahosts {name} | cut -d ' ' -f 1"
 _SOURCE: Final = """ip route get "$(getent ahosts {peer} | sed -n '1s/ .*//p' | grep . || echo {peer})" 2> /dev/null |
     sed -n 's/.* src \\([^ ]*\\).*/\\1/p'"""
-_CONNECT: Final = """if command -v bash > /dev/null; then timeout 5 bash -c ': < "/dev/tcp/$0/$1"' {host} {port}
-else nc -z -w 5 {host} {port}; fi"""
 
 
 def parse_address(text: str) -> str:
@@ -91,16 +90,22 @@ def readdressed(
 ) -> dict[str, str | None]:
     """The settings that change when a member with these `values` gets other peer URLs. Raises Problem.
 
-    URLs on the old peer address move to the new one. On a new host, so does every other URL of the old host.
+    URLs on the old peer address move to the new one. On a new host, every other URL of the old host moves to the
+    new host's address in the same network, or else to the peer address.
     """
     old_urls, address = split_urls(values.get(PEER_URLS, "")), host_of(peer_urls[0])
     old_hosts = {host_of(url) for url in old_urls}
     old_hosts |= {ip for host in old_hosts for ip in _resolve(machine, host)}
 
+    def moved_url(url: str, host: str) -> str:
+        if host_of(url) in old_hosts:
+            return with_host(url, host)
+        if is_new_host and is_host_specific(url):
+            return with_host(url, _address_in_network_of(machine, host_of(url), listen_address) or host)
+        return url
+
     def moved(name: str, host: str) -> list[str]:
-        urls = split_urls(values.get(name, ""))
-        own = [url for url in urls if host_of(url) in old_hosts or (is_new_host and is_host_specific(url))]
-        return [with_host(url, host) if url in own else url for url in urls]
+        return [moved_url(url, host) for url in split_urls(values.get(name, ""))]
 
     # etcd listens only on IP addresses.
     listen_address = next(iter(_resolve(machine, address)), address)
@@ -125,6 +130,24 @@ def readdressed(
     return {name: value for name, value in changes.items() if value != values.get(name)}
 
 
+def _address_in_network_of(machine: Machine, other: str, peer_address: str) -> str:
+    """The host's only address in the subnet of another host; empty if there is none, or if the peers use it."""
+    targets = [ipaddress.ip_address(ip) for ip in _resolve(machine, other)]
+    interfaces = map(ipaddress.ip_interface, re.findall(r"inet6? (\S+/\d+)", machine.run(_INTERFACES)))
+    own = [str(interface.ip) for interface in interfaces if any(target in interface.network for target in targets)]
+    return own[0] if len(own) == 1 and own != [peer_address] else ""
+
+
+def other_hosts(machine: Machine, urls: Sequence[str], peer_urls: Sequence[str]) -> set[str]:
+    """The addresses in `urls` that are not those of the peer URLs."""
+
+    def resolved(listed: Sequence[str]) -> set[str]:
+        hosts = {host_of(url) for url in listed if is_host_specific(url)}
+        return {ip for host in hosts for ip in _resolve(machine, host) or [host]}
+
+    return resolved(urls) - resolved(peer_urls)
+
+
 def listen_urls(values: Mapping[str, str | None]) -> list[str]:
     return [url for name in _LISTEN_URLS for url in split_urls(values.get(name) or "")]
 
@@ -134,7 +157,7 @@ def require_free(machine: Machine, urls: Iterable[str], own: Iterable[str] = ())
     taken = {urlsplit(url).netloc for url in own}
     for url in urls:
         parts = urlsplit(url)
-        if url.startswith("http") and parts.port and parts.netloc not in taken and can_connect(machine, url):
+        if url.startswith("http") and parts.port and parts.netloc not in taken and machine.can_connect(url):
             raise Problem("address-in-use", code=REFUSED, host=machine.place, address=parts.netloc)
 
 
@@ -166,11 +189,3 @@ def source_addresses(machine: Machine, peer_urls: Iterable[str]) -> list[str]:
     """The addresses from which the host connects to these peers. They check them against its certificate."""
     script = "\n".join(_SOURCE.format(peer=shlex.quote(host)) for host in dict.fromkeys(map(host_of, peer_urls)))
     return [ip for ip in dict.fromkeys(machine.run(script).split()) if _parse_ip(ip)] if script else []
-
-
-def can_connect(machine: Machine, url: str) -> bool:
-    """Whether the host can open a TCP connection to a URL."""
-    with ignored("host-failed"):
-        machine.run(_CONNECT.format(host=shlex.quote(host_of(url)), port=urlsplit(url).port))
-        return True
-    return False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
@@ -10,8 +9,8 @@ from typing import Any, TypeVar
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.config import cluster_file as config
-from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.host import DEFAULT_PROGRAM_DIR, MemberHost, hostname_of
+from balsad.balsadm.hosts.machine import ssh_to
 from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
@@ -38,16 +37,22 @@ def tolerance_note(voters: int) -> Note:
     return Note(text_id, {"count": voters, "failures": (voters - 1) // 2})
 
 
+def cluster_file_keys(host: MemberHost) -> dict[str, str]:
+    """What the cluster file must say about a new member's host."""
+    keys = {}
+    if host.ssh != ssh_to(hostname_of(host.peer_urls[0])):
+        keys["ssh"] = host.ssh
+    if host.program_dir != DEFAULT_PROGRAM_DIR:
+        keys["program-dir"] = host.program_dir
+    return keys
+
+
 def decommission(host: MemberHost, stamp: str) -> None:
     """Stop a removed member, keep it from starting again, and move its data aside."""
-    work = HostWork(host, stamp)
-    work.stop()
-    if not (host.manifest or host.start):
-        host.machine.run(f"systemctl disable {shlex.quote(host.service)}")
-    work.retire()
-    if host.wal_dir:
-        wal, aside = shlex.quote(host.wal_dir), shlex.quote(f"{host.wal_dir}.{stamp}")
-        host.machine.run(f"if [ -d {wal} ] && [ ! -e {aside} ]; then mv {wal} {aside}; fi")
+    supervisor = host.supervisor
+    supervisor.stop()
+    supervisor.disable()
+    supervisor.retire(stamp)
 
 
 class MembershipChange(RollingOperation[P]):
@@ -81,8 +86,10 @@ class MembershipChange(RollingOperation[P]):
 
         cluster.until("member remove", attempt)
 
-    def update_cluster_file(self, name: str, old: Sequence[str], new: Sequence[str], ssh: str | None = "") -> None:
-        """Replace the endpoints `old` by `new`. `ssh`: the member's new destination; None removes its settings."""
+    def update_cluster_file(
+        self, name: str, old: Sequence[str], new: Sequence[str], keys: Mapping[str, str] | None
+    ) -> None:
+        """Replace the endpoints `old` by `new`. `keys` are set for the member's host; None removes them all."""
         known = self.runtime.session.connection.cluster
         if known is None:
             return
@@ -90,12 +97,18 @@ class MembershipChange(RollingOperation[P]):
         kept = [url for url in known.endpoints if url.rpartition("://")[2] not in addresses]
         changes: dict[str, Any] = {"endpoints": list(dict.fromkeys([*kept, *new])) or list(self.endpoints)}
         hosts: Mapping[str, Any] = known.settings.get("hosts", {})
-        if ssh:
-            changes["hosts"] = {name: {"ssh": ssh}}
-        elif ssh is None and name in hosts:
+        if keys:
+            changes["hosts"] = {name: keys}
+        elif keys is None and name in hosts:
             changes["hosts"] = {name: None}
         if changes != {"endpoints": known.endpoints}:
-            config.update_cluster(known.path, known.name, changes)
+            try:
+                config.update_cluster(known.path, known.name, changes)
+            except Problem as problem:  # the membership has changed, so the remaining steps must still run
+                output = self.runtime.output
+                output.find(
+                    "cluster-file-outdated", about=name, reason=output.text(f"problem.{problem.id}", **problem.facts)
+                )
 
     def is_listed_endpoint(self, urls: Sequence[str]) -> bool:
         """Whether the cluster file names one of these URLs, rather than a load balancer or a tunnel."""

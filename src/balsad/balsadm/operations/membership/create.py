@@ -23,11 +23,9 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.config import cluster_file as config
-from balsad.balsadm.hosts import service
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import on_all, ssh_to
+from balsad.balsadm.hosts.host import DEFAULT_PROGRAM_DIR, MemberHost
+from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.hosts.settings import variable_name
-from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.issuing import CA_DAYS_MIN, LEAF_DAYS_MIN, Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
@@ -36,7 +34,8 @@ from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.membership import addresses, installation, program
 from balsad.balsadm.operations.membership.certificates import CertificateOrder, issue
-from balsad.balsadm.operations.membership.change import tolerance_note
+from balsad.balsadm.operations.membership.change import cluster_file_keys, tolerance_note
+from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
 from balsad.base.tls import generate
 
@@ -93,9 +92,8 @@ class CreatePlan:
         """The cluster's table in the cluster file."""
         settings: dict[str, Any] = {"endpoints": [host.client_urls[0] for host in self.hosts]}
         settings |= {"cacert": self.pki_path("ca"), "cert": self.pki_path("client"), "key": self.pki_path("client-key")}
-        named = [host for host in self.hosts if host.ssh != ssh_to(addresses.host_of(host.peer_urls[0]))]
-        if named:
-            settings["hosts"] = {host.name: {"ssh": host.ssh} for host in named}
+        if hosts := {host.name: keys for host in self.hosts if (keys := cluster_file_keys(host))}:
+            settings["hosts"] = hosts
         return settings
 
     def connection(self, *, has_certificates: bool) -> Connection:
@@ -105,7 +103,7 @@ class CreatePlan:
         return Connection(endpoints=tuple(cluster.endpoints), cluster=cluster, **files)
 
 
-def parse_hosts(texts: Sequence[str]) -> tuple[MemberHost, ...]:
+def parse_hosts(texts: Sequence[str], program_dir: str = DEFAULT_PROGRAM_DIR) -> tuple[MemberHost, ...]:
     """The members for `[NAME=][USER@]HOST`; they are named etcd1, etcd2, ... by default. Raises Problem."""
     hosts: list[MemberHost] = []
     for number, text in enumerate(texts, 1):
@@ -118,6 +116,7 @@ def parse_hosts(texts: Sequence[str]) -> tuple[MemberHost, ...]:
             ssh=ssh,
             data_dir="/var/lib/etcd/data",
             user="etcd",
+            program_dir=program_dir,
             is_certain=True,
         )
         if any(host.name == other.name or host.peer_urls == other.peer_urls for other in hosts):
@@ -126,7 +125,7 @@ def parse_hosts(texts: Sequence[str]) -> tuple[MemberHost, ...]:
     return tuple(hosts)
 
 
-def check_plan(context: Context, plan: CreatePlan, release: str, journal: Journal) -> None:
+def check_plan(output: Output, plan: CreatePlan, release: str, journal: Journal) -> None:
     """Check this machine and the hosts, and pack the program. Changes nothing. Raises Problem."""
     if os.path.lexists(plan.pki_directory):
         raise Problem("pki-exists", code=REFUSED, path=plan.pki_directory)
@@ -135,6 +134,7 @@ def check_plan(context: Context, plan: CreatePlan, release: str, journal: Journa
 
     def check(host: MemberHost) -> list[str]:
         installation.require_vacant(host)
+        program.require_installable(host, journal.path(program.ARCHIVE))
         address = addresses.listen_address_for(host.machine, addresses.host_of(host.peer_urls[0]))
         addresses.require_free(host.machine, addresses.listen_urls(_listen_settings(address)))
         KeyFile(host.ssh, f"{_HOST_PKI}/member-key.pem").public_key()
@@ -143,7 +143,7 @@ def check_plan(context: Context, plan: CreatePlan, release: str, journal: Journa
     replaced = on_all(plan.hosts, check)
     installation.require_separate(plan.hosts)
     for host, paths in zip(plan.hosts, replaced, strict=True):
-        installation.report_replaced(context, host, paths)
+        installation.report_replaced(output, host, paths)
 
 
 def check_files(host: MemberHost, root: str = "") -> list[str]:
@@ -196,7 +196,7 @@ class CreateCluster(Operation[CreatePlan]):
             Step("create-record", self._record, {"name": plan.name, "path": plan.cluster_file}),
         ]
         for host in plan.hosts:
-            paths = (program.installed_path(self.journal.stamp), _HOST_PKI, _ENVIRONMENT_FILE, host.service)
+            paths = (program.installed_path(host, self.journal.stamp), _HOST_PKI, _ENVIRONMENT_FILE, host.service)
             places = {"member": host.name, "host": host.place, "files": ", ".join([*paths, host.data_dir])}
             steps.append(Step(f"create-install:{host.name}", partial(self._install, host), places))
         return [*steps, Step("create-start", self._start)]
@@ -230,7 +230,7 @@ class CreateCluster(Operation[CreatePlan]):
     def _install(self, host: MemberHost) -> None:
         plan, stamp, machine = self.plan, self.journal.stamp, host.machine
         ca_pem, address = Path(plan.pki_path("ca")).read_text(), addresses.host_of(host.peer_urls[0])
-        program.install_program(machine, self.journal)
+        program.install_program(host, self.journal)
         installation.create_directories(host)
         installation.put_file(machine, f"{_HOST_PKI}/ca.pem", ca_pem, stamp)
         peers = [other.peer_urls[0] for other in plan.hosts if other != host]
@@ -249,9 +249,9 @@ class CreateCluster(Operation[CreatePlan]):
         settings = self._settings(host, addresses.listen_address_for(machine, address), order)
         lines = "".join(f"{variable_name(name)}={value}\n" for name, value in settings.items())
         installation.put_file(machine, _ENVIRONMENT_FILE, lines, stamp)
-        unit = _UNIT.format(environment_file=_ENVIRONMENT_FILE, program=program.installed_path(stamp))
+        unit = _UNIT.format(environment_file=_ENVIRONMENT_FILE, program=program.installed_path(host, stamp))
         installation.put_file(machine, f"{installation.UNIT_DIRECTORY}/{host.service}", unit, stamp)
-        installation.enable(host)
+        host.supervisor.enable()
 
     def _settings(self, host: MemberHost, listen_address: str, order: CertificateOrder) -> dict[str, str]:
         settings = {
@@ -271,7 +271,7 @@ class CreateCluster(Operation[CreatePlan]):
 
     def _start(self) -> CreatePlan:
         plan, cluster = self.plan, self.cluster
-        on_all(plan.hosts, service.start)
+        on_all(plan.hosts, lambda host: host.supervisor.start())
         self._connect()
         for host in plan.hosts:
             await_healthy(cluster, MemberChange(host=host, timeout_s=plan.timeout_s))

@@ -15,26 +15,27 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from itertools import takewhile
 from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import unit
+from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.files import read_file, write_file
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import Machine, on_all
-from balsad.balsadm.hosts.release import version_of
-from balsad.balsadm.hosts.settings import MemberSettings, read_settings
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.hosts.unit_settings import UnitSettings
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
 from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership import addresses, certificates, program
 from balsad.balsadm.operations.membership.certificates import CertificateOrder, NewUrls
+from balsad.balsadm.output.printer import Output
 
 UNIT_DIRECTORY: Final = "/etc/systemd/system"
 _BOOTSTRAP_ONLY: Final = ("force-new-cluster", "discovery", "discovery-srv", "discovery-token", "discovery-endpoints")
@@ -53,7 +54,7 @@ _HAS_DATA: Final = 'for path in {paths}; do if [ -d "$path" ] && ls -A "$path" |
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Installation:
+class InstallPlan:
     host: MemberHost
     model: MemberHost
     settings: Mapping[str, str | None]
@@ -73,22 +74,24 @@ class NewMember:
     peer_urls: tuple[str, ...]
     cluster: Mapping[str, Sequence[str]]
     """The peer URLs of all members by name, including this one."""
+    program_dir: str = ""
+    """Empty for the model's."""
 
     @property
     def machine(self) -> Machine:
         return Machine(self.ssh, self.name)
 
 
-def can_be_model(member: InspectedMember) -> bool:
+def can_be_model(member: Installation) -> bool:
     """Whether a systemd unit runs the member directly."""
     host, server = member.host, member.server
     is_unit = server is not None and bool(server.unit and server.peer_urls) and not server.container
-    return member.problem is None and is_unit and not host.manifest and not host.start
+    return member.problem is None and member.stored is not None and is_unit and not host.manifest and not host.start
 
 
 def plan_installation(
     new: NewMember, model: MemberHost, inventory: Inventory, ca_keys: Sequence[KeyFile], journal: Journal
-) -> Installation:
+) -> InstallPlan:
     """Changes nothing on any host."""
     if model.name in inventory.failures:
         raise inventory.failures[model.name]
@@ -113,15 +116,17 @@ def plan_installation(
         service=model.service,
         user=model.user,
         is_certain=True,
+        program_dir=new.program_dir or model.program_dir,
+        uses_sudo=model.uses_sudo,
         quota_bytes=model.quota_bytes,
     )
     require_vacant(host)
     addresses.require_free(machine, addresses.listen_urls({**values, **changes}))
-    installation = Installation(
+    installation = InstallPlan(
         host=host,
         model=model,
         settings=changes,
-        copies_program=_plan_program(settings, model, machine, journal),
+        copies_program=_plan_program(settings, model, host, journal),
         ca_files=_plan_ca_files(inventory, model, machine),
         orders=tuple(_plan_certificates(inventory, model, host, new, names, values, ca_keys)),
     )
@@ -135,10 +140,21 @@ def existing_files(machine: Machine, paths: Sequence[str]) -> list[str]:
     return machine.run(_EXISTING.format(paths=shlex.join(paths))).splitlines()
 
 
-def report_replaced(context: Context, host: MemberHost, paths: Sequence[str]) -> None:
+def report_replaced(output: Output, host: MemberHost, paths: Sequence[str]) -> None:
     """Warn about these files before the plan is confirmed."""
     for path in paths:
-        context.output.find("file-replaced", about=host.name, host=host.place, path=path)
+        output.find("file-replaced", about=host.name, host=host.place, path=path)
+
+
+def report_installation(output: Output, installation: InstallPlan) -> None:
+    """Warn about replaced files, and about a host without an address in the model's client network."""
+    host, model = installation.host, installation.model
+    report_replaced(output, host, installation.replaced)
+    if addresses.other_hosts(model.machine, model.client_urls, model.peer_urls) and not addresses.other_hosts(
+        host.machine, host.client_urls, host.peer_urls
+    ):
+        urls = {"urls": ", ".join(host.client_urls), "model_urls": ", ".join(model.client_urls)}
+        output.find("client-network-unknown", about=host.name, model=model.name, **urls)
 
 
 class _Names:
@@ -163,17 +179,19 @@ class _Names:
 
 def require_vacant(host: MemberHost) -> None:
     """Refuse a host without systemd, and one where the new member would displace another server or its data."""
-    machine = host.machine
-    if not machine.run("test ! -d /run/systemd/system || echo systemd"):
+    machine, survey = host.machine, host.survey()
+    if not survey.is_root:
+        raise PermissionMissing(host, UNIT_DIRECTORY)
+    if not survey.has_systemd:
         raise Problem("host-without-systemd", code=REFUSED, host=host.place)
     ports = {urlsplit(url).port for url in (*host.peer_urls, *host.client_urls)}
     paths = [f"{host.data_dir}/member", *filter(None, [host.wal_dir])]
-    for server in machine.servers(host.service):
+    for server in survey.servers:
         is_replaced = server.unit == host.service or server.data_dir.rstrip("/") == host.data_dir
         has_port = any(urlsplit(url).port in ports for url in (*server.peer_urls, *server.endpoints))
         if server.pid and (is_replaced or has_port):
             raise Problem("host-has-server", code=REFUSED, host=host.place, name=server.name, source=server.source)
-        if is_replaced:
+        if is_replaced and server.data_dir:
             paths.append(f"{server.data_dir}/member")
     if output := machine.run(_HAS_DATA.format(paths=shlex.join(paths))):
         raise Problem("host-has-data", code=REFUSED, host=host.place, path=output.splitlines()[0])
@@ -192,19 +210,22 @@ def require_separate(hosts: Sequence[MemberHost]) -> None:
 
 def _model_settings(model: MemberHost) -> MemberSettings:
     # The copies belong to no package, so they are edited in place.
-    return replace(read_settings(model), is_packaged=lambda path: False)
+    return replace(reinspect(model).require_stored(), is_packaged=lambda path: False)
 
 
-def _plan_program(settings: MemberSettings, model: MemberHost, target: Machine, journal: Journal) -> bool:
+def _plan_program(settings: MemberSettings, model: MemberHost, host: MemberHost, journal: Journal) -> bool:
     """Whether the model's program must be copied."""
-    command = list(takewhile(lambda word: not word.startswith("--"), settings.command))
-    version = version_of(model.machine, command)
-    if version and version == version_of(target, command):
+    release = model.supervisor.release_of(settings.program)
+    if release is not None and release == host.supervisor.release_of(settings.program):
         return False
+    target = host.machine
+    if release is None and settings.is_direct and existing_files(target, [settings.program]):
+        return False  # an interpreter, as in `python -m balsad`
     program.require_same_architecture(model.machine, target)
-    if len(command) > 1 or not program.pack_from_host(model.machine, command[0], journal):
-        facts = {"host": target.place, "model": model.name, "program": shlex.join(command)}
+    if release is None or not program.pack_from_host(model.machine, settings.program, journal):
+        facts = {"host": target.place, "model": model.name, "program": settings.program}
         raise Problem("program-not-copyable", code=REFUSED, **facts)
+    program.require_installable(host, journal.path(program.ARCHIVE))
     return True
 
 
@@ -265,7 +286,7 @@ def _plan_certificates(
         )
 
 
-def _require_other_files(settings: MemberSettings, installation: Installation) -> None:
+def _require_other_files(settings: MemberSettings, installation: InstallPlan) -> None:
     """Refuse if the host lacks a file that the settings name and balsadm does not create, such as a JWT key."""
     values = {name: value for name, value in {**settings.values, **installation.settings}.items() if value}
     paths = [value for name, value in values.items() if name.endswith("-file")]
@@ -280,20 +301,20 @@ def _require_other_files(settings: MemberSettings, installation: Installation) -
             raise Problem("host-lacks-file", code=REFUSED, host=host.place, path=path, model=installation.model.name)
 
 
-def _edited_files(settings: MemberSettings, installation: Installation, stamp: str) -> dict[str, str]:
+def _edited_files(settings: MemberSettings, installation: InstallPlan, stamp: str) -> dict[str, str]:
     """The text of the new member's settings files, by their paths on the model's host."""
     files = dict(settings.files)
-    path = program.installed_path(stamp) if installation.copies_program else ""
+    path = program.installed_path(installation.host, stamp) if installation.copies_program else ""
     for change in settings.edit(installation.settings, program=path):
         files[change.path] = change.patched(files.get(change.path, ""))
     return files
 
 
-def install(installation: Installation, journal: Journal) -> None:
+def install(installation: InstallPlan, journal: Journal) -> None:
     """May be repeated after an interruption."""
     host, stamp = installation.host, journal.stamp
     if installation.copies_program:
-        program.install_program(host.machine, journal)
+        program.install_program(host, journal)
     create_directories(host)
     for path, text in installation.ca_files.items():
         put_file(host.machine, path, text, stamp)
@@ -302,24 +323,28 @@ def install(installation: Installation, journal: Journal) -> None:
     settings = _model_settings(installation.model)
     for path, text in _edited_files(settings, installation, stamp).items():
         _copy_settings_file(installation, settings, path, text, stamp)
-    enable(host)
+    host.supervisor.enable()
     expected = {
         name: value for name, value in {**settings.values, **installation.settings}.items() if value is not None
     }
-    actual = read_settings(host).values
+    actual = reinspect(host).require_stored().values
     if differing := sorted(name for name in {*expected, *actual} if expected.get(name) != actual.get(name)):
         raise Problem("settings-overridden", host=host.place, service=host.service, names=", ".join(differing))
 
 
+def _is_unit_file(settings: MemberSettings, path: str) -> bool:
+    return isinstance(settings, UnitSettings) and path in settings.unit_paths
+
+
 def _target_path(settings: MemberSettings, path: str) -> str:
     """Where the new host gets one of the model's settings files."""
-    return f"{UNIT_DIRECTORY}/{path.rpartition('/systemd/system/')[2]}" if path in settings.unit_paths else path
+    return f"{UNIT_DIRECTORY}/{path.rpartition('/systemd/system/')[2]}" if _is_unit_file(settings, path) else path
 
 
-def _copy_settings_file(installation: Installation, settings: MemberSettings, path: str, text: str, stamp: str) -> None:
+def _copy_settings_file(installation: InstallPlan, settings: MemberSettings, path: str, text: str, stamp: str) -> None:
     host = installation.host
     mode, user, group = installation.model.machine.run(f"stat -L -c '%a %u %g' {shlex.quote(path)}").split()
-    if path in settings.unit_paths:
+    if _is_unit_file(settings, path):
         for directory in unit.directives(text, "WorkingDirectory"):
             if directory.value.startswith("/"):
                 host.machine.run(f"mkdir -p {shlex.quote(directory.value.strip())}")
@@ -348,14 +373,12 @@ def create_directories(host: MemberHost) -> None:
         host.machine.run(f"test -d {parent} || {{ mkdir -m 700 -p {parent} && chown {owner} {parent}; }}")
 
 
-def enable(host: MemberHost) -> None:
-    """Have the member start at boot."""
-    host.machine.run(f"systemctl daemon-reload && systemctl enable {shlex.quote(host.service)}")
-
-
-def installation_step(installation: Installation, journal: Journal) -> Step:
+def installation_step(installation: InstallPlan, journal: Journal) -> Step:
     host = installation.host
-    paths = [*([program.installed_path(journal.stamp)] if installation.copies_program else []), *installation.ca_files]
+    paths = [
+        *([program.installed_path(host, journal.stamp)] if installation.copies_program else []),
+        *installation.ca_files,
+    ]
     paths += [path for order in installation.orders for path in (order.key_path, order.path)]
     places = {"member": host.name, "host": host.place, "model": installation.model.name}
     places["files"] = ", ".join([*paths, host.service, host.data_dir])

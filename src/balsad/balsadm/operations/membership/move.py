@@ -18,13 +18,11 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.hosts import service
-from balsad.balsadm.hosts.files import apply_change
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.host import MemberHost, noted_host
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.machine import on_all, ssh_to
-from balsad.balsadm.hosts.settings import read_settings
-from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -32,7 +30,6 @@ from balsad.balsadm.operations.engine.gate import Disruption, require_healthy
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.member_hosts import (
-    InspectedMember,
     inspect_member,
     refuse_host_of_another,
     select_member,
@@ -48,6 +45,7 @@ from balsad.balsadm.operations.membership.certificates import (
     reissue_steps,
 )
 from balsad.balsadm.operations.membership.change import MembershipChange, require_unused, working_endpoints
+from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
 
 _RESTARTED = "has_restarted"
@@ -73,9 +71,10 @@ class MovePlan:
     """The old address, if the host still connects to the other members from it."""
 
 
-def plan_move(context: Context, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float) -> MovePlan:
+def plan_move(
+    session: ClusterSession, output: Output, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float
+) -> MovePlan:
     """Changes nothing. Raises Problem."""
-    session = context.session
     members = session.look()
     member = select_member(members, name)
     others = [other for other in members if other is not member]
@@ -89,11 +88,11 @@ def plan_move(context: Context, name: str, address: str, ca_keys: Sequence[KeyFi
     )
     peer_urls = tuple(dict.fromkeys(urls))
     require_unused(others, member.name, peer_urls)
-    moved, new_ssh = _inspect_moved(context, member, address)
+    moved, new_ssh = _inspect_moved(session, member, address)
     host = moved.require_control(Task.MOVE_MEMBER)
     refuse_host_of_another(host, member, others)
-    check_installed_program(context, host, member.status.version if member.status else "")
-    settings = read_settings(host)
+    check_installed_program(output, host, member.status.version if member.status else "")
+    settings = moved.require_stored()
     changes = addresses.readdressed(settings.values, peer_urls, host.machine)
     addresses.require_free(host.machine, addresses.listen_urls(changes), own=addresses.listen_urls(settings.values))
     if "initial-cluster" in settings.values:
@@ -110,8 +109,8 @@ def plan_move(context: Context, name: str, address: str, ca_keys: Sequence[KeyFi
     require_startable(inventory, [member.name])
     orders = order_for_addresses(inventory, {member.name: NewUrls(peer=peer_urls, client=client_urls)}, peers, ca_keys)
     if moved.installer.reverts_settings:
-        context.output.find("installer-reverts", about=member.name, installer=moved.installer.value)
-    announce(context.output, members, [change])
+        output.find("installer-reverts", about=member.name, installer=moved.installer.value)
+    announce(output, members, [change])
     return MovePlan(
         change=replace(change, host=replace(host, client_urls=tuple(member.member.clientURLs))),
         member_id=member.member.ID,
@@ -126,7 +125,7 @@ def plan_move(context: Context, name: str, address: str, ca_keys: Sequence[KeyFi
 
 
 def _known(member: MemberStatus) -> KnownMember:
-    return KnownMember(name=member.name, peer_urls=tuple(member.member.peerURLs))
+    return KnownMember(name=member.name, id=f"{member.member.ID:x}", peer_urls=tuple(member.member.peerURLs))
 
 
 def _require_movable(member: MemberStatus, others: Sequence[MemberStatus]) -> None:
@@ -137,26 +136,26 @@ def _require_movable(member: MemberStatus, others: Sequence[MemberStatus]) -> No
         raise Problem("move-no-quorum", code=REFUSED, name=member.name)
 
 
-def _inspect_moved(context: Context, member: MemberStatus, address: str) -> tuple[InspectedMember, str]:
+def _inspect_moved(session: ClusterSession, member: MemberStatus, address: str) -> tuple[Installation, str]:
     """The member's host, reached at the new address, and its new `ssh` setting. Raises Problem."""
-    settings = context.session.connection.host_settings(member.name)
+    settings = session.connection.host_settings(member.name)
     user, at, destination = settings.get("ssh", "").rpartition("@")
     new_ssh = f"{user}{at}{address}" if destination == addresses.host_of(member.member.peerURLs[0]) else ""
     if member.is_healthy:
         # Ask the old address first, so that a mistyped address is never contacted.
         old = noted_host(member.name, member.member.peerURLs, settings)
-        if _listens_on_address(inspect_member(context.session, _known(member))):
+        if _listens_on_address(inspect_member(session, _known(member))):
             addresses.listen_address_for(old.machine, address)
     ssh = new_ssh or settings.get("ssh", ssh_to(address))
-    moved = inspect_member(context.session, _known(member), ssh=ssh)
+    moved = inspect_member(session, _known(member), ssh=ssh)
     host = moved.require_control(Task.MOVE_MEMBER)
     has_data = host.machine.run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present")
-    if not has_data or (member.is_alive and not service.running_pid(host)):
+    if not has_data or (member.is_alive and not host.supervisor.pid()):
         raise Problem("move-other-host", code=REFUSED, name=member.name, host=host.place)
     return moved, new_ssh
 
 
-def _listens_on_address(member: InspectedMember) -> bool:
+def _listens_on_address(member: Installation) -> bool:
     """False for a member that listens on all addresses: it may be behind address translation."""
     listed = member.server.flags.get("listen-peer-urls", "") if member.server else ""
     return any(map(addresses.is_host_specific, addresses.split_urls(listed)))
@@ -207,18 +206,13 @@ class MoveMember(MembershipChange[MovePlan]):
         self.cluster.save(self.cluster.leader(), self.journal.path(BACKUP))
 
     def _restart(self) -> None:
-        plan, host = self.plan, self.plan.change.host
+        plan = self.plan
         if not self.journal.facts.get(_RESTARTED):
             self._prepare_restart()
             self.journal.write("move-restart", "begun", **{_RESTARTED: True})
 
-        def change_files(manifest_at: str) -> None:
-            for file in plan.change.files:
-                at = manifest_at if file.path == host.manifest else ""
-                apply_change(host.machine, file, self.journal.stamp, at=at)
-
         try:
-            service.restart(host, change_files)
+            self._reconfigure(plan.change)
             self._await_reachable()
         except Problem as problem:
             if problem.id == "host-unreachable":
@@ -236,10 +230,10 @@ class MoveMember(MembershipChange[MovePlan]):
         source = plan.witness or plan.change.host
 
         def stays_reachable() -> bool | None:
-            if not addresses.can_connect(source.machine, url) or not (pid := service.running_pid(plan.change.host)):
+            if not source.machine.can_connect(url) or not (pid := plan.change.host.supervisor.pid()):
                 return None
             time.sleep(_SETTLE_S)
-            return (addresses.can_connect(source.machine, url) and service.running_pid(plan.change.host) == pid) or None
+            return (source.machine.can_connect(url) and plan.change.host.supervisor.pid() == pid) or None
 
         try:
             self.cluster.until("members", stays_reachable, plan.change.timeout_s)
@@ -256,8 +250,9 @@ class MoveMember(MembershipChange[MovePlan]):
                 cluster.client.cluster.update(plan.member_id, plan.peer_urls, timeout=cluster.timeout_s)
             ),
         )
+        keys = {"ssh": plan.new_ssh} if plan.new_ssh else {}
         is_listed = self.is_listed_endpoint(host.client_urls)
-        self.update_cluster_file(host.name, host.client_urls, plan.client_urls[:1] if is_listed else (), plan.new_ssh)
+        self.update_cluster_file(host.name, host.client_urls, plan.client_urls[:1] if is_listed else (), keys)
 
     def _verify(self) -> None:
         plan = self.plan

@@ -7,6 +7,7 @@ directory, so no existing program is ever replaced. All functions raise Problem.
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import tarfile
 import tempfile
@@ -15,6 +16,7 @@ from typing import Final
 
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
+from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import Machine
 from balsad.balsadm.operations.engine.journal import Journal
 
@@ -26,8 +28,16 @@ head -c 4 "$program" | grep -q ELF
 t=$(mktemp -d); trap 'rm -rf "$t"' EXIT
 ln -s "$program" "$t/etcd"
 for tool in etcdctl etcdutl; do if [ -f $tool ]; then ln -s "$PWD/$tool" "$t"; fi; done
+# The program of balsad's packages is a launcher for the Python in /usr/lib/balsad.
+if [ -d ../lib/balsad ] && grep -q /lib/balsad "$program"; then
+    mkdir "$t/lib" "$t/licenses"; ln -s "$PWD/../lib/balsad" "$t/lib"; ln -s "$PWD/balsadm" "$t"
+fi
 tar -C "$t" -chf - ."""
-_UNPACK: Final = """set -e; umask 022; directory={directory}
+_PLAIN_PATH: Final = re.compile(r"/[\w./+-]*")
+_FILE_SYSTEM: Final = """p={path}; while [ ! -e "$p" ]; do p=$(dirname "$p"); done
+set -- $(df -Pk "$p" 2> /dev/null | tail -n 1)
+echo "$4"; awk -v point="$6" '$2 == point {{ options = $4 }} END {{ print options }}' /proc/mounts"""
+_UNPACK: Final = """set -e; directory={directory}
 if [ -d "$directory" ]; then cat > /dev/null; exit; fi
 new="$directory.new.$$"; trap 'rm -rf "$new"' EXIT
 mkdir -p "$new"
@@ -39,8 +49,21 @@ mv "$new" "$directory"
 """
 
 
-def installed_path(stamp: str) -> str:
-    return f"/opt/etcd-{stamp}/etcd"
+def installed_path(host: MemberHost, stamp: str) -> str:
+    return os.path.join(host.program_dir, f"etcd-{stamp}", "etcd")
+
+
+def require_installable(host: MemberHost, archive: str) -> None:
+    """Refuse a host whose program directory cannot hold the packed program, or cannot run it."""
+    facts = {"member": host.name, "host": host.place, "path": host.program_dir}
+    if not _PLAIN_PATH.fullmatch(host.program_dir):
+        raise Problem("program-dir-invalid", code=USAGE, **facts)
+    free_kib, _, options = host.machine.run(_FILE_SYSTEM.format(path=host.program_dir)).partition("\n")
+    if forbidden := {"noexec", "ro"}.intersection(options.split(",")):
+        raise Problem("program-dir-unusable", code=REFUSED, option=min(forbidden), **facts)
+    size = os.path.getsize(archive) if os.path.exists(archive) else 0  # a check of a version number has no archive
+    if free_kib.isdecimal() and 1024 * int(free_kib) <= size:
+        raise Problem("program-dir-full", code=REFUSED, **facts)
 
 
 def pack_from_host(machine: Machine, program: str, journal: Journal) -> bool:
@@ -84,10 +107,10 @@ def _pack(directory: Path, journal: Journal) -> None:
         os.fsync(file.fileno())
 
 
-def install_program(machine: Machine, journal: Journal) -> None:
+def install_program(host: MemberHost, journal: Journal) -> None:
     """Unpack the packed program at `installed_path`, if it runs on that host."""
-    directory = os.path.dirname(installed_path(journal.stamp))
-    machine.run(_UNPACK.format(directory=shlex.quote(directory)), send=journal.path(ARCHIVE))
+    directory = os.path.dirname(installed_path(host, journal.stamp))
+    host.machine.run(_UNPACK.format(directory=shlex.quote(directory)), send=journal.path(ARCHIVE))
 
 
 def require_same_architecture(source: Machine, target: Machine) -> None:

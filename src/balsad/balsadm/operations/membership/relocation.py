@@ -12,30 +12,25 @@ All functions raise Problem.
 
 from __future__ import annotations
 
-import os
-import re
-import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import REFUSED, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.hosts.files import apply_change
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.commands import read_start_command
+from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.host import MemberHost, noted_host
-from balsad.balsadm.hosts.installers import recognize
+from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.hosts.servers import EtcdServer, all_of_member, stopped_manifest
-from balsad.balsadm.hosts.settings import read_settings
-from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
-from balsad.balsadm.operations.certs.keys import parse_key_file
+from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
 from balsad.balsadm.operations.engine.rolling import print_diffs
 from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership import addresses
@@ -46,26 +41,20 @@ from balsad.balsadm.operations.membership.certificates import (
     reissue_steps,
 )
 from balsad.balsadm.operations.membership.installation import (
-    Installation,
+    InstallPlan,
     NewMember,
     can_be_model,
     installation_step,
     plan_installation,
-    report_replaced,
+    report_installation,
     require_separate,
 )
-
-_NOT_INSTALLED: Final = ("no-data-dir", "no-service")
-"""What `find_host` reports for a host without a server."""
-_FLAG: Final = re.compile(r"--([a-z-]+-(?:file|urls))[= ]+([^\s\"'\\]+)")
-_SCRIPTS: Final = (
-    'for f in {paths}; do if [ -f "$f" ]; then grep -I -e -file -e -urls "$f" | head -c 65536; fi; done; true'
-)
+from balsad.balsadm.output.printer import Output
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Relocation:
-    installations: tuple[Installation, ...] = ()
+    installations: tuple[InstallPlan, ...] = ()
     orders: tuple[CertificateOrder, ...] = ()
     changes: tuple[MemberChange, ...] = ()
     former: tuple[KnownMember, ...] = ()
@@ -80,16 +69,8 @@ class Relocation:
     def steps_after_stop(self, stamp: str) -> list[Step]:
         """kubelet would restart a running pod as soon as its manifest changes."""
 
-        def edit(change: MemberChange) -> None:
-            host = change.host
-            for file in change.files:
-                at = stopped_manifest(host.manifest) if file.path == host.manifest else ""
-                apply_change(host.machine, file, stamp, at=at)
-            if not host.manifest:
-                host.machine.run("systemctl daemon-reload")
-
         def edit_all() -> None:
-            on_all(self.changes, edit)
+            on_all(self.changes, lambda change: change.host.supervisor.change_files(change.files, stamp))
 
         names = ", ".join(change.host.name for change in self.changes)
         return [Step("relocate-settings", edit_all, {"members": names})] if self.changes else []
@@ -109,15 +90,14 @@ def _check_running(host: MemberHost, hosts: Sequence[MemberHost]) -> Finding | N
     url = host.peer_urls[0]
     finding = Finding(id="address-not-applied", severity="error", about=host.name, remedy="", facts={"url": url})
     try:
-        running = [server for server in host.machine.servers(host.service, lambda servers: False) if server.pid]
-        own = [server for server in running if server.data_dir.rstrip("/") == host.data_dir and server.peer_urls]
-        if own and set(own[0].peer_urls) != set(host.peer_urls):
+        process = reinspect(host).running
+        if process is not None and process.peer_urls and set(process.peer_urls) != set(host.peer_urls):
             return finding
         # The names of containers may be known only inside their network.
-        if not url.startswith("http") or any(server.container_id for server in own):
+        if not url.startswith("http") or (process is not None and process.container):
             return None
         # Behind address translation, a host may not reach itself at its public address.
-        return None if any(addresses.can_connect(other.machine, url) for other in hosts) else finding
+        return None if any(other.machine.can_connect(url) for other in hosts) else finding
     except Problem as problem:
         if problem.id not in ("host-unreachable", "host-failed"):
             raise
@@ -125,144 +105,121 @@ def _check_running(host: MemberHost, hosts: Sequence[MemberHost]) -> Finding | N
 
 
 def plan_relocation(
-    context: Context,
+    session: ClusterSession,
+    output: Output,
     journal: Journal,
+    ca_keys: Sequence[KeyFile],
     members: Sequence[KnownMember],
     wanted: Sequence[str],
     find_host: Callable[[KnownMember], MemberHost],
 ) -> tuple[list[MemberHost], Relocation]:
     """The hosts of `members`, and what those named in `wanted` need to serve at their peer URLs. Changes nothing."""
-    inspected = on_all(members, lambda member: _inspect(context, member, find_host))
+    inspected = on_all(members, lambda member: _inspect(session, member, find_host))
     installed = [member for member in inspected if member.server is not None]
     cluster = {member.name: member.peer_urls for member in members if member.name in wanted}
     model = next(filter(can_be_model, installed), None)
     for member in inspected:
         if member.problem is not None and (model is None or member.name not in wanted):
             raise member.problem
-    inventory = take_inventory(installed, context.session.connection)
-    ca_keys = [parse_key_file(text) for text in context.flags.texts("ca-key")]
+    inventory = take_inventory(installed, session.connection)
     hosts, urls, installations, changes = [], {}, [], []
     for member in inspected:
         host = member.host
-        if model is not None and member.name in wanted and (member.problem or _has_default_settings(member)):
-            new = NewMember(name=host.name, ssh=host.ssh, peer_urls=host.peer_urls, cluster=cluster)
+        if model is not None and member.name in wanted and member.problem:
+            program_dir = session.connection.host_settings(host.name).get("program-dir", "")
+            new = NewMember(
+                name=host.name, ssh=host.ssh, peer_urls=host.peer_urls, cluster=cluster, program_dir=program_dir
+            )
             installations.append(plan_installation(new, _as_configured(model), inventory, ca_keys, journal))
             host = installations[-1].host
         elif member.name in wanted:
-            change, urls[member.name] = _plan_settings(context, member, cluster)
+            change, urls[member.name] = _plan_settings(output, member, cluster)
             changes += [change] if change.files else []
         hosts.append(host)
     require_separate([host for host in hosts if host.name in wanted])
     require_startable(inventory, urls)
     if changes or installations:
         for host in (host for host in hosts if host.name in urls):
-            check_installed_program(context, host)
+            check_installed_program(output, host)
     for name in inventory.failures.keys() & urls.keys():
-        context.output.find("address-unchecked", about=name, url=cluster[name][0])
+        output.find("address-unchecked", about=name, url=cluster[name][0])
     orders = order_for_addresses(inventory, urls, [url for own in cluster.values() for url in own], ca_keys)
     for installation in installations:
-        report_replaced(context, installation.host, installation.replaced)
-    print_diffs(context.output, changes)
+        report_installation(output, installation)
+    print_diffs(output, changes)
     return hosts, Relocation(
         installations=tuple(installations),
         orders=tuple(orders),
         changes=tuple(changes),
-        former=_former_members(context, installed, cluster),
+        former=_former_members(session, installed, cluster),
         unedited=tuple(name for name in urls if all(name != change.host.name for change in changes)),
     )
 
 
-def _has_default_settings(member: InspectedMember) -> bool:
-    """Whether the host has only an unconfigured unit, as a distribution's package installs it."""
-    host = member.host
-    if member.server is not None or host.start or host.manifest or not addresses.is_host_specific(host.peer_urls[0]):
-        return False
-    with ignored("settings-unreadable"):
-        settings = read_settings(host)
-        # A script may hold the settings.
-        is_direct = os.path.basename(settings.command[0]) in ("etcd", "balsad")
-        return is_direct and addresses.PEER_URLS not in settings.values
-    return False
-
-
-def _as_configured(member: InspectedMember) -> MemberHost:
+def _as_configured(member: Installation) -> MemberHost:
     """Its host with the peer URLs of its settings, which may be about to change."""
     assert member.server is not None
     return replace(member.host, peer_urls=member.server.peer_urls)
 
 
-def _inspect(context: Context, member: KnownMember, find_host: Callable[[KnownMember], MemberHost]) -> InspectedMember:
+def _inspect(
+    session: ClusterSession, member: KnownMember, find_host: Callable[[KnownMember], MemberHost]
+) -> Installation:
     """`problem` is set for a host without any server."""
-    settings = context.session.connection.host_settings(member.name)
+    settings = session.connection.host_settings(member.name)
     try:
         host = find_host(member)
-    except Problem as problem:
+    except NotInstalled as problem:
         host = noted_host(member.name, member.peer_urls, settings)
-        is_described = bool(host.start or host.data_dir)
-        if problem.id not in _NOT_INSTALLED or is_described or host.machine.servers(host.service):
+        if host.start:
             raise
-        return InspectedMember(host=host, problem=problem)
-    servers = host.machine.servers(host.service)
-    own = [server for server in servers if server.data_dir.rstrip("/") == host.data_dir and server.peer_urls]
-    fitting = own or [server for server in all_of_member(servers, host.name, host.peer_urls) if server.peer_urls]
+        return Installation(host=host, problem=problem)
+    installation = reinspect(host)
     # What starts the member next counts, not the process that may still run with its old settings.
-    server = _from_start_command(host) or min(fitting, key=lambda server: bool(server.pid), default=None)
-    if server is None:
-        return InspectedMember(host=host)
-    return InspectedMember(host=host, server=server, installer=recognize(host.machine, server))
-
-
-def _from_start_command(host: MemberHost) -> EtcdServer | None:
-    """The flags in the cluster file's start command and the script that it runs, where they are unambiguous."""
-    scripts = [word for word in host.start.split() if word.startswith("/")]
-    text = host.start + "\n" + (host.machine.run(_SCRIPTS.format(paths=shlex.join(scripts))) if scripts else "")
-    pairs = set(_FLAG.findall(text))
-    flags = dict(pairs)
-    is_literal = all("$" not in value and (name.endswith("-urls") or value.startswith("/")) for name, value in pairs)
-    if len(flags) < len(pairs) or not is_literal or addresses.PEER_URLS not in flags:
-        return None
-    return EtcdServer(
-        name=host.name,
-        endpoints=tuple(addresses.split_urls(flags.get(addresses.CLIENT_URLS, ""))),
-        peer_urls=tuple(addresses.split_urls(flags[addresses.PEER_URLS])),
-        data_dir=host.data_dir,
-        source=host.start,
-        flags=flags,
-    )
+    servers = (read_start_command(host), installation.next_start, installation.running)
+    server = next((server for server in servers if server is not None and server.peer_urls), None)
+    return Installation(host=host, next_start=server, installer=installation.installer)
 
 
 def _plan_settings(
-    context: Context, member: InspectedMember, cluster: Mapping[str, Sequence[str]]
+    output: Output, member: Installation, cluster: Mapping[str, Sequence[str]]
 ) -> tuple[MemberChange, NewUrls]:
     host, server = member.host, member.server
     if server is not None and server.name != host.name and server.name in cluster:
         raise Problem("url-of-another", code=REFUSED, member=host.name, url=host.peer_urls[0], other=server.name)
-    if server is None or set(server.peer_urls) == set(host.peer_urls):
+    is_editable = not host.start and not member.installer.owns_files
+    is_renamed = server is not None and server.name != host.name
+    if server is not None and is_renamed and not is_editable and not server.pid:
+        raise Problem("name-outdated", code=REFUSED, member=host.name, source=server.source, old=server.name)
+    if server is None or (set(server.peer_urls) == set(host.peer_urls) and not (is_renamed and is_editable)):
         if server is None:
-            context.output.find("address-unchecked", about=host.name, url=host.peer_urls[0])
+            output.find("address-unchecked", about=host.name, url=host.peer_urls[0])
         return MemberChange(host=host), NewUrls(peer=host.peer_urls, client=server.endpoints if server else ())
-    if not host.start and not member.installer.owns_files:
-        settings = read_settings(host)
+    if is_editable:
+        settings = member.require_stored()
         changes = addresses.readdressed(settings.values, host.peer_urls, host.machine)
+        if is_renamed:
+            changes["name"] = host.name
+            changes["data-dir"] = settings.values.get("data-dir") or host.data_dir  # the default follows the name
         if "initial-cluster" in settings.values:
             changes["initial-cluster"] = addresses.initial_cluster(cluster)
         client_urls = addresses.split_urls({**settings.values, **changes}.get(addresses.CLIENT_URLS) or "")
         if server.peer_urls[0].startswith("https:") and host.peer_urls[0].startswith("http:"):
-            context.output.find("peer-tls-dropped", about=host.name, url=host.peer_urls[0])
+            output.find("peer-tls-dropped", about=host.name, url=host.peer_urls[0])
         if member.installer.reverts_settings:
-            context.output.find("installer-reverts", about=host.name, installer=member.installer.value)
+            output.find("installer-reverts", about=host.name, installer=member.installer.value)
         return MemberChange(host=host, files=settings.edit(changes)), NewUrls(peer=host.peer_urls, client=client_urls)
     urls = {"url": host.peer_urls[0], "old": server.peer_urls[0]}
     starts_next = server.start == host.start if server.container else not server.pid
     if starts_next and not member.installer.owns_files:
         raise Problem("address-outdated", code=REFUSED, member=host.name, source=server.source, **urls)
     # The start command or the installer may pass other flags than those of the process that runs now.
-    context.output.find("address-not-editable", about=host.name, **urls)
+    output.find("address-not-editable", about=host.name, **urls)
     return MemberChange(host=host), NewUrls(peer=host.peer_urls, client=host.peer_urls)
 
 
 def _former_members(
-    context: Context, members: Sequence[InspectedMember], cluster: Mapping[str, Sequence[str]]
+    session: ClusterSession, members: Sequence[Installation], cluster: Mapping[str, Sequence[str]]
 ) -> tuple[KnownMember, ...]:
     """By the settings that are about to change: which endpoints belonged to members that now have another address."""
     old_hosts: dict[str, set[str]] = {name: set() for name in cluster}
@@ -272,7 +229,7 @@ def _former_members(
             if name in cluster:
                 old_hosts[name].add(addresses.host_of(url))
     current = {addresses.host_of(url) for urls in cluster.values() for url in urls}
-    endpoints = context.session.connection.endpoints
+    endpoints = session.connection.endpoints
     return tuple(
         KnownMember(name=name, client_urls=tuple(url for url in endpoints if addresses.host_of(url) in hosts - current))
         for name, hosts in old_hosts.items()

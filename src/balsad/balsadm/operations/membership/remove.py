@@ -13,10 +13,11 @@ from dataclasses import dataclass
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.installers import Installer, Task
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.hosts.static_pods import is_stacked
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.intent import Intent
@@ -29,6 +30,7 @@ from balsad.balsadm.operations.membership.change import (
     tolerance_note,
     working_endpoints,
 )
+from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
 
 
@@ -44,15 +46,15 @@ class RemovePlan:
     """After the removal."""
 
 
-def plan_remove(context: Context, name: str, *, is_gone: bool) -> RemovePlan:
+def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: bool) -> RemovePlan:
     """Changes nothing. `is_gone`: the member's host is lost and is not contacted. Raises Problem."""
-    members = context.session.look()
+    members = session.look()
     member = select_member(members, name)
     others = [other for other in members if other is not member]
     gate.require_quorum(members, Disruption(name=member.name, member_id=member.member.ID, removes=True))
     if is_gone and member.is_alive:
         raise Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
-    host = None if is_gone or not member.member.name else _find_host(context, member, others)
+    host = None if is_gone or not member.member.name else _find_host(session, output, member, others)
     return RemovePlan(
         member=member.name,
         member_id=member.member.ID,
@@ -63,16 +65,23 @@ def plan_remove(context: Context, name: str, *, is_gone: bool) -> RemovePlan:
     )
 
 
-def _find_host(context: Context, member: MemberStatus, others: Sequence[MemberStatus]) -> MemberHost:
-    inspected = inspect_member(context.session, KnownMember(name=member.name, peer_urls=tuple(member.member.peerURLs)))
+def _find_host(
+    session: ClusterSession, output: Output, member: MemberStatus, others: Sequence[MemberStatus]
+) -> MemberHost:
+    inspected = inspect_member(
+        session,
+        KnownMember(name=member.name, id=f"{member.member.ID:x}", peer_urls=tuple(member.member.peerURLs)),
+    )
     if inspected.problem is not None and inspected.problem.id == "host-unreachable" and not member.is_alive:
         raise Problem("remove-unreachable", code=REFUSED, **inspected.problem.facts)
     host = inspected.require_control(Task.REMOVE_MEMBER)
     refuse_host_of_another(host, member, others)
-    if inspected.installer is Installer.KUBEADM:
-        context.output.find("kubeadm-node-remains", about=member.name, host=host.place)
+    if host.dependents:
+        output.find("dependents-stay-stopped", about=member.name, host=host.place, units=", ".join(host.dependents))
+    if inspected.installer is Installer.KUBEADM and is_stacked(host):
+        output.find("kubeadm-node-remains", about=member.name, host=host.place)
     elif inspected.installer.reverts_settings:
-        context.output.find("installer-reverts", about=member.name, installer=inspected.installer.value)
+        output.find("installer-reverts", about=member.name, installer=inspected.installer.value)
     return host
 
 

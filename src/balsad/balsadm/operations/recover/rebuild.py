@@ -16,8 +16,10 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, newes
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost, find_host
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import has_data, report_data_dir
@@ -199,13 +201,11 @@ class RebuildPlanner:
         )
 
     def _find_host(self, member: KnownMember) -> MemberHost:
+        settings, request = self.session.connection.host_settings(member.name), self.request
+        installation = inspect_installation(member, settings, has_new_address=bool(request.members.members))
         try:
-            host = find_host(member.name, member.peer_urls, self.session.connection.host_settings(member.name))
-            host.machine.run("true")
-            return host
-        except Problem as problem:
-            if problem.id != "host-unreachable":
-                raise
+            return installation.require_control(Task.RECOVER_QUORUM if request.needs_outage else Task.RESTORE)
+        except HostUnreachable as problem:
             # It may run anyway, and serve old data beside the new cluster.
             raise Problem("host-silent", code=REFUSED, **problem.facts) from problem
 

@@ -10,12 +10,13 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.files import FileChange
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.settings import Changes, read_settings
+from balsad.balsadm.hosts.settings import Changes
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember, has_data, inspect_members
+from balsad.balsadm.operations.engine.member_hosts import has_data, inspect_members
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation, announce
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.output.printer import Output
@@ -43,7 +44,7 @@ def plan_restart(
     names: Sequence[str],
     settings: Changes,
     timeout_s: float,
-    next_version: Callable[[InspectedMember, str], str],
+    next_version: Callable[[Installation, str], str],
 ) -> RestartPlan:
     """Plan a restart of the named members, or of all. Changes nothing. Raises Problem.
 
@@ -73,7 +74,7 @@ def plan_restart(
         version = next_version(member, versions.get(member.name, ""))
         files: tuple[FileChange, ...] = ()
         if settings:
-            stored = read_settings(host)
+            stored = inspected[member.name].require_stored()
             files = stored.edit(settings)
             unknown -= stored.values.keys()
         if files and installer.reverts_settings:
@@ -89,11 +90,11 @@ def plan_restart(
     )
 
 
-def _is_revived(member: InspectedMember, members: Sequence[MemberStatus], settings: Changes, *, is_named: bool) -> bool:
+def _is_revived(member: Installation, members: Sequence[MemberStatus], settings: Changes, *, is_named: bool) -> bool:
     """Whether a member is down and is to be started: it was named, or a setting that it has is being corrected."""
     if member.problem is not None or not (is_named or settings) or not is_out_of_service(member.host, members):
         return False
-    if not is_named and not settings.keys() & read_settings(member.host).values.keys():
+    if not is_named and not settings.keys() & member.require_stored().values.keys():
         return False
     if not has_data(member.host):
         raise Problem("restart-without-data", code=REFUSED, member=member.name)

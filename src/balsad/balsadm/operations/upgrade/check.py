@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -11,17 +12,19 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.member_records import membership_of
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.installers import Task, own_command
 from balsad.balsadm.hosts.release import Release, numbers, series_name, series_of
 from balsad.balsadm.hosts.settings import MemberSettings, variable_name
-from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready
+from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, downgrade_target
 from balsad.balsadm.operations.upgrade.stored_data import read_stored_state, read_v2_content
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
-from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_unsupported
+from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_obstacles, find_unsupported
+from balsad.balsadm.output.printer import Output
 from balsad.errors import RequestError
 
 _OLDEST, _NEWEST = (3, 4), (3, 7)
@@ -33,7 +36,8 @@ _CLEANS_ZOMBIES: Final = (3, 5, 32)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UpgradeCheck:
-    context: Context
+    session: ClusterSession
+    output: Output
     cluster: ClusterClient
     members: Sequence[SurveyedMember]
     target: Release
@@ -45,8 +49,9 @@ class UpgradeCheck:
         found = [*self._readiness(), *self._version_path()]
         for member in selected:
             found += self._installation(member)
-            if member.settings is not None:
-                found += self._settings(member, member.settings, will_translate)
+            found += self._destination(member)
+            if (settings := member.effective_settings) is not None:
+                found += self._settings(member, settings, will_translate)
             if member.status is not None and () < series_of(member.version) < self.target.series:
                 found += self._stored_members(member)
                 found += self._v2_content(member)
@@ -54,10 +59,10 @@ class UpgradeCheck:
 
     def _readiness(self) -> Iterator[Finding]:
         statuses = self.cluster.look()
-        zombies = find_zombies(statuses, self.context.session.noted)
+        zombies = find_zombies(statuses, self.session.noted)
         for zombie in zombies:
             member_id = f"{zombie.member.ID:x}"
-            remedy = self.context.session.etcdctl("member", "remove", member_id)
+            remedy = self.session.etcdctl("member", "remove", member_id)
             yield _error("member-zombie", member_id, remedy, name=zombie.name)
         try:
             check_ready(self.cluster)
@@ -82,7 +87,7 @@ class UpgradeCheck:
                     yield _error("upgrade-patch-first", member.name, remedy, found=member.version, minimum=minimum)
         pending = downgrade_target([member.status for member in self.members if member.status is not None])
         if pending and wanted != pending:
-            remedy = self.context.session.etcdctl("downgrade", "cancel")
+            remedy = self.session.etcdctl("downgrade", "cancel")
             yield _error("upgrade-downgrading", "", remedy, version=series_name(pending))
 
     def _installation(self, member: SurveyedMember) -> Iterator[Finding]:
@@ -92,6 +97,9 @@ class UpgradeCheck:
             yield Finding(
                 id="upgrade-by-installer", about=member.name, remedy=remedy, facts={"installer": installer.value}
             )
+        elif member.problem is not None and member.effective_settings is not None:
+            cause = self.output.text(f"problem.{member.problem.id}", **member.problem.facts)
+            yield Finding(id="upgrade-process-checked", about=member.name, remedy="", facts={"reason": cause})
         elif member.problem is not None:
             yield self._unchecked(member, "settings", member.problem)
         elif names := member.hidden_settings:
@@ -101,9 +109,23 @@ class UpgradeCheck:
                 facts = {"found": installed.version, "running": member.version}
                 yield _error("upgrade-program-replaced", member.name, "", **facts)
 
+    def _destination(self, member: SurveyedMember) -> Iterator[Finding]:
+        """Whether the member's host can run the target."""
+        host, running, image = member.inspected.host, member.inspected.running, self.target.image
+        if member.settings is None or host.start:
+            return
+        if not host.manifest:
+            try:
+                program.require_installable(host, os.path.join(self.scratch, program.ARCHIVE))
+            except Problem as problem:
+                yield _error(problem.id, member.name, "", **problem.facts)
+        elif image and (running is None or running.container_id) and not host.supervisor.has_image(image):
+            remedy = host.command_from_here(f"crictl pull {quote(image)}")
+            yield _error("upgrade-image-missing", member.name, remedy, image=image, host=host.place)
+
     def _settings(self, member: SurveyedMember, settings: MemberSettings, will_translate: bool) -> Iterator[Finding]:
         is_yaml = bool(settings.config_path)
-        unsupported = find_unsupported(settings.values, self.target, is_yaml=is_yaml)
+        unsupported = find_obstacles(settings.values, member.release, self.target)
         for setting in unsupported:
             if setting.loses_function or not will_translate:
                 yield self._setting_finding(member, settings, setting, unsupported)
@@ -147,7 +169,7 @@ class UpgradeCheck:
             return
         if self.target.series == (3, 5):  # 3.5 does not use the db's member list
             if stored.has_auth:
-                yield _error("upgrade-auth", "", self.context.session.etcdctl("auth", "disable"))
+                yield _error("upgrade-auth", "", self.session.etcdctl("auth", "disable"))
             return
         live = membership_of(self.cluster.look(), "upgrade").members
         replace_data = f"balsadm recover member {quote(member.name)}"
@@ -178,15 +200,15 @@ class UpgradeCheck:
             reset = "--unset snapshot-count" if count is None else f"--set snapshot-count={quote(count)}"
             state = "snapshot" if content.in_snapshot else "wal"
             commands = ("balsadm restart --set snapshot-count=1", f"balsadm restart {reset}")
-            remedy = " && ".join(map(self.context.session.for_this_cluster, commands))
+            remedy = " && ".join(map(self.session.for_this_cluster, commands))
             yield _error("upgrade-v2-content", member.name, remedy, state=state)
 
     def _unchecked(self, member: SurveyedMember, state: str, error: Exception) -> Finding:
         if isinstance(error, OSError):
             cause = reason(error)
         else:
-            problem = self.context.session.problem_of(error)
-            cause = self.context.text(f"problem.{problem.id}", **problem.facts)
+            problem = self.session.problem_of(error)
+            cause = self.output.text(f"problem.{problem.id}", **problem.facts)
         return _error("upgrade-unchecked", member.name, "", state=state, reason=cause)
 
 

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.release import Release
 from balsad.balsadm.hosts.settings import Changes
-from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
 from balsad.balsadm.operations.upgrade.stored_settings import check_stored_settings
 from balsad.balsadm.operations.upgrade.translation import find_unsupported
+from balsad.balsadm.output.printer import Output
 
 
-def check_next_start(context: Context, changes: Changes, member: InspectedMember, running: str) -> str:
+def check_next_start(output: Output, changes: Changes, member: Installation, running: str) -> str:
     """The version that a member, which now reports `running`, must report after a restart with these changes."""
     # balsad's version follows its level. An unknown program may be balsad, which accepts the most settings.
-    release = check_installed_program(context, member.host, running) or Release(version=running, balsad="-")
+    release = check_installed_program(output, member.host, running) or Release(version=running, balsad="-")
     require_supported(member.name, changes, release)
     check_stored_settings(member, changes, release)
     return release.version

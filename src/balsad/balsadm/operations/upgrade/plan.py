@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Final
 
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.pod_settings import PodSettings
 from balsad.balsadm.hosts.release import Release, release_of_program
 from balsad.balsadm.hosts.settings import Changes, MemberSettings
 from balsad.balsadm.operations.engine.intent import MemberChange
@@ -35,13 +35,14 @@ class Setup:
     """Only those that the switch changes; None for one that is not set."""
 
     def is_configured_in(self, settings: MemberSettings) -> bool:
-        if settings.manifest:
+        if isinstance(settings, PodSettings):
             return settings.image == self.release.image
         return settings.command[0] == self.program
 
-    def is_installed_on(self, machine: Machine) -> bool:
+    def is_installed_on(self, host: MemberHost) -> bool:
         """Whether `program` is still this release."""
-        found = release_of_program(machine, self.program)
+        # A script is safe to run here, because it reported its version when this setup was recorded.
+        found = host.supervisor.release_of(self.program) or release_of_program(host.machine, self.program)
         if found is not None and self.release.balsad:
             return bool(found.balsad)  # any version of balsad serves the level
         return found == self.release
@@ -94,7 +95,9 @@ def plan_switch(
     previous: Changes = {name: settings.values.get(name) for name in new.settings}
     return Switch(
         change=MemberChange(host=host, files=files, version=new.release.version, timeout_s=timeout_s),
-        old=Setup(release=old, program="" if settings.manifest else settings.command[0], settings=previous),
+        old=Setup(
+            release=old, program="" if isinstance(settings, PodSettings) else settings.command[0], settings=previous
+        ),
         new=new,
         is_down=is_down,
     )

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.release import Release, series_name, series_of
-from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.journal import Journal
@@ -18,7 +18,8 @@ from balsad.balsadm.operations.upgrade.cluster_version import downgrade_target
 from balsad.balsadm.operations.upgrade.plan import Action, Setup, Switch, UpgradePlan, plan_switch
 from balsad.balsadm.operations.upgrade.records import read_records, upgrades_in_effect
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
-from balsad.balsadm.operations.upgrade.translation import LEVEL, changes_for, find_unsupported
+from balsad.balsadm.operations.upgrade.translation import LEVEL, changes_for, find_obstacles
+from balsad.balsadm.output.printer import Output
 
 
 def select(members: Sequence[SurveyedMember], names: Sequence[str]) -> list[SurveyedMember]:
@@ -37,8 +38,10 @@ def plan_upgrade(check: UpgradeCheck, journal: Journal, names: Sequence[str], ti
     _require_passed(check, selected)
     if not selected:
         return None
-    path = "" if target.image else program.installed_path(journal.stamp)
-    switches = [_switch(check, member, path, timeout_s) for member in selected]
+    switches = []
+    for member in selected:
+        path = "" if target.image else program.installed_path(member.inspected.host, journal.stamp)
+        switches.append(_switch(check, member, path, timeout_s))
     older = [member.name for member in members if series_of(member.version) < target.series]
     held = None
     if older and set(older) <= {switch.name for switch in switches}:
@@ -52,16 +55,21 @@ def plan_upgrade(check: UpgradeCheck, journal: Journal, names: Sequence[str], ti
         downgrade_to=downgrade_needed(members, target.series),
     )
     if target.image:
-        check.context.output.find("upgrade-not-rehearsed", image=target.image)
-    _announce(check.context, check.cluster, plan, selected)
+        check.output.find("upgrade-not-rehearsed", image=target.image)
+    _announce(check.output, check.cluster, plan, selected)
     return plan
 
 
 def plan_finalize(
-    context: Context, cluster: ClusterClient, members: Sequence[SurveyedMember], journal: Journal, timeout_s: float
+    session: ClusterSession,
+    output: Output,
+    cluster: ClusterClient,
+    members: Sequence[SurveyedMember],
+    journal: Journal,
+    timeout_s: float,
 ) -> UpgradePlan | None:
     """None if all members run the same series and none is held back."""
-    pending = pending_switch(context, members)
+    pending = pending_switch(session, members)
     if pending is None:
         if len({series_of(member.version) for member in members}) > 1:
             check_ready(cluster)
@@ -69,23 +77,25 @@ def plan_finalize(
         check_ready(cluster)
         return None
     target, (member,) = pending.new.release, select(members, [pending.name])
-    check = UpgradeCheck(context=context, cluster=cluster, members=members, target=target, scratch=journal.folder)
+    check = UpgradeCheck(
+        session=session, output=output, cluster=cluster, members=members, target=target, scratch=journal.folder
+    )
     # A member cannot start its old program once the cluster version has risen, so only finalizing brings it back.
     is_down = not member.version and all(other.is_healthy for other in members if other is not member)
     if not is_down:
         _require_passed(check, [member])
     switch = replace(_switch(check, member, pending.new.program, timeout_s), is_down=is_down)
-    if switch.new.program and not switch.new.is_installed_on(switch.change.host.machine):
+    if switch.new.program and not switch.new.is_installed_on(switch.change.host):
         facts = {"member": member.name, "path": switch.new.program, "release": str(target)}
         raise Problem("upgrade-new-missing", code=REFUSED, **facts)
     plan = UpgradePlan(action=Action.FINALIZE, release=target, switches=(switch,), timeout_s=timeout_s)
-    _announce(context, cluster, plan, [member])
+    _announce(output, cluster, plan, [member])
     return plan
 
 
-def pending_switch(context: Context, members: Sequence[SurveyedMember]) -> Switch | None:
+def pending_switch(session: ClusterSession, members: Sequence[SurveyedMember]) -> Switch | None:
     """The switch that an upgrade has held back, if all other members run the new series."""
-    upgrades = upgrades_in_effect(read_records(context.session.connection.title))
+    upgrades = upgrades_in_effect(read_records(session.connection.title))
     for record in reversed([record for upgrade in upgrades for record in upgrade]):
         held, series = record.plan.held, record.plan.release.series
         if held is not None and record.has_succeeded:
@@ -102,7 +112,7 @@ def downgrade_needed(members: Sequence[SurveyedMember], series: tuple[int, ...])
 
 def _require_passed(check: UpgradeCheck, selected: Sequence[SurveyedMember]) -> None:
     findings = check.findings(selected, will_translate=True)
-    check.context.output.report(*findings)
+    check.output.report(*findings)
     for member in selected:
         if member.inspected.installer.owns_files:
             member.require_settings()
@@ -112,12 +122,12 @@ def _require_passed(check: UpgradeCheck, selected: Sequence[SurveyedMember]) -> 
 
 def _switch(check: UpgradeCheck, member: SurveyedMember, path: str, timeout_s: float) -> Switch:
     settings, target = member.require_settings(), check.target
-    if bool(settings.manifest) != bool(target.image):
-        problem_id = "upgrade-needs-image" if settings.manifest else "upgrade-needs-program"
+    if bool(member.inspected.host.manifest) != bool(target.image):
+        problem_id = "upgrade-needs-image" if member.inspected.host.manifest else "upgrade-needs-program"
         raise Problem(problem_id, code=USAGE, member=member.name)
-    if member.installed is None:
+    if member.installed is None or not settings.is_direct:
         raise Problem("upgrade-wrapped", code=REFUSED, member=member.name, program=settings.command[0])
-    changes = changes_for(find_unsupported(settings.values, target, is_yaml=bool(settings.config_path)))
+    changes = changes_for(find_obstacles(settings.values, member.release, target))
     if target.balsad and needs_level(target, check.members, settings.values.get(LEVEL, "auto")):
         changes[LEVEL] = target.version
     new = Setup(release=target, program=path, settings=changes)
@@ -131,8 +141,8 @@ def needs_level(target: Release, members: Sequence[SurveyedMember], configured: 
     return any(series_of(member.version) < target.series for member in members)
 
 
-def _announce(context: Context, cluster: ClusterClient, plan: UpgradePlan, selected: Sequence[SurveyedMember]) -> None:
+def _announce(output: Output, cluster: ClusterClient, plan: UpgradePlan, selected: Sequence[SurveyedMember]) -> None:
     for member in selected:
         if member.inspected.installer.reverts_settings:
-            context.output.find("installer-reverts", about=member.name, installer=member.inspected.installer.value)
-    announce(context.output, cluster.look(), [switch.change for switch in plan.switches])
+            output.find("installer-reverts", about=member.name, installer=member.inspected.installer.value)
+    announce(output, cluster.look(), [switch.change for switch in plan.switches])

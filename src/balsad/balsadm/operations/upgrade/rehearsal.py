@@ -34,8 +34,9 @@ from balsad.server.offline.errors import OpsError
 from balsad.server.storage import Backend, schema
 
 _OF_HOST: Final = re.compile(
-    r"name|.*-(dir|urls|file|path|security)|initial-cluster.*|force-new-cluster|discovery.*|.*(auto-tls|cert-auth)"
+    r"name|.*-(dir|urls|file|path|security)|initial-cluster.*|force-new-cluster|.*(auto-tls|cert-auth)"
     r"|.*cert-allowed-.*|auth-token|log-outputs?|.*log-rotation.*|audit-log-.*|.*tracing.*|.*memory-mlock"
+    r"|discovery(?!-fallback).*"
 )
 _CLIENT_SOCKET: Final = "client:1"
 """Older releases accept only socket names of the form HOST:PORT, in the working directory."""

@@ -12,7 +12,6 @@ from dataclasses import replace
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.files import is_reversible
 from balsad.balsadm.hosts.release import series_name
-from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
 from balsad.balsadm.operations.engine.rolling import announce, print_diffs, restarting_member
@@ -21,11 +20,17 @@ from balsad.balsadm.operations.upgrade.plan import Action, Setup, Switch, Upgrad
 from balsad.balsadm.operations.upgrade.planner import downgrade_needed, select
 from balsad.balsadm.operations.upgrade.records import Record
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
-from balsad.balsadm.operations.upgrade.translation import LEVEL, changes_for, changes_to_reverse, find_unsupported
+from balsad.balsadm.operations.upgrade.translation import (
+    LEVEL,
+    changes_for,
+    changes_to_reverse,
+    find_obstacles,
+)
+from balsad.balsadm.output.printer import Output
 
 
 def plan_rollback(
-    context: Context,
+    output: Output,
     cluster: ClusterClient,
     members: Sequence[SurveyedMember],
     upgrade: Sequence[Record],
@@ -37,7 +42,7 @@ def plan_rollback(
     switches = []
     for member in select(members, names):
         if member.name in touched and (applied := _applied(member, upgrade)) is not None:
-            switch = _reverse(context, member, *applied, timeout_s)
+            switch = _reverse(output, member, *applied, timeout_s)
             switches.append(replace(switch, is_down=_is_down(member, members)))
     plan = UpgradePlan(
         action=Action.ROLLBACK,
@@ -49,16 +54,16 @@ def plan_rollback(
         is_partial=bool(names),
         supersedes=upgrade[-1].journal.id if upgrade[-1].is_interrupted else "",
     )
-    _check_remaining(context, plan, members)
+    _check_remaining(output, plan, members)
     changes = [switch.change for switch in switches]
     if changes and not any(switch.is_down for switch in switches):
-        announce(context.output, check_ready(cluster), changes)
+        announce(output, check_ready(cluster), changes)
     else:
-        print_diffs(context.output, changes)
+        print_diffs(output, changes)
     return plan
 
 
-def _check_remaining(context: Context, plan: UpgradePlan, members: Sequence[SurveyedMember]) -> None:
+def _check_remaining(output: Output, plan: UpgradePlan, members: Sequence[SurveyedMember]) -> None:
     """Report the members that stay on a newer series, such as one that was upgraded by hand or added later."""
     if not plan.switches:
         return
@@ -69,9 +74,9 @@ def _check_remaining(context: Context, plan: UpgradePlan, members: Sequence[Surv
         return
     remaining, version = ", ".join(sorted(names)), series_name(series)
     if not plan.downgrade_to:
-        context.output.find("upgrade-members-remain", members=remaining, version=version)
+        output.find("upgrade-members-remain", members=remaining, version=version)
     elif plan.is_partial:
-        context.output.find("upgrade-downgrade-open", members=remaining, version=version)
+        output.find("upgrade-downgrade-open", members=remaining, version=version)
     else:
         raise Problem("upgrade-rollback-incomplete", code=REFUSED, members=remaining, version=version)
 
@@ -92,20 +97,21 @@ def _applied(member: SurveyedMember, upgrade: Sequence[Record]) -> tuple[Record,
     return None
 
 
-def _reverse(context: Context, member: SurveyedMember, record: Record, switch: Switch, timeout_s: float) -> Switch:
+def _reverse(output: Output, member: SurveyedMember, record: Record, switch: Switch, timeout_s: float) -> Switch:
     settings, host, old = member.require_settings(), member.inspected.host, switch.old
-    if old.program and not old.is_installed_on(host.machine):
+    if old.program and not old.is_installed_on(host):
         facts = {"member": member.name, "path": old.program, "release": str(old.release)}
         raise Problem("upgrade-old-missing", code=REFUSED, **facts)
     changes = changes_to_reverse(old.settings, switch.new.settings, settings.values, switch.new.release)
     values = {name: value for name, value in {**settings.values, **changes}.items() if value is not None}
     # A later edit may be in a file that the upgrade did not change.
-    unsupported = find_unsupported(values, old.release, is_yaml=bool(settings.config_path))
+    unsupported = find_obstacles(values, switch.new.release, old.release)
     if lost := [setting.name for setting in unsupported if setting.loses_function]:
-        context.output.find("upgrade-setting-lost", about=member.name, names=", ".join(lost), release=str(old.release))
+        output.find("upgrade-setting-lost", about=member.name, names=", ".join(lost), release=str(old.release))
     is_unedited = not unsupported and all(values.get(name) == value for name, value in old.settings.items())
     if is_unedited and all(
-        is_reversible(host.machine, file, record.journal.stamp, settings.files) for file in switch.change.files
+        is_reversible(host.machine, file, host.supervisor.kept_path(file.path, record.journal.stamp), settings.files)
+        for file in switch.change.files
     ):
         change = replace(switch.change, host=host, version=old.release.version, timeout_s=timeout_s)
         return Switch(change=replace(change, reverses=record.journal.stamp), old=switch.new, new=old)

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.problem import FAILED, Problem
+from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.release import series_name, series_of
-from balsad.balsadm.hosts.settings import read_settings
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.journal import END
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation
@@ -63,7 +63,7 @@ class Rollout(RollingOperation[UpgradePlan]):
         if plan.action == Action.UPGRADE and not plan.release.image:
             steps.append(Step("upgrade-rehearse", self._rehearse, {"release": str(plan.release)}))
             hosts = ", ".join(switch.change.host.place for switch in plan.prepared)
-            path = program.installed_path(self.journal.stamp)
+            path = ", ".join(dict.fromkeys(switch.new.program for switch in plan.prepared))
             steps.append(Step("upgrade-install", self._install, {"path": path, "hosts": hosts}))
         if plan.downgrade_to:
             steps.append(Step("upgrade-downgrade", self._begin_downgrade, {"version": plan.downgrade_to}))
@@ -111,7 +111,9 @@ class Rollout(RollingOperation[UpgradePlan]):
         rehearsed: list[PortableSettings] = []
         with self._closing_on_failure(), unpacked_program(self.journal) as path:
             for switch in plan.prepared:
-                settings = PortableSettings.of(read_settings(switch.change.host).edited(switch.new.settings))
+                settings = PortableSettings.of(
+                    reinspect(switch.change.host).require_stored().edited(switch.new.settings)
+                )
                 if settings in rehearsed:
                     continue
                 try:
@@ -124,7 +126,7 @@ class Rollout(RollingOperation[UpgradePlan]):
     def _install(self) -> None:
         with self._closing_on_failure():
             for switch in self.plan.prepared:
-                program.install_program(switch.change.host.machine, self.journal)
+                program.install_program(switch.change.host, self.journal)
 
     def _begin_downgrade(self) -> None:
         self._wait(partial(cluster_version.begin_downgrade, self.cluster, series_of(self.plan.downgrade_to)))

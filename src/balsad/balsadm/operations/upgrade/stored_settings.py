@@ -14,13 +14,20 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from balsad.balsadm.base.problem import REFUSED, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import unit
+from balsad.balsadm.hosts.config_file import key_of
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.release import Release
 from balsad.balsadm.hosts.servers import EtcdServer
-from balsad.balsadm.hosts.settings import PARSE_ERRORS, Changes, MemberSettings, read_unparsed_settings, variable_name
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember
+from balsad.balsadm.hosts.settings import (
+    PARSE_ERRORS,
+    Changes,
+    MemberSettings,
+    server_arguments,
+    variable_name,
+)
 from balsad.balsadm.operations.upgrade.translation import find_unsupported
 from balsad.server.config.checks import check
 from balsad.server.config.config_file import read_config
@@ -42,25 +49,24 @@ _TLS_FILES: Final = ("cert-file", "key-file", "trusted-ca-file")
 _MISSING: Final = "LC_ALL=C ls -dL -- {paths} 2>&1 | grep -c 'No such file' || :"
 # With --version, etcd parses all flags and exits before it opens a file or a port.
 _PARSE_FLAGS: Final = "out=$({command} 2>&1) || printf '%s\\n' \"$out\" | grep -m 1 -E {pattern} || :"
+_CONFIG_KEYS: Final = """LC_ALL=C grep -a -o 'json:"[a-z0-9-]*' {program} | cut -c 7-"""
 _FLAG_ERROR: Final = "^(flag provided but not defined|invalid .*value|flag needs an argument|bad flag syntax)"
 
 
-def check_stored_settings(member: InspectedMember, changes: Changes, release: Release) -> None:
+def check_stored_settings(member: Installation, changes: Changes, release: Release) -> None:
     """Raises Problem if the member's settings are invalid, unless `changes` correct them."""
-    host = member.host
-    if member.server is None or (host.start and not host.manifest):
+    settings = member.stored
+    if member.server is None or settings is None or not settings.is_direct or member.host.start:
         return
-    with ignored("settings-unreadable"):
-        stored = _StartCheck(host, member.server, read_unparsed_settings(host), release)
-        if not stored.starts_server_directly():
-            return
-        stored.check_config_syntax()
-        try:
-            stored.run()
-        except Problem as problem:
-            if not changes or problem.code != REFUSED:
-                raise
-            replace(stored, settings=stored.settings.edited(changes)).run()
+    stored = _StartCheck(member.host, member.server, settings, release)
+    stored.check_config_syntax()
+    stored.check_config_keys(changes)
+    try:
+        stored.run()
+    except Problem as problem:
+        if not changes or problem.code != REFUSED:
+            raise
+        replace(stored, settings=settings.edited(changes)).run()
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,16 +75,6 @@ class _StartCheck:
     running: EtcdServer
     settings: MemberSettings
     release: Release
-
-    def starts_server_directly(self) -> bool:
-        """A start script or a container runtime has arguments of its own."""
-        program, *arguments = self._command or [""]
-        if os.path.basename(program) not in ("etcd", "balsad") or (arguments and not arguments[0].startswith("-")):
-            return False
-        if self.settings.manifest or not self.release.balsad or program == "balsad":
-            return True
-        launcher = f"head -c 1024 {shlex.quote(program)} 2> /dev/null | grep -ac balsad || :"
-        return self.host.machine.run(launcher) not in ("", "0")
 
     def check_config_syntax(self) -> None:
         """Errors in the YAML file that prevent an edit too."""
@@ -89,6 +85,17 @@ class _StartCheck:
             self._require_path("config-file", path)
         elif (error := self._config_error()).startswith("error converting YAML"):
             raise self._invalid(error, path)
+
+    def check_config_keys(self, changes: Changes) -> None:
+        """Some keys are newer than their flags. etcd's program file contains a Go struct tag for each key it reads."""
+        path, names = self.settings.config_path, [name for name, value in changes.items() if value is not None]
+        if not path or not names or self.release.balsad:
+            return
+        program = f"/proc/{self.running.pid}/exe" if self.host.manifest else self.settings.program
+        keys = self.host.machine.run(_CONFIG_KEYS.format(program=shlex.quote(program))).split()
+        for name in names:
+            if "data-dir" in keys and key_of(name)[1] not in keys:
+                raise Problem("setting-without-key", code=REFUSED, member=self.host.name, name=name, path=path)
 
     def run(self) -> None:
         self._check_flags()
@@ -115,7 +122,7 @@ class _StartCheck:
         except (ConfigError, FileValueError) as error:
             keys = dict.fromkeys(re.findall(r"(?m)^([\w-]+):", text), "")
             # A release ignores a key that it does not know, whatever its value.
-            if not any(setting.name in str(error) for setting in find_unsupported(keys, self.release, is_yaml=True)):
+            if not any(setting.name in str(error) for setting in find_unsupported(keys, self.release)):
                 return str(error)
         return ""
 
@@ -133,7 +140,7 @@ class _StartCheck:
         for word in unit.positional(command)[1:]:
             if word and not _UNRESOLVED.search(word):
                 raise self._invalid(f"'{word}' is not a valid flag")
-        if self.settings.manifest or self.release.balsad:
+        if self.host.manifest or self.release.balsad:
             for name, value, _ in known:
                 if name not in FLAGS and name not in self.running.flags:
                     raise self._invalid(f"flag provided but not defined: -{name}")
@@ -198,8 +205,7 @@ class _StartCheck:
     @property
     def _command(self) -> list[str]:
         """The command line, without the interpreter of `python -m balsad`."""
-        command = self.settings.command
-        return command[2:] if command[1:3] == ["-m", "balsad"] else command
+        return [self.settings.program, *(server_arguments(self.settings.command) or ())]
 
     @property
     def _prepares_start(self) -> bool:

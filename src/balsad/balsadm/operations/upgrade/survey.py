@@ -8,19 +8,20 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.hosts.release import Release, release_of_image, release_of_service, series_name, series_of
-from balsad.balsadm.hosts.settings import MemberSettings, read_settings
+from balsad.balsadm.hosts.release import Release, series_name, series_of
+from balsad.balsadm.hosts.settings import MemberSettings
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.member_hosts import InspectedMember, inspect_members
+from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.upgrade.translation import LEVEL
 from balsad.errors import RequestError
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SurveyedMember:
-    inspected: InspectedMember
+    inspected: Installation
     status: MemberStatus | None = None
     settings: MemberSettings | None = None
     problem: Problem | None = None
@@ -56,10 +57,18 @@ class SurveyedMember:
         return replace(known, version=series_name(series_of(self.version or level)))
 
     @property
+    def effective_settings(self) -> MemberSettings | None:
+        """Those of its next start. If a script starts it, only its process shows them."""
+        running = self.inspected.running
+        if (self.settings is None or not self.settings.is_direct) and running is not None and running.flags:
+            return running.settings
+        return self.settings
+
+    @property
     def hidden_settings(self) -> list[str]:
-        """Settings of its process that its files do not show, as when a script starts it."""
+        """Settings of its process that its files do not show."""
         server = self.inspected.server
-        if self.settings is None or server is None or not server.pid:
+        if self.settings is None or not self.settings.is_direct or server is None or not server.pid:
             return []
         return sorted(server.flags.keys() - self.settings.values.keys())
 
@@ -87,17 +96,15 @@ def survey(session: ClusterSession, cluster: ClusterClient) -> list[SurveyedMemb
     )
 
 
-def _survey(inspected: InspectedMember, status: MemberStatus | None) -> SurveyedMember:
+def _survey(inspected: Installation, status: MemberStatus | None) -> SurveyedMember:
     member = SurveyedMember(inspected=inspected, status=status, problem=inspected.problem)
     if inspected.problem is not None or inspected.installer.owns_files:
         return member
     try:
-        settings = read_settings(inspected.host)
-        if settings.manifest:
-            installed = release_of_image(settings.image) or Release(version="", image=settings.image)
-            return replace(member, settings=settings, installed=installed)
-        installed_program = release_of_service(inspected.host.machine, settings.command[0])
-        return replace(member, settings=settings, installed=installed_program)
+        settings, installed = inspected.require_stored(), inspected.installed_release()
+        if installed is None and inspected.host.manifest:
+            installed = Release(version="", image=settings.image)
+        return replace(member, settings=settings, installed=installed)
     except Problem as problem:
         return replace(member, problem=problem)
 

@@ -35,15 +35,14 @@ _PREFIXED_IN_3_5: Final = (
 )
 _NEW_IN_3_6: Final = ("log-format", "max-learners", "warning-unary-request-duration")
 _DISCOVERY_IN_3_5: Final = ("discovery-srv", "discovery-srv-name", "discovery-fallback", "discovery-proxy")
-_CATCH_UP_KEY: Final = "experimental-snapshot-catch-up-entries"
-"""The YAML key is spelled differently from the flag."""
+_GATES_NEW_IN_3_7: Final = ("FastLeaseKeepAlive", "PriorityRequest")
 _RENAMED_IN_3_5: Final = {
     "log-output": "log-outputs",
     "experimental-backend-bbolt-freelist-type": "backend-bbolt-freelist-type",
 }
 _RENAMED_IN_3_7: Final = {
     **{_PREFIX + name: name for name in (*_PREFIXED_IN_3_5, "max-learners", "warning-unary-request-duration")},
-    _CATCH_UP_KEY: "snapshot-catchup-entries",
+    "experimental-snapshot-catch-up-entries": "snapshot-catchup-entries",
 }
 _ONLY_BALSAD: Final = ("audit-log-", "listen-ui-urls", "memory-limit-bytes", "experimental-value-cache-bytes")
 
@@ -58,7 +57,7 @@ class Unsupported:
     """Whether something stops working without it, so that the operator has to decide."""
 
 
-def find_unsupported(values: Mapping[str, str], target: Release, *, is_yaml: bool = False) -> list[Unsupported]:
+def find_unsupported(values: Mapping[str, str], target: Release) -> list[Unsupported]:
     """The settings among `values` that the target does not accept, or does not apply."""
     found = [*_removed_in_3_5(values)] if target.series >= (3, 5) else []
     if target.series >= (3, 6):
@@ -68,8 +67,17 @@ def find_unsupported(values: Mapping[str, str], target: Release, *, is_yaml: boo
     if not target.balsad:
         found += _of_balsad(values)
         if target.series < (3, 6):
-            found += _added_in_3_6(values, is_yaml)
+            found += _added_in_3_6(values)
+        elif target.series < (3, 7):
+            found += _added_in_3_7(values)
     return found
+
+
+def find_obstacles(values: Mapping[str, str], running: Release, target: Release) -> list[Unsupported]:
+    """`find_unsupported` for a change of release. Within its series, etcd keeps ignoring what it ignores now."""
+    if running.series == target.series and not running.balsad and not target.balsad:
+        return []
+    return find_unsupported(values, target)
 
 
 def changes_for(unsupported: list[Unsupported]) -> dict[str, str | None]:
@@ -109,7 +117,10 @@ def _removed_in_3_6(values: Mapping[str, str]) -> Iterator[Unsupported]:
             yield Unsupported(name, loses_function=_is_true(value))
         elif name in ("experimental-enable-v2v3", "proxy"):
             yield Unsupported(name, loses_function=value not in ("", "off", "false"))
-        elif name.startswith("proxy-") or (name, value) == ("v2-deprecation", "not-yet"):
+        elif name.startswith("proxy-") or (name, value) in (
+            ("v2-deprecation", "not-yet"),
+            ("discovery-fallback", "proxy"),
+        ):
             yield Unsupported(name)
 
 
@@ -125,10 +136,8 @@ def _removed_in_3_7(values: Mapping[str, str]) -> Iterator[Unsupported]:
     yield from (Unsupported(name) for name in ("discovery", "discovery-proxy") if name in values)
 
 
-def _added_in_3_6(values: Mapping[str, str], is_yaml: bool) -> Iterator[Unsupported]:
+def _added_in_3_6(values: Mapping[str, str]) -> Iterator[Unsupported]:
     old_names = {name: _PREFIX + name for name in _PREFIXED_IN_3_5}
-    if is_yaml:
-        old_names["snapshot-catchup-entries"] = _CATCH_UP_KEY
     yield from _renamed(values, old_names)
     yield from (Unsupported(name, loses_function=True) for name in values if name.removeprefix(_PREFIX) in _NEW_IN_3_6)
     for name in values:
@@ -138,6 +147,13 @@ def _added_in_3_6(values: Mapping[str, str], is_yaml: bool) -> Iterator[Unsuppor
         gates = _parse_gates(values[_GATES])
         flags = {name: str(_is_true(gates[gate])).lower() for name, gate in _GATE_OF.items() if gate in gates}
         yield Unsupported(_GATES, flags, loses_function=len(flags) < len(gates))
+
+
+def _added_in_3_7(values: Mapping[str, str]) -> Iterator[Unsupported]:
+    gates = _parse_gates(values.get(_GATES, ""))
+    if new := [gate for gate in gates if gate in _GATES_NEW_IN_3_7]:
+        rest = ",".join(f"{gate}={state}" for gate, state in gates.items() if gate not in new)
+        yield Unsupported(_GATES, {_GATES: rest} if rest else {}, any(_is_true(gates[gate]) for gate in new))
 
 
 def _of_balsad(values: Mapping[str, str]) -> Iterator[Unsupported]:

@@ -61,7 +61,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.upgrade-needs-program": "{member} is a systemd service. Pass the path of an etcd release or a balsad archive to --to, not an image.",
     "problem.upgrade-wrapped": "The unit of {member} starts {program}, which is not etcd or balsad itself. Nothing was changed. Make ExecStart= start the server directly, or change the program manually.",
     "problem.upgrade-other-settings": "Its process has settings that are not in its unit or manifest: {names}. If a script adds them, move them into the unit; if they were removed since it started, restart it.",
-    "problem.upgrade-irreversible": "The cluster version may have risen above {version}, and etcd cannot downgrade to {version}. Nothing was changed. The only way back is to restore a backup from before the upgrade.",
+    "problem.upgrade-irreversible": "The cluster version may have risen above {version}, and balsadm cannot downgrade to {version}. Nothing was changed. Restore a backup from before the upgrade, or follow etcd's manual downgrade procedure, which needs 3.4.32 or later.",
     "problem.upgrade-no-unit": "{member} is started by `{command}`. balsadm can upgrade only systemd services and static pods. Nothing was changed.",
     "problem.upgrade-rehearsal": "The rehearsal of {release} with the settings of {member} failed: {reason}. No member was changed. The program's log is {path}.",
     "problem.upgrade-not-pending": "The members run different release series, but no upgrade from this machine is ready to be finalized. Run `balsadm upgrade --to PATH` first.",
@@ -73,4 +73,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.upgrade-downgrade-open": "The whole cluster is downgraded to {version}, and the downgrade stays in progress until these members are rolled back too: {members}.",
     "problem.upgrade-rollback-incomplete": "The downgrade to {version} could not be completed: balsadm has no record of what these members ran before: {members}. Nothing was changed. Pass a {version} release to `balsadm upgrade --to` instead.",
     "problem.upgrade-new-missing": "{path} on the host of {member} is missing or is no longer {release}. Nothing was changed. Run `balsadm upgrade --to` again to install it, then finalize.",
+    "finding.upgrade-process-checked": "Only the settings of the running process of {about} were checked, and balsadm cannot upgrade it as it is. {reason}",
+    "finding.upgrade-image-missing": "crictl or ctr on {host} does not show the image {image}. {about} would be down until a download succeeds. Pull the image first:",
 }

@@ -61,7 +61,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.upgrade-needs-program": "{member} 是 systemd 服务。请向 --to 传入 etcd 发行包或 balsad 压缩包的路径，而不是镜像。",
     "problem.upgrade-wrapped": "{member} 的 unit 启动的是 {program}，而不是 etcd 或 balsad 本身。未做任何更改。请让 ExecStart= 直接启动服务端，或手动更换程序。",
     "problem.upgrade-other-settings": "其进程使用了 unit 或清单中没有的配置：{names}。如果它们由脚本添加，请移入 unit；如果是在启动之后删除的，请重启该成员。",
-    "problem.upgrade-irreversible": "集群版本可能已高于 {version}，而 etcd 无法降级到 {version}。未做任何更改。唯一的回退方法是恢复升级之前的备份。",
+    "problem.upgrade-irreversible": "集群版本可能已高于 {version}，而 balsadm 无法降级到 {version}。未做任何更改。请恢复升级前的备份，或按 etcd 的手动降级流程操作（需要 3.4.32 或更高版本）。",
     "problem.upgrade-no-unit": "{member} 由 `{command}` 启动。balsadm 只能升级 systemd 服务和静态 Pod。未做任何更改。",
     "problem.upgrade-rehearsal": "用 {member} 的配置演练 {release} 失败：{reason}。未更改任何成员。程序日志见 {path}。",
     "problem.upgrade-not-pending": "各成员运行的版本系列不同，但本机没有可以最终完成的升级。请先运行 `balsadm upgrade --to PATH`。",
@@ -73,4 +73,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.upgrade-downgrade-open": "整个集群将降级到 {version}；在这些成员也回滚之前，降级会一直处于进行中：{members}。",
     "problem.upgrade-rollback-incomplete": "无法完成到 {version} 的降级：balsadm 没有这些成员之前所运行版本的记录：{members}。未做任何更改。请改为将 {version} 的发行包传给 `balsadm upgrade --to`。",
     "problem.upgrade-new-missing": "{member} 所在主机上的 {path} 不存在或已不再是 {release}。未做任何更改。请重新运行 `balsadm upgrade --to` 进行安装，然后再最终完成升级。",
+    "finding.upgrade-process-checked": "仅检查了 {about} 运行中进程的配置，balsadm 目前无法升级该成员。{reason}",
+    "finding.upgrade-image-missing": "{host} 上的 crictl 或 ctr 未显示镜像 {image}。在下载成功之前，{about} 将一直不可用。请先拉取镜像：",
 }

@@ -1,0 +1,115 @@
+"""Confirms a member's data directory. There is no default: without evidence, the command is refused.
+
+    a running member    its process uses the directory, and its next start would too
+    a stopped member    the settings name the member's peer URL, or the WAL in the directory has the member's ID
+    the cluster file    its `data-dir` is accepted unless the member's process or settings contradict it
+
+All functions raise Problem.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.base.wire import WireError
+from balsad.server.storage.wal import decode_metadata, record
+
+_WAL_HEAD: Final = 'for file in {directory}/*.wal; do :; done; od -An -v -tx1 -N 128 "$file" 2> /dev/null || :'
+_STATE: Final = """section state
+if is_denied "$data/member" || { [ -d "$data" ] && [ ! -O "$data" ] && [ ! -w "$data" ] && [ "$(id -u)" != 0 ]; }; then
+    echo denied
+elif [ -e "$inside" ] && [ ! "$inside" -ef "$data" ]; then echo elsewhere
+elif [ -n "$open_db" ] && [ -e "$open_db" ] && [ ! "$open_db" -ef "$data/member/snap/db" ]; then readlink "$open_db"
+elif [ ! -e "$data" ]; then echo lost; fi"""
+
+
+class NotInstalled(Problem):
+    """The host has no server at all."""
+
+
+class PermissionMissing(Problem):
+    def __init__(self, host: MemberHost, path: str) -> None:
+        super().__init__("host-permission", code=REFUSED, member=host.name, host=host.place, path=path)
+
+
+def member_id_in_wal(machine: Machine, server: EtcdServer) -> str:
+    """In hexadecimal; empty if the server has no readable WAL. The ID is derived from the cluster's token too."""
+    directory = shlex.quote(server.wal_dir or f"{server.data_dir}/member/wal")
+    with suppress(WireError, IndexError, ValueError):
+        head, position = bytes.fromhex(machine.run(_WAL_HEAD.format(directory=directory))), 0
+        while position < len(head):
+            size, padding = record.decode_frame_head(head, position)
+            position += record.FRAME_HEAD_BYTES
+            kind, _, data = record.decode_record(head, position, position + size)
+            if kind == record.METADATA:
+                return f"{decode_metadata(data)[0]:x}"
+            position += size + padding
+    return ""
+
+
+def confirm_directories(installation: Installation) -> MemberHost:
+    """The host with the directories of the member's servers."""
+    host, running = installation.host, installation.running
+    servers = [server for server in (running, installation.next_start) if server and _has_host_paths(server)]
+    if not host.data_dir:
+        if not servers:
+            source = installation.server.source if installation.server else "-"
+            raise Problem("no-data-dir", code=REFUSED, member=host.name, host=host.place, source=source)
+        host = replace(host, data_dir=servers[0].data_dir, source=servers[0].source)
+    if servers and not host.wal_dir:
+        host = replace(host, wal_dir=servers[0].wal_dir)
+    for server in servers:
+        if server is not running or not _is_unmapped(server):
+            _require_same(host, host.data_dir, server.data_dir, server.source)
+    if len(servers) > 1 and not installation.host.wal_dir:
+        first, second = (server.wal_dir or f"{host.data_dir}/member/wal" for server in servers)
+        _require_same(host, first, second, servers[1].source)
+    return _check_on_host(host, running)
+
+
+def _has_host_paths(server: EtcdServer) -> bool:
+    is_resolved = bool(server.pid) or not re.search("[$%]", server.data_dir + server.wal_dir)
+    return server.data_dir.startswith("/") and is_resolved
+
+
+def _is_unmapped(process: EtcdServer) -> bool:
+    """Whether it may run in a container whose mounts are unknown."""
+    return not (process.container or process.manifest) and (bool(process.container_id) or not process.unit)
+
+
+def _require_same(host: MemberHost, path: str, other: str, source: str) -> None:
+    if path != other and not host.machine.run(f"test {shlex.quote(path)} -ef {shlex.quote(other)} && echo same || :"):
+        raise _differs(host, path, other, source)
+
+
+def _differs(host: MemberHost, path: str, other: str, source: str) -> Problem:
+    facts = {"member": host.name, "host": host.place, "path": path, "other": other, "other_source": source}
+    return Problem("data-dir-differs", code=REFUSED, source=host.source or "clusters.toml", **facts)
+
+
+def _check_on_host(host: MemberHost, running: EtcdServer | None) -> MemberHost:
+    paths = {"data": host.data_dir, "inside": "", "open_db": ""}
+    if running is not None and running.data_dir and _is_unmapped(running):
+        paths["inside"] = f"/proc/{running.pid}/root{running.data_dir}"
+    if running is not None and running.settings is not None and running.settings.config_path:
+        paths["open_db"] = running.open_db  # the config file may have been edited since the start
+    variables = " ".join(f"{name}={shlex.quote(path)}" for name, path in paths.items())
+    state = Probe(host.machine).ask(variables, _STATE).text("state")
+    if state == "denied":
+        raise PermissionMissing(host, host.data_dir)
+    if running is None or state in ("", "lost"):
+        return replace(host, is_lost=state == "lost")
+    used = running.data_dir if state == "elsewhere" else state.removesuffix("/member/snap/db")
+    if used == host.data_dir:  # the same path in a container is another directory
+        raise Problem("no-data-dir", code=REFUSED, member=host.name, host=host.place, source=running.source)
+    raise _differs(host, host.data_dir, used, running.source)

@@ -1,0 +1,316 @@
+"""`inspect_installation`: the one function that describes how a member is installed.
+
+A host may run several servers. The member's is selected by the cluster file's `data-dir`, else by its peer URL, else by
+the member ID in a WAL. A name alone is no evidence, because members of different clusters are often named after their
+host. Hosts are inspected for each command: a record could predate the last move of the data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing, confirm_directories, member_id_in_wal
+from balsad.balsadm.hosts.host import MemberHost, hostname_of, is_loopback, noted_host
+from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.installers import Installer, Task, recognize
+from balsad.balsadm.hosts.machine import HostUnreachable
+from balsad.balsadm.hosts.servers import EtcdServer, HostSurvey
+from balsad.balsadm.hosts.static_pods import KUBEADM_MANIFEST
+
+_DEFAULT_PEER_PORT: Final = 2380
+_DEFAULT_QUOTA_BYTES: Final = 2 << 30
+
+
+def inspect_installation(
+    member: KnownMember, settings: Mapping[str, str], *, has_new_address: bool = False
+) -> Installation:
+    """Changes nothing and raises nothing: the result has a `problem` if something cannot be confirmed.
+
+    `settings` are the cluster file's for the member's host. `has_new_address`: the operator has given the member its
+    peer URL, so stored settings with its name and another address are its own.
+    """
+    host = noted_host(member.name, member.peer_urls, settings)
+    if distribution := settings.get("distribution"):
+        known = [installer for installer in Installer if installer.owns_files]
+        if distribution not in known:
+            return Installation(
+                host=host, problem=Problem("distribution-unknown", name=distribution, known=", ".join(known))
+            )
+        return Installation(host=host, installer=Installer(distribution))
+    return _Inspection(host, settings, member.id, has_new_address).run()
+
+
+def reinspect(host: MemberHost) -> Installation:
+    """The present state of a member that was inspected earlier."""
+    return _Inspection(host, {}, "", has_new_address=False).run()
+
+
+def find_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> MemberHost:
+    """The host of a member that balsadm may stop, start and change. Raises Problem."""
+    member = KnownMember(name=name, peer_urls=tuple(peer_urls))
+    return inspect_installation(member, settings).require_control(Task.REPLACE_MEMBER)
+
+
+def host_for_script(member: KnownMember, settings: Mapping[str, str], task: Task) -> MemberHost:
+    """The host for `--print`. If it cannot be inspected, the script detects the installation. Raises Problem.
+
+    Only hosts of the selected cluster are contacted: the addresses in a backup may belong to others by now.
+    """
+    host = noted_host(member.name, member.peer_urls, settings)
+    known = {"", settings.get("ssh"), *map(hostname_of, settings.get("endpoints", "").split(","))}
+    if host.ssh not in known:
+        return host
+    installation = inspect_installation(member, settings)
+    installation.refuse_owned(task)
+    return installation.host if installation.problem is None else host
+
+
+def find_any_data(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> list[MemberHost]:
+    """The member's data, or else that of every server on its host, for reading. Raises Problem."""
+    installation = inspect_installation(KnownMember(name=name, peer_urls=tuple(peer_urls)), settings)
+    host = installation.host
+    if isinstance(installation.problem, HostUnreachable):
+        raise installation.problem
+    if host.data_dir or installation.installer.owns_files:
+        return [installation.host_with_data()]
+    servers = [server for server in host.survey(with_containers=True).servers if server.data_dir]
+    named = [server for server in servers if server.name == name]
+    wal_dirs = {server.data_dir: server.wal_dir for server in named or servers}
+    return [replace(host, data_dir=data_dir, wal_dir=wal_dir) for data_dir, wal_dir in wal_dirs.items()]
+
+
+def start_of(
+    name: str,
+    peer_urls: Sequence[str],
+    settings: Mapping[str, str],
+    are_pods: Callable[[], bool],
+    *,
+    runs: bool = False,
+) -> str:
+    """The command that starts a member from this machine, or restarts one that runs; empty where it is not known.
+
+    No other machine is asked. `are_pods`: whether the members of this cluster are static pods.
+    """
+    host = noted_host(name, peer_urls, settings)
+    if not host.ssh and not host.start:
+        host = inspect_installation(KnownMember(name=name, peer_urls=tuple(peer_urls)), settings).host
+    if not (host.is_certain or host.start or "service" in settings):
+        if not are_pods():
+            return ""
+        host = replace(host, manifest=KUBEADM_MANIFEST)
+    return host.restart_command if runs else host.start_command
+
+
+class _Inspection:
+    """Each step adds to `result`, so that a refusal keeps what is known up to then."""
+
+    def __init__(self, host: MemberHost, settings: Mapping[str, str], member_id: str, has_new_address: bool) -> None:
+        self.configured = host
+        self.settings = settings
+        self.member_id = member_id
+        self.has_new_address = has_new_address
+        self.has_commands = bool(host.stop and host.start)
+        self.survey = HostSurvey()
+        self.result = Installation(host=host)
+
+    def run(self) -> Installation:
+        try:
+            self._select_servers()
+            if self.result.installer.owns_files:
+                return self.result
+            self._refuse_other_local_etcd()
+            self._refuse_obstacle(self.result.next_start)
+            self.result = replace(self.result, host=confirm_directories(self.result))
+            self._select_supervisor()
+        except PermissionMissing as problem:
+            return Installation(host=self.configured, problem=problem)
+        except Problem as problem:
+            if self.survey.denied and not self.survey.is_root and self.result.stored is None and not self.has_commands:
+                return Installation(
+                    host=self.configured, problem=PermissionMissing(self.configured, self.survey.denied[0])
+                )
+            return replace(self.result, problem=problem)
+        return self.result
+
+    def _refusal(self, problem_id: str, **facts: object) -> Problem:
+        return Problem(problem_id, code=REFUSED, member=self.configured.name, host=self.configured.place, **facts)
+
+    def _select_servers(self) -> None:
+        host = self.configured
+        self.survey = host.survey()
+        if self._needs_containers():
+            self.survey = host.survey(with_containers=True)
+        self.result = Installation(host=replace(host, uses_sudo=bool(self.survey.sudo_user)))
+        matches = self._with_processes(self._matches())
+        if self._belongs_to_distribution(matches):
+            self.result = replace(self.result, installer=self.survey.distribution)
+            return
+        running = self._single([server for server in matches if server.pid])
+        self.result = replace(self.result, running=running, next_start=self._next_start(running, matches))
+        if (server := self.result.server) is not None:
+            paths = (server.data_dir, *server.flags.values())
+            self.result = replace(self.result, installer=recognize(paths, is_static_pod=bool(server.manifest)))
+        elif not host.data_dir:
+            self._refuse_unmatched()
+
+    def _needs_containers(self) -> bool:
+        """They are listed only if necessary: it takes time, and podman changes files of its own."""
+        host = self.configured
+        if self.has_commands and host.data_dir and not host.start.endswith(f" start {host.service}"):
+            return False
+        matches = [server for server in self.survey.servers if server.has_address(host.peer_urls)]
+        if processes := [server for server in matches if server.pid]:
+            return any(not server.manifest and (server.container_id or not server.unit) for server in processes)
+        return not any(server.data_dir for server in matches)
+
+    def _matches(self) -> list[EtcdServer]:
+        host, servers = self.configured, self.survey.servers
+        by_address = [server for server in servers if server.has_address(host.peer_urls)]
+        if by_data_dir := [server for server in servers if host.data_dir and server.data_dir == host.data_dir]:
+            if any(server.pid for server in by_data_dir):
+                return by_data_dir
+            return [*by_data_dir, *(server for server in by_address if server.pid)]
+        if host.data_dir and self._has_default_peer_url():
+            by_address = [server for server in by_address if server.name == host.name]
+        return by_address or self._by_wal() or self._by_name()
+
+    def _with_processes(self, matches: list[EtcdServer]) -> list[EtcdServer]:
+        """Add the process of a unit or pod whose settings were changed after it had started."""
+        if any(server.pid for server in matches):
+            return matches
+        processes = [server for server in self.survey.servers if server.pid]
+        return [*(process for process in processes if any(item.is_origin_of(process) for item in matches)), *matches]
+
+    def _by_wal(self) -> list[EtcdServer]:
+        machine = self.configured.machine
+        servers = [server for server in self.survey.servers if server.data_dir and self.member_id]
+        return [server for server in servers if member_id_in_wal(machine, server) == self.member_id]
+
+    def _by_name(self) -> list[EtcdServer]:
+        if not self.has_new_address:
+            return []
+        servers = self.survey.servers
+        return [
+            server for server in servers if server.name == self.configured.name and server.peer_urls and not server.pid
+        ]
+
+    def _belongs_to_distribution(self, matches: Sequence[EtcdServer]) -> bool:
+        """An unused unit may have the same address. A process or a WAL shows that the member is a separate etcd."""
+        if not self.survey.distribution.owns_files or any(server.pid for server in matches):
+            return False
+        is_described = "service" in self.settings or self.has_commands or self.configured.is_certain
+        return not is_described and not self._by_wal()
+
+    def _single(self, servers: Sequence[EtcdServer]) -> EtcdServer | None:
+        if len({(server.data_dir, server.unit, server.manifest, server.container) for server in servers}) > 1:
+            for server in servers:
+                self._refuse_obstacle(server)
+            raise self._refusal("two-etcds", found=_format_servers(servers))
+        return next(iter(servers), None)
+
+    def _next_start(self, running: EtcdServer | None, matches: Sequence[EtcdServer]) -> EtcdServer | None:
+        host, stored = self.configured, [server for server in self.survey.servers if not server.pid]
+        names = (host.service, f"{host.service}.service")
+        unit = next((server for server in stored if server.unit in names), None)
+        if running is not None:
+            if origin := next((server for server in stored if server.is_origin_of(running)), None):
+                return origin
+            if self.has_commands:
+                return None
+        if "service" in self.settings and unit is not None and (unit in matches or host.data_dir or running):
+            return unit
+        candidates = [server for server in matches if not server.pid]
+        if running is not None:  # a manifest may have been edited since the pod started
+            candidates = [server for server in candidates if server.manifest]
+        candidates = [server for server in candidates if server.data_dir] or candidates
+        if len(candidates) > 1:
+            candidates = [server for server in self._by_wal() if server in candidates] or candidates
+        # A unit that hides its settings may be the member's, if its data dir is known in another way.
+        is_opaque = unit is not None and (not unit.data_dir or bool(unit.start))
+        if not candidates and is_opaque and (host.data_dir or running) and not self.has_commands:
+            return unit
+        return self._single(candidates)
+
+    def _refuse_unmatched(self) -> None:
+        self._refuse_other_local_etcd()
+        host, servers = self.configured, self.survey.servers
+        for server in servers:
+            self._refuse_obstacle(server)
+        if hidden := [server for server in servers if not server.data_dir]:
+            raise self._refusal("no-data-dir", source=hidden[0].source)
+        if any(server.pid or server.peer_urls for server in servers):
+            raise self._refusal("data-of-others", others=_format_servers(servers))
+        raise NotInstalled("no-data-dir", code=REFUSED, member=host.name, host=host.place, source=host.service)
+
+    def _has_default_peer_url(self) -> bool:
+        urls = self.configured.peer_urls
+        return bool(urls) and is_loopback(hostname_of(urls[0])) and urlsplit(urls[0]).port == _DEFAULT_PEER_PORT
+
+    def _refuse_other_local_etcd(self) -> None:
+        """Every default etcd has the same loopback peer URL. The endpoints may be a tunnel to another machine."""
+        host, server = self.configured, self.result.server
+        if host.ssh or host.data_dir or "ssh" in self.settings:
+            return
+        if not host.peer_urls or not is_loopback(hostname_of(host.peer_urls[0])):
+            return
+        if server is not None:
+            endpoints = self.settings.get("endpoints", "").split(",")
+            ports = {urlsplit(url if "//" in url else f"//{url}").port for url in endpoints if url}
+            has_port = not ports or any(urlsplit(url).port in ports for url in server.endpoints)
+            if not self._has_default_peer_url() or (host.name == server.name and (has_port or server.container)):
+                return
+        raise self._refusal("loopback-host", url=host.peer_urls[0])
+
+    def _refuse_obstacle(self, server: EtcdServer | None) -> None:
+        if server is not None and (obstacle := server.obstacle) is not None:
+            command = self.result.host.command_from_here(str(obstacle.facts["command"]))
+            raise self._refusal(obstacle.id, **obstacle.facts | {"command": command})
+
+    def _select_supervisor(self) -> None:
+        host, running, stored = self.result.host, self.result.running, self.result.next_start
+        if (server := self.result.server) is not None:
+            host = replace(host, client_urls=server.endpoints, quota_bytes=_quota_bytes(server))
+        if stored is not None:
+            host = replace(host, user=stored.user)
+        if self.has_commands:
+            host = replace(host, user=host.user or self.survey.sudo_user)
+        elif stored is not None and stored.manifest:
+            host = replace(host, manifest=stored.manifest, has_openrc=self.survey.has_openrc)
+        elif stored is None or not (stored.unit or stored.start) or (running is not None and stored.is_stopped):
+            raise self._refusal("no-service", service=server.source if server else host.service)
+        else:
+            host = self._with_service(host, stored)
+        self.result = replace(self.result, host=replace(host, is_certain=True))
+
+    def _with_service(self, host: MemberHost, stored: EtcdServer) -> MemberHost:
+        """A container that a unit runs is controlled through that unit."""
+        name = stored.unit or (host.service if "service" in self.settings else "")
+        units = (server for server in self.survey.servers if not server.pid and not server.container)
+        service = next((unit for unit in units if name and unit.unit in (name, f"{name}.service")), stored)
+        self._refuse_obstacle(service)
+        if service.settings is not None and service.peer_urls:  # the unit passes its environment file on
+            self.result = replace(self.result, next_start=service)
+        return replace(
+            host,
+            service=service.unit or service.container,
+            stop=host.stop or service.stop,
+            start=host.start or service.start,
+            is_stopped=service.is_stopped,
+            dependents=service.dependents,
+        )
+
+
+def _quota_bytes(server: EtcdServer) -> int:
+    quota = server.flags.get("quota-backend-bytes", "")
+    if quota in ("", "0") and server.settings is not None and server.settings.is_direct and server.flags:
+        return _DEFAULT_QUOTA_BYTES
+    return int(quota) if quota.isdecimal() else 0
+
+
+def _format_servers(servers: Sequence[EtcdServer]) -> str:
+    return ", ".join(f"{server.name} ({server.source}, {server.data_dir})" for server in servers)

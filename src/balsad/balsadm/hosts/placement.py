@@ -1,0 +1,132 @@
+"""Puts new data in place on a host, and moves old data aside. Nothing is deleted, and every step can be repeated.
+
+The script of `--print` contains the same shell functions. All Python functions raise Problem, OSError.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from typing import Final
+
+from balsad.balsadm.hosts.host import MemberHost
+
+IS_OPEN: Final = """
+db="$data/member/snap/db"
+# Whether a process has the db open: a member locks it as long as it runs.
+is_open() {
+    if [ ! -r "$db" ]; then return 1; fi
+    if command -v flock > /dev/null; then ! flock -n "$db" true; return; fi
+    for open in /proc/[0-9]*/fd/*; do
+        if [ "$open" -ef "$db" ]; then return 0; fi
+    done
+    return 1
+}
+"""
+FUNCTIONS: Final = """
+new="$data/member.new"
+aside="$data/member.$stamp"
+# A log in its usual place moves with the data.
+if [ "$wal" = "$data/member/wal" ]; then wal=''; fi
+
+# Rename a directory, moving an existing one aside. One may already have been moved aside if this script was
+# interrupted, and an etcd that was started meanwhile made data of its own.
+place() {
+    if [ ! -e "$1" ]; then return; fi
+    if [ -e "$2.$stamp" ]; then old=$2.started.$stamp; else old=$2.$stamp; fi
+    if [ -e "$2" ]; then mv "$2" "$old"; fi
+    mv "$1" "$2"
+}
+
+place_data() {
+    # An earlier run may still be at work here, whose connection broke.
+    if command -v flock > /dev/null; then
+        exec 9> .lock
+        left=600
+        until flock -n 9; do
+            left=$((left - 1))
+            if [ "$left" = 0 ]; then echo "another run of this script is still in progress" >&2; exit 1; fi
+            sleep 1
+        done
+    fi
+    if [ ! -e "$aside" ] || [ -e "$new" ]; then
+        if is_open; then echo "etcd is running on $data; stop it first" >&2; exit 1; fi
+    fi
+    # Whatever needs disk space is written before anything is moved.
+    if [ ! -e "$aside" ]; then
+        mkdir -m 700 -p "$data"
+        rm -rf "$new"
+        mkdir -m 700 "$new"
+        tar -xzf "$archive" -C "$new"
+        # The data dir may be a link, or root's with rights for etcd's group.
+        owner=$(stat -L -c %u:%g "$data")
+        if [ "${owner%:*}" = 0 ] && [ -e "$data/member/snap" ]; then owner=$(stat -L -c %u:%g "$data/member/snap"); fi
+        # A data dir that was lost is recreated, and the disk below may be new, too.
+        if [ "${owner%:*}" = 0 ] && [ -n "$user" ]; then
+            case "$user" in *:*) owner=$user ;; *) owner=$(id -u "$user"):$(id -g "$user") ;; esac
+            chown "$owner" "$data"
+        fi
+        chown -R "$owner" "$new"
+        if command -v chcon > /dev/null; then chcon -R --reference="$data" "$new" 2> /dev/null || true; fi
+    fi
+    if [ -n "$wal" ] && [ -e "$new/wal" ]; then
+        rm -rf "$wal.new"
+        cp -a "$new/wal" "$wal.new"
+        rm -r "$new/wal"
+    fi
+    sync
+    if [ ! -e "$aside" ]; then
+        if [ -e "$data/member" ]; then mv "$data/member" "$aside"; else mkdir "$aside"; fi
+    fi
+    if [ -n "$wal" ]; then place "$wal.new" "$wal"; fi
+    place "$new" "$data/member"
+    exec 9>&-
+}
+
+retire_data() {
+    # A file replaces the member directory, so that an etcd started here cannot serve the old data.
+    if [ ! -e "$aside" ] && [ -e "$data/member" ]; then mv "$data/member" "$aside"; fi
+    if [ ! -e "$data/member" ]; then
+        echo "$name is in no cluster now. Its data is in $aside. To add it: balsadm recover member" > "$data/member"
+    fi
+    if [ -d "$wal" ] && [ ! -e "$wal.$stamp" ]; then mv "$wal" "$wal.$stamp"; fi
+}
+"""
+# The directory is beside the data, where there is disk space. A connection that breaks ends the input too.
+_RECEIVE: Final = """work="$data/repair.$stamp" archive=data.$$.tar.gz
+mkdir -m 700 -p "$data" "$work"
+cd "$work"
+rm -f data.*.tar.gz
+(umask 077; cat > "$archive")
+test "$(wc -c < "$archive")" -eq {size}
+place_data
+cd /
+rm -rf "$work"
+"""
+
+
+def variables(host: MemberHost, **more: str) -> str:
+    """The shell variables that describe a member."""
+    values = {
+        "name": host.name,
+        "data": host.data_dir,
+        "wal": host.wal_dir,
+        "unit": host.service,
+        "manifest": host.manifest,
+        "user": host.user,
+        "dependents": " ".join(host.dependents),
+    }
+    return "\n".join(f"{name}={shlex.quote(value)}" for name, value in (values | more).items())
+
+
+def place(host: MemberHost, archive: str, stamp: str) -> None:
+    host.machine.run(_script(host, stamp, _RECEIVE.format(size=os.path.getsize(archive))), send=archive)
+
+
+def retire(host: MemberHost, stamp: str) -> None:
+    host.machine.run(_script(host, stamp, 'mkdir -m 700 -p "$data"; retire_data'))
+
+
+def _script(host: MemberHost, stamp: str, command: str) -> str:
+    assert host.data_dir
+    return "\n".join(["set -eu", variables(host, stamp=stamp), IS_OPEN, FUNCTIONS, command])

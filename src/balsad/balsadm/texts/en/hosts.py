@@ -1,0 +1,22 @@
+"""Texts of the host model."""
+
+from __future__ import annotations
+
+from typing import Final
+
+TEXTS: Final[dict[str, str]] = {
+    "problem.data-dir-differs": "{member} on {host} uses {path} according to {source}, but {other} according to {other_source}, so it could start with other data. Nothing was changed. Correct the wrong setting. If you are moving the data, stop the member and finish the move first.",
+    "problem.host-permission": 'Permission denied for {path} on {host}, the host of {member}. Nothing was changed. Allow the ssh user to run `sudo -n sh`, or set {member} = {{ ssh = "root@HOST" }} under [clusters.NAME.hosts] in the cluster file. For a member on this machine, run this command as root.',
+    "problem.unit-not-reloaded": "The files of {service} on {host} have changed since systemd loaded them, so the next settings of {member} are unknown. Nothing was changed. First run: {command}",
+    "problem.manifest-duplicate": "Besides {path}, the kubelet on {host} also reads {paths}, and may run {member} from there. Nothing was changed. Check that {path} is the current version, then run: {command}",
+    "problem.kubelet-stopped": "The kubelet on {host} is not running, so {member} cannot be stopped or started. Nothing was changed. First run: {command}",
+    "problem.setting-without-key": "{member} reads its settings from {path}, and its release has no key for {name} in a config file. Nothing was changed. To use this setting, start the member with flags or variables instead of --config-file.",
+    "problem.settings-without-file": "Cannot change {names} for {member}, because its settings are part of its container. Nothing was changed. Change them where the container is defined, such as its compose file, and recreate one container at a time.",
+    "problem.distribution-unknown": 'Unknown distribution "{name}" under [clusters.NAME.hosts] in the cluster file. Use one of: {known}.',
+    "problem.rancher-replace-member": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) On {host}, run `systemctl stop {unit}`. (2) Run `kubectl delete node {node}`. (3) On {host}, move /var/lib/rancher/{installer}/server/db aside, set `server` in its configuration to a healthy server, and run `systemctl start {unit}`.",
+    "problem.rancher-recover-quorum": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) On every server, run `systemctl stop {unit}`. (2) On the one with the newest data, run `{installer} server --cluster-reset` and then `systemctl start {unit}`. (3) On the others, move /var/lib/rancher/{installer}/server/db aside and start {unit}.",
+    "problem.rancher-restore": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) On every server, run `systemctl stop {unit}`. (2) Copy the snapshot to {host}, and there run `{installer} server --cluster-reset --cluster-reset-restore-path=FILE` and then `systemctl start {unit}`. (3) On the others, move /var/lib/rancher/{installer}/server/db aside and start {unit}. On a new host, add --token with the content of the old server/token.",
+    "problem.talos-replace-member": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) Run `talosctl --nodes HEALTHY-NODE etcd remove-member MEMBER-ID`. (2) Erase its data with `talosctl --nodes {node} reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL`. It then joins again.",
+    "problem.talos-recover-quorum": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) Copy the newest data with `talosctl --nodes SURVIVOR cp /var/lib/etcd/member/snap/db .`. (2) Erase the data of each control plane node with `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL`. (3) Run `talosctl --nodes {node} bootstrap --recover-from=db --recover-skip-hash-check`.",
+    "problem.talos-restore": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) Erase the data of each control plane node with `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL`. (2) Run `talosctl --nodes {node} bootstrap --recover-from=FILE` with the snapshot.",
+}

@@ -1,0 +1,22 @@
+"""Texts of the host model."""
+
+from __future__ import annotations
+
+from typing import Final
+
+TEXTS: Final[dict[str, str]] = {
+    "problem.data-dir-differs": "根据 {source}，{host} 上的 {member} 使用 {path}；根据 {other_source} 则是 {other}，因此它可能以其他数据启动。未做任何更改。请修正错误的配置。如果正在迁移数据，请先停止该成员并完成迁移。",
+    "problem.host-permission": '没有权限访问 {member} 所在主机 {host} 上的 {path}。未做任何更改。请允许 ssh 用户执行 `sudo -n sh`，或在集群文件的 [clusters.NAME.hosts] 下设置 {member} = {{ ssh = "root@HOST" }}。如果成员在本机，请以 root 身份运行此命令。',
+    "problem.unit-not-reloaded": "{host} 上 {service} 的文件在 systemd 加载后被修改过，无法确定 {member} 下次启动时的配置。未做任何更改。请先运行：{command}",
+    "problem.manifest-duplicate": "除 {path} 外，{host} 上的 kubelet 还会读取 {paths}，并可能据此运行 {member}。未做任何更改。请确认 {path} 是当前版本，然后运行：{command}",
+    "problem.kubelet-stopped": "{host} 上的 kubelet 未运行，无法停止或启动 {member}。未做任何更改。请先运行：{command}",
+    "problem.setting-without-key": "{member} 从 {path} 读取配置，而其版本的配置文件没有与 {name} 对应的键。未做任何更改。如需使用此配置，请改用参数或环境变量启动该成员，而不是 --config-file。",
+    "problem.settings-without-file": "无法修改 {member} 的 {names}，因为这些配置属于其容器。未做任何更改。请在定义容器的位置（例如 compose 文件）修改，然后逐个重建容器。",
+    "problem.distribution-unknown": "集群文件 [clusters.NAME.hosts] 下的 distribution“{name}”无效。可选值：{known}。",
+    "problem.rancher-replace-member": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 在 {host} 上运行 `systemctl stop {unit}`。(2) 运行 `kubectl delete node {node}`。(3) 在 {host} 上移走 /var/lib/rancher/{installer}/server/db，把配置中的 `server` 指向健康的节点，再运行 `systemctl start {unit}`。",
+    "problem.rancher-recover-quorum": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 在每个 server 节点上运行 `systemctl stop {unit}`。(2) 在数据最新的节点上运行 `{installer} server --cluster-reset`，再运行 `systemctl start {unit}`。(3) 在其余节点上移走 /var/lib/rancher/{installer}/server/db 并启动 {unit}。",
+    "problem.rancher-restore": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 在每个 server 节点上运行 `systemctl stop {unit}`。(2) 把快照复制到 {host}，在该主机上运行 `{installer} server --cluster-reset --cluster-reset-restore-path=FILE`，再运行 `systemctl start {unit}`。(3) 在其余节点上移走 /var/lib/rancher/{installer}/server/db 并启动 {unit}。如果是新主机，请加上 --token，取值为原 server/token 的内容。",
+    "problem.talos-replace-member": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 运行 `talosctl --nodes HEALTHY-NODE etcd remove-member MEMBER-ID`。(2) 用 `talosctl --nodes {node} reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL` 清除其数据，之后它会重新加入。",
+    "problem.talos-recover-quorum": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 用 `talosctl --nodes SURVIVOR cp /var/lib/etcd/member/snap/db .` 复制最新的数据。(2) 用 `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL` 清除每个控制平面节点的数据。(3) 运行 `talosctl --nodes {node} bootstrap --recover-from=db --recover-skip-hash-check`。",
+    "problem.talos-restore": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 用 `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL` 清除每个控制平面节点的数据。(2) 使用快照运行 `talosctl --nodes {node} bootstrap --recover-from=FILE`。",
+}
