@@ -52,6 +52,7 @@ nav:
   - Reference:
       - reference/balsadm.md
       - reference/cluster-file.md
+      - reference/installations.md
       - reference/times.md
       - reference/exit-codes.md
       - reference/environment.md

@@ -140,6 +140,9 @@ PARTS: Final = (
     Part("upgrades", "3.5 to 3.7 and back, to balsad and back, with crashes, a lost host and kills at each step", 30, (
         "tests/operator/test_operator_upgrade.py",
     ), workers=1),
+    Part("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 40, (
+        "tests/operator/test_operator_installations.py",
+    ), workers=1),
     Part("bench", "the Kubernetes benchmark, at a small size", 5, (
         "tests/unit/bench/test_bench_run.py",
     )),

@@ -72,12 +72,14 @@ exec nsenter -t "$(cat {folder}/$host.pid)" -a -r -w env -i PATH=/usr/sbin:/usr/
 class SystemdHost:
     """One machine."""
 
+    GROUPS, BOOT, SSH = _GROUPS, _BOOT, _SSH
+
     def __init__(self, folder: Path, name: str, address: str, mounts: Sequence[str]) -> None:
         self.name, self.address, self._folder = name, address, folder / name
         binds = "\n".join(f"mkdir -p .{path} && mount --bind {path} .{path}" for path in mounts)
-        script = _BOOT.format(folder=self._folder, mounts=binds)
+        script = self.BOOT.format(folder=self._folder, mounts=binds)
         self._group = f"balsad-{os.getpid()}-{folder.name}-{name}"
-        groups = _GROUPS.format(name=name, group=self._group, boot=shlex.quote(script))
+        groups = self.GROUPS.format(name=name, group=self._group, boot=shlex.quote(script))
         with (folder / f"{name}.log").open("wb") as log:
             self._process = subprocess.Popen(["sh", "-c", groups], stdout=log, stderr=log)
         first = self._first = self._first_process()
@@ -146,11 +148,14 @@ class SystemdHost:
         into = ("nsenter", "-t", self._into[2], "-m")
         return subprocess.run([*into, "sh", "-c", command], capture_output=True, text=True, check=True).stdout
 
+    def control_groups(self) -> list[Path]:
+        return list(Path("/sys/fs/cgroup").glob(f"*/{self._group}"))
+
     def power_off(self) -> None:
         self._process.kill()
         self._process.wait()
         (self._folder.parent / f"{self.address}.pid").unlink(missing_ok=True)
-        for group in Path("/sys/fs/cgroup").glob(f"*/{self._group}"):
+        for group in self.control_groups():
             # A cgroup can be removed only after its last process has exited.
             remove = ["find", group, "-depth", "-type", "d", "-exec", "rmdir", "{}", "+"]
             wait_until(
@@ -159,17 +164,19 @@ class SystemdHost:
 
 
 @contextlib.contextmanager
-def systemd_hosts(folder: Path, mounts: Sequence[str] = (), count: int = 3) -> Iterator[list[SystemdHost]]:
+def systemd_hosts(
+    folder: Path, mounts: Sequence[str] = (), count: int = 3, kind: type[SystemdHost] = SystemdHost
+) -> Iterator[list[SystemdHost]]:
     """Start hosts, and put an `ssh` that reaches them first on the PATH. They share the `mounts`."""
     network = Network([f"m{number}" for number in range(1, count + 1)], subnet="10.0.0", first=31)
     (folder / "bin").mkdir()
-    (folder / "bin" / "ssh").write_text(_SSH.format(folder=folder))
+    (folder / "bin" / "ssh").write_text(kind.SSH.format(folder=folder))
     (folder / "bin" / "ssh").chmod(0o755)
     os.environ["PATH"] = f"{folder}/bin:{os.environ['PATH']}"
     hosts: list[SystemdHost] = []
     try:
         for name, address in network.addresses.items():
-            hosts.append(SystemdHost(folder, name, address, mounts))
+            hosts.append(kind(folder, name, address, mounts))
         yield hosts
     finally:
         for host in hosts:

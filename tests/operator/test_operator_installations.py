@@ -1,0 +1,32 @@
+"""Every operation on every installation. The checks are in scenario_installations.py."""
+
+import os
+
+import pytest
+
+from tests.kit.installations.catalog import INSTALLATIONS, OPERATIONS, REFUSED
+from tests.kit.installations.cluster import run_in_sandbox
+from tests.kit.processes.sandbox import ROOT
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.timeout(2500)
+@pytest.mark.parametrize("name", INSTALLATIONS)
+def test_each_operation_works_or_is_refused_before_any_change(name, tmp_path):
+    if name != "debian" and not os.environ.get("BALSAD_SOAK"):
+        pytest.skip("takes many minutes: BALSAD_SOAK=1")
+    run_in_sandbox("tests.operator.scenario_installations", name, "+".join(OPERATIONS), tmp_path)
+
+
+def test_the_manual_shows_the_tested_matrix():
+    table = (
+        (ROOT / "docs/reference/installations.md").read_text().partition("## Operations\n\n")[2].partition("\n\n")[0]
+    )
+    header, _, *rows = ([cell.strip() for cell in line.strip("|").split("|")] for line in table.splitlines())
+
+    assert header[1:] == [f"`{operation}`" for operation in OPERATIONS]
+    assert rows == [
+        [installation.title, *("refused" if operation in REFUSED.get(name, ()) else "yes" for operation in OPERATIONS)]
+        for name, installation in INSTALLATIONS.items()
+    ]
