@@ -71,7 +71,7 @@ def host_for_script(member: KnownMember, settings: Mapping[str, str], task: Task
 
 
 def find_any_data(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> list[MemberHost]:
-    """The member's data, or else that of every server on its host, for reading. Raises Problem."""
+    """The member's data, for reading. A URL may name the host in another way than its settings do. Raises Problem."""
     installation = inspect_installation(KnownMember(name=name, peer_urls=tuple(peer_urls)), settings)
     host = installation.host
     if isinstance(installation.problem, HostUnreachable):
@@ -79,8 +79,11 @@ def find_any_data(name: str, peer_urls: Sequence[str], settings: Mapping[str, st
     if host.data_dir or installation.installer.owns_files:
         return [installation.host_with_data()]
     servers = [server for server in host.survey(with_containers=True).servers if server.data_dir]
-    named = [server for server in servers if server.name == name]
-    wal_dirs = {server.data_dir: server.wal_dir for server in named or servers}
+    ports = _ports(peer_urls)
+    similar = (
+        server for server in servers if server.name == name or ports & _ports((*server.peer_urls, *server.endpoints))
+    )
+    wal_dirs = {server.data_dir: server.wal_dir for server in similar}
     return [replace(host, data_dir=data_dir, wal_dir=wal_dir) for data_dir, wal_dir in wal_dirs.items()]
 
 
@@ -259,9 +262,8 @@ class _Inspection:
         if not host.peer_urls or not is_loopback(hostname_of(host.peer_urls[0])):
             return
         if server is not None:
-            endpoints = self.settings.get("endpoints", "").split(",")
-            ports = {urlsplit(url if "//" in url else f"//{url}").port for url in endpoints if url}
-            has_port = not ports or any(urlsplit(url).port in ports for url in server.endpoints)
+            ports = _ports(self.settings.get("endpoints", "").split(","))
+            has_port = not ports or bool(ports & _ports(server.endpoints))
             if not self._has_default_peer_url() or (host.name == server.name and (has_port or server.container)):
                 return
         raise self._refusal("loopback-host", url=host.peer_urls[0])
@@ -303,6 +305,10 @@ class _Inspection:
             is_stopped=service.is_stopped,
             dependents=service.dependents,
         )
+
+
+def _ports(urls: Sequence[str]) -> set[str]:
+    return {url.rstrip("/").rpartition(":")[2] for url in urls if url}
 
 
 def _quota_bytes(server: EtcdServer) -> int:

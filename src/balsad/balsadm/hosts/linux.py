@@ -22,7 +22,7 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.platform import Platform
 from balsad.balsadm.hosts.probe import Probe
 from balsad.balsadm.hosts.processes import Process
-from balsad.balsadm.hosts.servers import EtcdServer, HostSurvey, describe_server
+from balsad.balsadm.hosts.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.supervisor import ShellSupervisor
 
 _SSH: Final = ("ssh", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15")
@@ -82,17 +82,8 @@ def find_running(root: str = "/") -> list[EtcdServer]:
 def _describe_process(probe: Probe, process: Process, stored: Sequence[EtcdServer]) -> EtcdServer:
     """A process with the supervisor that started it, whose mounts translate its paths."""
     origin = next((server for server in stored if _has_started(server, process)), None)
-    settings = process.settings
-    if origin is not None and origin.settings is not None:
-        settings = replace(settings, mounts=origin.settings.mounts)
-    if path := settings.config_path:
-        source = f"/proc/{process.pid}/root{path}" if process.container_id and not settings.mounts else path
-        if files := probe.read(source):
-            settings = replace(settings, files={path: files[source]})
-    server = describe_server(settings, source=f"pid {process.pid}", pid=process.pid)
-    server = replace(server, container_id=process.container_id, open_db=process.open_db)
-    if not server.data_dir and process.data_dir:  # its config file has become invalid
-        server = replace(server, data_dir=settings.host_path(process.data_dir))
+    mounts = origin.settings.mounts if origin is not None and origin.settings is not None else {}
+    server = process.describe(probe, mounts)
     if origin is None:
         return server
     return replace(server, unit=origin.unit, manifest=origin.manifest, container=origin.container)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, replace
 from typing import Final
 
 from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.hosts.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.settings import MemberSettings, server_arguments
 
 # Only etcd's variables are transferred, because the others may hold secrets.
@@ -44,6 +45,19 @@ class Process:
     """The link in /proc to the database that it has open; empty if there is none."""
     data_dir: str
     """The directory of that database, as the process sees it."""
+
+    def describe(self, probe: Probe, mounts: Mapping[str, str]) -> EtcdServer:
+        settings = replace(self.settings, mounts=mounts)
+        if path := settings.config_path:
+            source = f"/proc/{self.pid}/root{path}" if self.container_id and not mounts else path
+            if files := probe.read(source):
+                settings = replace(settings, files={path: files[source]})
+        server = describe_server(
+            settings, source=f"pid {self.pid}", pid=self.pid, container_id=self.container_id, open_db=self.open_db
+        )
+        if not server.data_dir and self.data_dir:  # its config file has become invalid
+            return replace(server, data_dir=settings.host_path(self.data_dir))
+        return server
 
 
 def read_processes(probe: Probe) -> Iterator[Process]:

@@ -15,6 +15,8 @@ from typing import Final
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.files import FileChange, apply_change, kept_path, undo_change
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.hosts.processes import PROBE, read_processes
 from balsad.balsadm.hosts.release import Release, release_of_service
 from balsad.balsadm.hosts.servers import EtcdServer
 
@@ -93,10 +95,13 @@ class Supervisor(ABC):
     def running(self) -> EtcdServer | None:
         """The member's process."""
         host = self.host
-        processes = [server for server in host.survey().servers if server.pid]
+        processes = self._processes()
         by_address = [server for server in processes if server.has_address(host.peer_urls)]
         by_data = [server for server in processes if server.data_dir == host.data_dir]
         return next(iter([server for server in by_address if server in by_data] or by_data or by_address), None)
+
+    def _processes(self) -> list[EtcdServer]:
+        return [server for server in self.host.survey().servers if server.pid]
 
     def pid(self) -> str:
         """The ID of the member's process; empty if it is not running."""
@@ -144,6 +149,17 @@ class ShellSupervisor(Supervisor):
     def restart(self, timeout_s: float = STOP_WAIT_S) -> None:
         # One script: if balsadm is killed meanwhile, the host still starts the member.
         self._call("restart_etcd", timeout_s, self.running())
+
+    def _processes(self) -> list[EtcdServer]:
+        """A full survey is needed only to translate the paths of containers."""
+        probe = Probe(self.host.machine).ask("proc=/proc", PROBE)
+        processes = list(read_processes(probe))
+        servers = [process.describe(probe, {}) for process in processes]
+        if len(own := [server for server in servers if server.has_address(self.host.peer_urls)]) == 1:
+            return own
+        if any(process.container_id for process in processes):
+            return [server for server in self.host.survey(with_containers=not self.host.manifest).servers if server.pid]
+        return servers
 
     def _call(self, command: str, timeout_s: float = STOP_WAIT_S, process: EtcdServer | None = None) -> None:
         parts = (
