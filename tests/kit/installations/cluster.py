@@ -20,18 +20,19 @@ from tests.kit.installations.machine import Machine
 from tests.kit.processes import sandbox
 from tests.kit.waiting import wait_until
 
-_WATCHED = ("/etc", "/opt/etcd*", "/srv", "/data", "/var/lib/etcd", "/usr/local/lib/etcd*", "/lib/systemd/system/etcd*")
+WATCHED = ("/etc", "/opt/etcd*", "/srv", "/data", "/var/lib/etcd", "/usr/local/lib/etcd*", "/lib/systemd/system/etcd*")
 
 
 class InstalledCluster:
     """Members are named after their hosts. balsadm runs on another machine, and knows the cluster as `prod`."""
 
-    def __init__(self, installation, hosts, directory):
+    def __init__(self, installation, hosts, directory, more_settings=()):
         self.installation, self.hosts, self.directory = installation, hosts, directory
         self.members = hosts[:3]
         self.pki = Pki()
         self.files = {name: directory / f"{name}.pem" for name in ("cacert", "cert", "key")}
         self._login = []
+        self._more_settings = dict(more_settings)
         os.environ |= {"BALSAD_CONFIG": str(directory / "clusters.toml"), "BALSAD_STATE_DIR": str(directory / "state")}
 
     def install(self):
@@ -84,6 +85,7 @@ class InstalledCluster:
             "initial-cluster-state": "new",
             "election-timeout": "2000",
             "heartbeat-interval": "200",
+            **self._more_settings,
             **tls,
             **{f"peer-{name}": value for name, value in tls.items()},
         }
@@ -132,7 +134,7 @@ class InstalledCluster:
 
     def fingerprint(self, host):
         """What a refused command must leave as it is: the files and the member's process."""
-        return {*host.checksums(*_WATCHED), f"pid {host.member_pid()}"}
+        return {*host.checksums(*WATCHED), f"pid {host.member_pid()}"}
 
 
 def client_url(host):
@@ -144,10 +146,10 @@ def peer_url(host):
 
 
 @contextmanager
-def installed_cluster(name, directory):
+def installed_cluster(name, directory, more_settings=()):
     """Inside the sandbox: a serving cluster. A failure prints the members' logs."""
     with systemd_hosts(directory, count=4, kind=Machine) as hosts:
-        cluster = InstalledCluster(INSTALLATIONS[name], hosts, directory)
+        cluster = InstalledCluster(INSTALLATIONS[name], hosts, directory, more_settings)
         try:
             cluster.install()
             yield cluster

@@ -52,7 +52,7 @@ for setting in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/p
 done
 {mounts}
 rm -rf etc/systemd/system/* lib/systemd/system/*.wants lib/systemd/system-generators var/lib/etcd/* var/log/journal
-rm -f etc/hosts etc/resolv.conf usr/sbin/policy-rc.d
+rm -f etc/hosts etc/resolv.conf usr/sbin/policy-rc.d var/lib/man-db/auto-update
 echo "127.0.0.1 localhost $(hostname)" > etc/hosts
 hostname > etc/hostname
 touch etc/resolv.conf
