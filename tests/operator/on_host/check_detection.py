@@ -91,7 +91,7 @@ HIDDEN = {
     "undefined-variable": {UNIT: PLAIN.replace("/srv/etcd", "${BASE}/etcd")},
     "start-script": with_file("/srv/etcd")
     | {"/srv/etcd": f"#!/bin/sh\ntouch /srv/ran\nETCD_DATA_DIR=/srv/own exec {ETCD}\n"},
-    "container": with_file(f"/usr/bin/docker run --env-file {ENV} -v /srv/x:/srv/etcd image etcd"),
+    "container": with_file(f"/usr/bin/docker run --env-file {ENV} -v volume:/srv/etcd image etcd"),
 }
 
 
@@ -131,6 +131,14 @@ def test_a_directory_without_evidence_is_refused(name: str) -> None:
     assert (installation.problem.id, installation.problem.code) == ("no-data-dir", REFUSED)
     assert run_script("stop").returncode == 1
     assert not os.path.exists("/srv/ran")
+
+
+def test_the_volume_of_a_removed_container_is_found_in_its_unit() -> None:
+    install(with_file(f"/usr/bin/docker run --rm --name e --env-file {ENV} -v /srv/x:/srv/etcd:z image etcd"))
+
+    host = inspect().require_control(Task.RESTORE)
+
+    assert (host.service, host.data_dir) == ("etcd.service", "/srv/x")
 
 
 def test_the_cluster_file_or_the_process_supplies_what_a_script_hides() -> None:

@@ -176,6 +176,8 @@ class Facts:
     backup_target: str = ""
     backup_findings: tuple[Finding, ...] = ()
     """What the backup target shows about continuous backup, verification and timelines."""
+    host_findings: tuple[Finding, ...] = ()
+    """What would block a repair on the members' hosts."""
     machine: MachineFacts | None = None
     unread: tuple[Unread, ...] = ()
 

@@ -26,7 +26,7 @@ def run_check(context: Context) -> CheckResult:
     """`doctor` runs in a child process, which returns its memory and can be killed if a target hangs."""
     now = time.time()
     try:
-        report = run_balsadm(context, "guard-look", CONNECTION, "doctor", timeout_s=_TIMEOUT_S)
+        report = run_balsadm(context, "guard-look", CONNECTION, "doctor", "--skip-hosts", timeout_s=_TIMEOUT_S)
     except Problem as problem:
         failure = Alert(id="guard-look", text=problem_text(context.text, problem), remedy="balsadm doctor")
         return CheckResult(now=now, found=for_cluster(context, [failure]), is_blind=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 import json
 import re
 import shlex
@@ -18,6 +19,8 @@ _MANAGED: Final = ("io.kubernetes.", "com.docker.swarm.")
 """Labels of containers that another user would start again."""
 _SERVER_ENVIRONMENT: Final = {"ETCD_DATA_DIR", "ETCD_ADVERTISE_CLIENT_URLS", "ETCD_INITIAL_ADVERTISE_PEER_URLS"}
 """Variables that only a server has, where a script starts it."""
+_LONG_OPTIONS: Final = {"-v": "--volume", "-e": "--env", "-u": "--user"}
+_SWITCH: Final = re.compile(r"-[dit]+|--(rm|detach|init|interactive|tty|privileged|read-only|replace)")
 _BITNAMI: Final = "/bitnami/etcd/data"
 """The data dir in Bitnami's image, unless the environment names another."""
 
@@ -77,7 +80,7 @@ def containers_in(output: str) -> list[Container]:
             environ=environ | dict(text.split("=", 1) for text in fields["env"] if "=" in text),
             directory=fields["directory"] or "/",
             image=fields.get("image", ""),
-            user=(user if ":" in user else f"{user}:0") if user.replace(":", "").isdecimal() else "",
+            user=_numeric_user(user),
             mounts={mount["Destination"].rstrip("/"): mount["Source"] for mount in fields["mounts"] or ()},
             unit=labels.get("PODMAN_SYSTEMD_UNIT", ""),
             is_temporary=fields["is_temporary"],
@@ -93,8 +96,47 @@ def read_containers(probe: Probe, units: Sequence[EtcdServer], *, uses_sudo: boo
     if uses_sudo:  # root and the ssh user may each have containers of their own
         of_root = containers_in(probe.machine.run(DESCRIBE))
         containers = [*(replace(item, runtime=f"sudo -n {item.runtime}") for item in of_root), *containers]
-    unique = {container.id: container for container in containers}.values()
+    unique = list({container.id: container for container in containers}.values())
+    # With --rm, a stopped member has no container that could be asked.
+    idle = [unit for unit in units if not any(_runs(unit, container, probe) for container in unique)]
+    unique += [container for unit in idle if (container := container_of_unit(probe, unit)) is not None]
     return [server for container in unique if (server := describe_container(probe, container, units)) is not None]
+
+
+def container_of_unit(probe: Probe, unit: EtcdServer) -> Container | None:
+    """The container that a unit's `docker run` would create, without the defaults of its image."""
+    if unit.settings is None or not unit.settings.runs_container or unit.settings.command[1:2] != ["run"]:
+        return None
+    runtime, _, *words = unit.settings.command
+    options: dict[str, list[str]] = defaultdict(list)
+    while len(words) > 1 and words[0].startswith("-"):
+        name, equals, value = words.pop(0).partition("=")
+        has_next = not equals and not _SWITCH.fullmatch(name) and not words[0].startswith("-")
+        options[_LONG_OPTIONS.get(name, name)].append(words.pop(0) if has_next else value)
+    if not words or options.keys() & {"--mount", "--volumes-from", "--tmpfs"}:
+        return None
+    lines = [line.lstrip() for text in probe.read(*options["--env-file"]).values() for line in text.splitlines()]
+    volumes = [volume.split(":") for volume in options["--volume"] if ":" in volume]
+    return Container(
+        runtime=runtime,
+        id="",
+        name="".join(options["--name"][-1:]) or unit.unit,
+        command=(*options["--entrypoint"], *words[1:]) or ("-",),
+        environ=dict(line.split("=", 1) for line in (*lines, *options["--env"]) if "=" in line),
+        directory="/",
+        image=words[0],
+        user=_numeric_user("".join(options["--user"][-1:])),
+        mounts={volume[1].rstrip("/"): volume[0] for volume in volumes},
+        unit=unit.unit,
+        is_temporary=True,
+        is_stopped=unit.is_stopped,
+    )
+
+
+def _numeric_user(user: str) -> str:
+    if not user.replace(":", "").isdecimal():
+        return ""
+    return user if ":" in user else f"{user}:0"
 
 
 def describe_container(probe: Probe, container: Container, units: Sequence[EtcdServer]) -> EtcdServer | None:

@@ -7,6 +7,7 @@ host. Hosts are inspected for each command: a record could predate the last move
 
 from __future__ import annotations
 
+from balsad.balsadm.hosts.linux import without_prompts
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -65,7 +66,8 @@ def host_for_script(member: KnownMember, settings: Mapping[str, str], task: Task
     known = {"", settings.get("ssh"), *map(hostname_of, settings.get("endpoints", "").split(","))}
     if host.ssh not in known:
         return host
-    installation = inspect_installation(member, settings)
+    with without_prompts():
+        installation = inspect_installation(member, settings)
     installation.refuse_owned(task)
     return installation.host if installation.problem is None else host
 

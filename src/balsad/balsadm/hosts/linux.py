@@ -5,6 +5,8 @@ A host needs a POSIX `sh` and BusyBox's tools. An ssh user other than root becom
 
 from __future__ import annotations
 
+from contextlib import contextmanager
+from collections.abc import Iterator
 import atexit
 import os
 import re
@@ -32,6 +34,17 @@ _AS_ROOT: Final = (
     'then exec sudo -n sh -c "PATH=\\$PATH:/usr/local/bin; $script"; fi; exec sh -c "$script"'
 )
 _LOGIN: Final = 'section uid; id -u; section sudo; echo "${SUDO_UID:+$SUDO_UID:$SUDO_GID}"'
+_batch_options: list[str] = []
+
+
+@contextmanager
+def without_prompts() -> Iterator[None]:
+    """During the block, ssh fails instead of asking for a password or about a host key. Applies to all threads."""
+    _batch_options.append("-oBatchMode=yes")
+    try:
+        yield
+    finally:
+        _batch_options.pop()
 
 
 class LinuxPlatform(Platform):
@@ -40,7 +53,7 @@ class LinuxPlatform(Platform):
             return ["sh", "-c", script]
         if as_root:
             script = _AS_ROOT.format(script=shlex.quote(script))
-        return [*_SSH, *_shared(ssh), "--", ssh, script]
+        return [*_SSH, *_batch_options, *_shared(ssh), "--", ssh, script]
 
     def survey(self, host: MemberHost, *, with_containers: bool = False, proc: str = "/proc") -> HostSurvey:
         variables = f"proc={shlex.quote(proc)} service={shlex.quote(host.service)}"
@@ -91,7 +104,7 @@ def _describe_process(probe: Probe, process: Process, stored: Sequence[EtcdServe
 
 def _has_started(stored: EtcdServer, process: Process) -> bool:
     if stored.container:
-        return stored.container_id == process.container_id
+        return bool(process.container_id) and stored.container_id == process.container_id
     if not stored.manifest:
         return bool(process.unit) and stored.unit == process.unit
     if stored.settings is None or re.search("etcd|balsad", process.unit):

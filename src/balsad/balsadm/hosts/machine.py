@@ -33,6 +33,10 @@ class HostUnreachable(Problem):
         super().__init__("host-unreachable", host=host, member=member, reason=reason)
 
 
+class SshMissing(Problem):
+    """This machine has no ssh client."""
+
+
 class HostFailed(Problem):
     """A command failed on a host."""
 
@@ -96,7 +100,7 @@ class Machine:
                 argv = current_platform().command_line(self.ssh, command, as_root=self.as_root)
                 process = subprocess.Popen(argv, stdin=source, stdout=out, stderr=errors)
             except OSError as error:
-                raise Problem("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
+                raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
             with process:
                 yield process
             if code := process.returncode:

@@ -20,6 +20,7 @@ CERTIFICATES: Final = "certificates"
 BACKUPS: Final = "backups"
 USERS: Final = "users"
 MACHINE: Final = "machine"
+HOSTS: Final = "hosts"
 PEER_PORTS: Final = "peer-ports"
 FROM_BACKUP_TARGET: Final = (
     "backup-target-full",
@@ -59,6 +60,7 @@ CHECKS: Final[dict[str, Check]] = {
     "backup-old": Check(recovery.backup_old, (BACKUPS,)),
     "backup-unproven": Check(recovery.backup_unproven, (BACKUPS,)),
     "backup-same-disk": Check(recovery.backup_same_disk, (MACHINE, BACKUPS)),
+    "repair-blocked": Check(lambda facts: facts.host_findings, (HOSTS,)),
     "space-forecast": Check(resources.space_forecast, (METRICS, BACKUPS)),
     "open-to-all": Check(setup.open_to_all, (USERS,)),
     "applied-behind": Check(resources.applied_behind),

@@ -19,4 +19,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.talos-replace-member": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) Run `talosctl --nodes HEALTHY-NODE etcd remove-member MEMBER-ID`. (2) Erase its data with `talosctl --nodes {node} reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL`. It then joins again.",
     "problem.talos-recover-quorum": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) Copy the newest data with `talosctl --nodes SURVIVOR cp /var/lib/etcd/member/snap/db .`. (2) Erase the data of each control plane node with `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL`. (3) Run `talosctl --nodes {node} bootstrap --recover-from=db --recover-skip-hash-check`.",
     "problem.talos-restore": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) Erase the data of each control plane node with `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL`. (2) Run `talosctl --nodes {node} bootstrap --recover-from=FILE` with the snapshot.",
+    "flag.doctor.skip-hosts": "Do not inspect the members' hosts, which needs ssh",
+    "source.hosts": 'host',
+    "finding.repair-blocked": 'A repair or restart of {about} would be refused: {reason}',
 }

@@ -1,0 +1,73 @@
+"""Finds what would block a repair on the members' hosts, with the checks that the repairs themselves use."""
+
+from __future__ import annotations
+
+from balsad.balsadm.hosts.machine import SshMissing
+from collections.abc import Sequence
+from dataclasses import replace
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.connection import Connection
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.doctor.facts import Facts, MemberFacts, Unread
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import hostname_of, is_loopback, noted_host
+from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.linux import without_prompts
+from balsad.balsadm.hosts.machine import HostUnreachable, on_all
+from balsad.balsadm.operations.upgrade.next_start import check_next_start
+from balsad.balsadm.output.printer import Output
+
+
+def with_host_findings(facts: Facts, connection: Connection, output: Output, *, is_requested: bool) -> Facts:
+    """`is_requested`: whether the check was named, so that the operator expects repairs to work from this machine."""
+
+    def check(member: MemberFacts) -> Finding | Unread | None:
+        settings = connection.host_settings(member.name)
+        is_expected = is_requested or member.name in facts.host_names
+        if not is_expected and connection.cluster is None and noted_host(member.name, member.peer_urls, settings).ssh:
+            return None
+        known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
+        installation = inspect_installation(known, settings)
+        if installation.installer.owns_files or (not is_expected and _is_experiment(installation)):
+            return None
+        try:
+            _check_repairable(installation, member, facts.members, output)
+        except Problem as problem:
+            # Monitoring often runs without ssh access, and a lost host is reported as a member that is down.
+            if isinstance(problem, HostUnreachable | SshMissing) and not (is_expected and member.responds):
+                return Unread("hosts", member.name, str(problem.facts["reason"]))
+            return _finding(member.name, problem, output)
+        return None
+
+    with without_prompts(), output.muted():
+        results = on_all([member for member in facts.members if member.client_urls and not member.is_zombie], check)
+    return replace(
+        facts,
+        host_findings=tuple(result for result in results if isinstance(result, Finding)),
+        unread=(*facts.unread, *(result for result in results if isinstance(result, Unread))),
+    )
+
+
+def _is_experiment(installation: Installation) -> bool:
+    """Whether it was started by hand on the loopback address, or is reached through a tunnel."""
+    return installation.next_start is None and all(is_loopback(hostname_of(url)) for url in installation.host.peer_urls)
+
+
+def _check_repairable(
+    installation: Installation, member: MemberFacts, members: Sequence[MemberFacts], output: Output
+) -> None:
+    host = installation.require_control(Task.REPLACE_MEMBER)
+    HostWork(host, "").require_space(max(other.size for other in members))
+    if installation.stored is not None:
+        check_next_start(output, {}, installation, member.version)
+
+
+def _finding(name: str, problem: Problem, output: Output) -> Finding:
+    reason = output.text(f"problem.{problem.id}", **problem.facts)
+    remedy = str(problem.facts.get("command", ""))
+    facts = {"problem": problem.id, "reason": reason.removesuffix(remedy).rstrip()}
+    return Finding(id="repair-blocked", about=name, remedy=remedy, facts=facts)
