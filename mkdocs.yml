@@ -33,6 +33,7 @@ nav:
       - guides/certificates.md
       - guides/membership.md
       - guides/change-addresses.md
+      - guides/hosts.md
       - guides/rolling-restart.md
       - guides/upgrade.md
       - guides/try-balsad.md

@@ -142,6 +142,7 @@ PARTS: Final = (
     ), workers=1),
     Part("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 40, (
         "tests/operator/test_operator_installations.py",
+        "tests/operator/test_operator_host_model.py",
     ), workers=1),
     Part("bench", "the Kubernetes benchmark, at a small size", 5, (
         "tests/unit/bench/test_bench_run.py",

@@ -19,6 +19,21 @@ def test_each_operation_works_or_is_refused_before_any_change(name, tmp_path):
     run_in_sandbox("tests.operator.scenario_installations", name, "+".join(OPERATIONS), tmp_path)
 
 
+@pytest.mark.slow
+@pytest.mark.long
+def test_membership_changes_on_a_hardened_host(tmp_path):
+    run_in_sandbox("tests.operator.scenario_single_member", "hardened", "add_and_remove", tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.timeout(1500)
+@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+def test_with_a_real_kubelet(tmp_path):
+    names = "external_etcd_steps+missing_image+stray_manifest+restore_in_crash_loop+stand_in_behaves_like_the_kubelet"
+    run_in_sandbox("tests.operator.scenario_single_member", "kubeadm", names, tmp_path)
+
+
 def test_the_manual_shows_the_tested_matrix():
     table = (
         (ROOT / "docs/reference/installations.md").read_text().partition("## Operations\n\n")[2].partition("\n\n")[0]

@@ -51,7 +51,7 @@ exec env -i container=other PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot . \\
 """
 # As much of kubelet as etcd's static pod needs: it runs while its manifest is there, and is killed if it has
 # not exited after the default terminationGracePeriodSeconds.
-_KUBELET = """[Service]
+KUBELET_STAND_IN = """[Service]
 ExecStart=/bin/sh -c 'while sleep 0.2; do \\
     if [ -e /etc/kubernetes/manifests/etcd.yaml ]; then \\
         systemctl is-active -q pod.scope || { \\
@@ -86,7 +86,7 @@ class SystemdHost:
         (folder / f"{address}.pid").write_text(first)
         self._into = ("nsenter", "-t", first, "-a", "-r", "-w", "env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin")
         self.wait("systemctl show-environment")
-        self.write("/etc/systemd/system/kubelet.service", _KUBELET)
+        self.write("/etc/systemd/system/kubelet.service", KUBELET_STAND_IN)
 
     def _first_process(self) -> str:
         """The process that `unshare` has started."""

@@ -86,7 +86,9 @@ def make_root() -> Command:
         persistent_flags=common_flags(),
         commands=[
             _subcommand("status", "status:run", switch("watch")),
-            _subcommand("doctor [CHECK...]", "doctor:run", switch("skip-hosts"), text("root", default="/"), *_backup_flags()),
+            _subcommand(
+                "doctor [CHECK...]", "doctor:run", switch("skip-hosts"), text("root", default="/"), *_backup_flags()
+            ),
             _subcommand("explain [TEXT...]", "explain:run"),
             _subcommand(
                 "du [PREFIX]", "du:run", text("backup"), number("depth", 2), number("limit", 20), *_backup_flags()

@@ -20,6 +20,7 @@ from balsad.balsadm.doctor.checks import (
     BACKUPS,
     CERTIFICATES,
     HASHES,
+    HOSTS,
     MACHINE,
     METRICS,
     PEER_PORTS,
@@ -52,10 +53,14 @@ class Report:
     """Why no endpoint supplied the member list. `members` are then the recorded ones, if there are any."""
 
 
-def examine(context: Context, ids: Sequence[str] = ()) -> Report:
-    """Run these checks, by default all."""
+def examine(context: Context, ids: Sequence[str] = (), *, inspects_hosts: bool = False) -> Report:
+    """Run these checks, by default all. `inspects_hosts`: whether ssh may be used."""
     report = observe(context, restarts=True)
     facts = gather(context, report.facts, needs(ids), ids)
+    if inspects_hosts and HOSTS in needs(ids):
+        from balsad.balsadm.doctor.hosts import with_host_findings
+
+        facts = with_host_findings(facts, context.session.connection, context.output, is_requested=bool(ids))
     return replace(report, facts=facts, findings=diagnose(facts, ids))
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from balsad.balsadm.hosts.machine import SshMissing
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -17,7 +16,7 @@ from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.linux import without_prompts
-from balsad.balsadm.hosts.machine import HostUnreachable, on_all
+from balsad.balsadm.hosts.machine import HostUnreachable, SshMissing, on_all
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.printer import Output
 
@@ -39,7 +38,7 @@ def with_host_findings(facts: Facts, connection: Connection, output: Output, *, 
         except Problem as problem:
             # Monitoring often runs without ssh access, and a lost host is reported as a member that is down.
             if isinstance(problem, HostUnreachable | SshMissing) and not (is_expected and member.responds):
-                return Unread("hosts", member.name, str(problem.facts["reason"]))
+                return Unread(source="hosts", about=member.name, reason=str(problem.facts["reason"]))
             return _finding(member.name, problem, output)
         return None
 

@@ -7,7 +7,6 @@ host. Hosts are inspected for each command: a record could predate the last move
 
 from __future__ import annotations
 
-from balsad.balsadm.hosts.linux import without_prompts
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
@@ -19,6 +18,7 @@ from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing, confi
 from balsad.balsadm.hosts.host import MemberHost, hostname_of, is_loopback, noted_host
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Installer, Task, recognize
+from balsad.balsadm.hosts.linux import without_prompts
 from balsad.balsadm.hosts.machine import HostUnreachable
 from balsad.balsadm.hosts.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.static_pods import KUBEADM_MANIFEST

@@ -5,8 +5,6 @@ A host needs a POSIX `sh` and BusyBox's tools. An ssh user other than root becom
 
 from __future__ import annotations
 
-from contextlib import contextmanager
-from collections.abc import Iterator
 import atexit
 import os
 import re
@@ -14,7 +12,8 @@ import shlex
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import cache
 from typing import Final

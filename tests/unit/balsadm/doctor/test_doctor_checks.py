@@ -216,7 +216,7 @@ def test_a_healthy_cluster_has_no_findings() -> None:
 
 
 def test_each_check_has_a_planted_fault() -> None:
-    assert {*PLANTED, *FROM_BACKUP_TARGET} == CHECKS.keys()
+    assert {*PLANTED, *FROM_BACKUP_TARGET, "repair-blocked"} == CHECKS.keys()  # see tests/operator/on_host
 
 
 @pytest.mark.parametrize("id", PLANTED)

@@ -20,6 +20,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.talos-recover-quorum": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) Copy the newest data with `talosctl --nodes SURVIVOR cp /var/lib/etcd/member/snap/db .`. (2) Erase the data of each control plane node with `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL`. (3) Run `talosctl --nodes {node} bootstrap --recover-from=db --recover-skip-hash-check`.",
     "problem.talos-restore": "{member} is managed by {installer}, which has its own procedure. Nothing was changed. (1) Erase the data of each control plane node with `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL`. (2) Run `talosctl --nodes {node} bootstrap --recover-from=FILE` with the snapshot.",
     "flag.doctor.skip-hosts": "Do not inspect the members' hosts, which needs ssh",
-    "source.hosts": 'host',
-    "finding.repair-blocked": 'A repair or restart of {about} would be refused: {reason}',
+    "source.hosts": "host",
+    "finding.repair-blocked": "A repair or restart of {about} would be refused: {reason}",
 }

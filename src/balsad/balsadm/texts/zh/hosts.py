@@ -19,7 +19,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.talos-replace-member": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 运行 `talosctl --nodes HEALTHY-NODE etcd remove-member MEMBER-ID`。(2) 用 `talosctl --nodes {node} reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL` 清除其数据，之后它会重新加入。",
     "problem.talos-recover-quorum": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 用 `talosctl --nodes SURVIVOR cp /var/lib/etcd/member/snap/db .` 复制最新的数据。(2) 用 `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL` 清除每个控制平面节点的数据。(3) 运行 `talosctl --nodes {node} bootstrap --recover-from=db --recover-skip-hash-check`。",
     "problem.talos-restore": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 用 `talosctl --nodes NODE reset --graceful=false --reboot --system-labels-to-wipe=EPHEMERAL` 清除每个控制平面节点的数据。(2) 使用快照运行 `talosctl --nodes {node} bootstrap --recover-from=FILE`。",
-    "flag.doctor.skip-hosts": '不检查各成员所在的主机（该检查需要 ssh）',
-    "source.hosts": '主机',
-    "finding.repair-blocked": '对 {about} 的修复或重启将被拒绝：{reason}',
+    "flag.doctor.skip-hosts": "不检查各成员所在的主机（该检查需要 ssh）",
+    "source.hosts": "主机",
+    "finding.repair-blocked": "对 {about} 的修复或重启将被拒绝：{reason}",
 }

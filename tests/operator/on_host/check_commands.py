@@ -1,0 +1,82 @@
+"""What `doctor` and the planners report about a real host."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+
+import pytest
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.operations.membership.addresses import readdressed
+from balsad.balsadm.operations.membership.program import require_installable
+from tests.operator.on_host.this_host import CLIENT, ETCD, FLAGS, PEER, UNIT, install, service, sh
+
+pytest_plugins = ["tests.operator.on_host.this_host"]
+COMMAND = f"{ETCD} {FLAGS} --data-dir=/srv/etcd"
+
+
+def balsadm(arguments: str) -> dict:
+    program = f"BALSAD_STATE_DIR=/srv/state {sys.executable} -c 'from balsad.balsadm.cli import main; main()'"
+    return json.loads(sh(f"{program} --endpoints={CLIENT} -w json {arguments}", check=False))
+
+
+def test_doctor_reports_what_would_block_a_repair() -> None:
+    install({UNIT: service(f"ExecStart={COMMAND}")})
+    sh("systemctl start etcd")
+    assert balsadm("doctor repair-blocked")["code"] == 0
+
+    Path(UNIT).write_text(service(f"ExecStart={COMMAND} --max-wals=many"))
+    (finding,) = balsadm("doctor repair-blocked")["findings"]
+    assert finding["facts"]["problem"] == "unit-not-reloaded"
+
+    sh(finding["remedy"])
+    findings = {finding["id"]: finding for finding in balsadm("doctor")["findings"]}
+    assert findings["repair-blocked"]["facts"]["problem"] == "restart-settings-invalid"
+
+
+def test_the_upgrade_check_reads_the_process_of_a_start_script() -> None:
+    script = f"#!/bin/sh\necho >> /srv/runs\nexec {COMMAND} --experimental-corrupt-check-time=5m\n"
+    install({UNIT: service("ExecStart=/srv/start"), "/srv/start": script})
+    sh("systemctl start etcd")
+
+    (finding,) = balsadm("upgrade --check --to 3.7")["findings"]
+
+    assert (finding["id"], finding["facts"]["name"]) == ("upgrade-setting-removed", "experimental-corrupt-check-time")
+    assert Path("/srv/runs").read_text() == "\n"
+
+
+def test_a_member_gets_the_new_name_that_a_repair_gives_it() -> None:
+    install({UNIT: service(f"ExecStart={COMMAND}")})
+    sh("systemctl start etcd && systemctl stop etcd")
+
+    report = balsadm(f"recover quorum --members new={PEER} --yes --command-timeout=2s")
+
+    assert report["code"] == 0, report
+    (member,) = json.loads(sh(f"curl -s -d '{{}}' {CLIENT}/v3/cluster/member/list"))["members"]
+    assert member["name"] == "new"
+
+
+@pytest.mark.parametrize(("option", "expected"), [("noexec", "unusable"), ("ro", "unusable"), ("size=1m", "full")])
+def test_a_program_directory_that_cannot_work_is_refused(option: str, expected: str, tmp_path: Path) -> None:
+    host = MemberHost(name="m1", program_dir=f"{tmp_path}/new")
+    require_installable(host, ETCD)
+    sh(f"mount -t tmpfs -o {option} tmpfs {tmp_path}")
+    try:
+        with pytest.raises(Problem, match=f"program-dir-{expected}"):
+            require_installable(host, ETCD)
+    finally:
+        sh(f"umount {tmp_path}")
+
+
+def test_a_new_member_serves_in_the_client_network_of_its_model() -> None:
+    sh("ip address add 10.0.1.31/24 dev near-m1")
+    model = dict.fromkeys(("initial-advertise-peer-urls", "listen-peer-urls"), "http://10.0.0.30:2380")
+    model |= dict.fromkeys(("advertise-client-urls", "listen-client-urls"), "http://10.0.1.30:2379")
+
+    changes = readdressed(model, [PEER], Machine("", "m1"), is_new_host=True)
+
+    assert changes == {name: url.replace(".30:", ".31:") for name, url in model.items()}
