@@ -88,7 +88,7 @@ record_dependents() {{
 }}
 # A unit that crashed repeatedly refuses to start until its failures are reset.
 prepare_start() {{
-    systemctl daemon-reload
+    case $(systemctl show -p NeedDaemonReload -- "$unit") in *=yes) systemctl daemon-reload ;; esac
     systemctl reset-failed -- "$unit" 2> /dev/null || :
 }}
 # As systemd does after TimeoutStopSec. While it still waits for a dependent, the member has not been asked to stop.
