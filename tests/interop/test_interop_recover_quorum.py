@@ -136,6 +136,29 @@ def test_a_whole_cluster_is_restored_to_a_point_in_time(
         assert len(cluster.hashes()) == 1
 
 
+@pytest.mark.long
+def test_a_restore_ends_the_discarded_timeline_and_never_reuses_revisions(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        cluster.put("key", "good")
+        good = balsadm("backup", "run", "--no-proof", "-w", "json").json["result"]
+        cluster.put("key", "bad")
+        assert balsadm("backup", "run", "--no-proof").code == 0
+        plan = balsadm("restore", "--at", good["revision"], "--dry-run").out
+        assert f"revision {good['revision']} of timeline 1" in plan
+
+        first = balsadm("restore", good["name"], "--yes", "-w", "json").json["result"]
+        assert balsadm("get", "key", "--at", "backup:latest").out == "good\n"
+        findings = {finding["id"] for finding in balsadm("status", "-w", "json").json["findings"]}
+        assert not findings & {"timeline-started", "latest-not-restorable", "data-lost"}
+
+        cluster[0].kill()
+        second = balsadm("restore", "latest", "--yes", "-w", "json").json["result"]
+        assert second["revision"] == first["revision"] + 1_000_000_000
+        assert balsadm("get", "key").out == "good\n"
+
+
 def test_a_cluster_that_restarted_empty_is_recognized_by_its_members(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -104,5 +104,11 @@ def test_a_change_of_users_on_etcd_3_4_triggers_a_full_backup(target: DirectoryT
             running.wait_for(events.BackupFinished)
             members.ctl("role", "add", "app")
             running.wait(lambda: running.history().backups[0].manifest.auth_revision == http.auth_revision(), "users")
+            members.ctl("user", "add", "root:secret")
+            members.ctl("auth", "enable")
+            running.wait(
+                lambda: any(seen.auth and seen.auth.is_enabled for seen in running.history().current.observations),
+                "auth",
+            )
 
     assert running.events_of(events.BackupStarted)[-1].cause == events.BackupCause.USERS

@@ -45,6 +45,10 @@ class RpcStream:
             self._status = at_deadline(status, self._deadline, self._loop)
         self._wake()
 
+    @property
+    def has_ended(self) -> bool:
+        return self._status is not None
+
     def _wake(self) -> None:
         waiter, self._waiter = self._waiter, None
         if waiter is not None and not waiter.done():

@@ -23,7 +23,11 @@ from balsad.balsadm.backup.packing import make_packer
 from balsad.balsadm.backup.run import Outcome
 from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory
-from balsad.balsadm.backup.timelines.resolver import Request, RestorePoint, resolve
+from balsad.balsadm.backup.timelines.outcomes import (
+    Request,
+    RestorePoint,
+)
+from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.problem import Problem

@@ -4,6 +4,7 @@
     source.py         the choice of a member, and its snapshot; member_http.py reads the members' clocks
     drill.py          the restore test, in its own process; verify.py runs it on a stored backup
     archive.py        the backups in a target; manifest.py and packing.py are their format
+    metadata_cache.py saves a request for each manifest
     claims.py         which of several hosts takes a scheduled backup
     spool.py          local files, from which an interrupted backup is resumed
     retention.py      which backups and segments expire

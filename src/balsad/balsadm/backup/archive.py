@@ -16,6 +16,7 @@ from typing import Any, BinaryIO, Final
 from balsad.balsadm.backup import manifest as manifests
 from balsad.balsadm.backup.ahead import in_order
 from balsad.balsadm.backup.manifest import AlteredManifestError, ForeignManifestError, Manifest, part_name
+from balsad.balsadm.backup.metadata_cache import MetadataCache
 from balsad.balsadm.backup.packing import AGE, UnreadableError, unpack
 from balsad.balsadm.backup.targets import Item, Target
 from balsad.balsadm.base.problem import USAGE, Problem
@@ -70,6 +71,7 @@ class Archive:
 
     def __init__(self, target: Target) -> None:
         self.target = target
+        self.metadata = MetadataCache(target)
         self.notes: list[str] = []
         self.damaged: list[str] = []
 
@@ -77,7 +79,13 @@ class Archive:
 
     def backups(self) -> list[Backup]:
         """The backups of all clusters, by descending name. Raises Problem."""
-        return self.read_backups(self.target.list())
+        return self.read_backups(self.list_all())
+
+    def list_all(self) -> list[Item]:
+        """All files of the target. Raises Problem."""
+        items = self.target.list()
+        self.metadata.refresh(items)
+        return items
 
     def read_backups(self, items: Iterable[Item]) -> list[Backup]:
         """The backups in a listing, by descending name. Raises Problem."""
@@ -113,7 +121,7 @@ class Archive:
         return directories
 
     def _read(self, name: str, files: dict[str, int]) -> Backup | None:
-        data = self.target.get(f"{name}/{manifests.FILE_NAME}")
+        data = self.metadata.get(f"{name}/{manifests.FILE_NAME}")
         if data is None:
             return None
         try:

@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.checksummed import checksum_of
 from balsad.balsadm.backup.timelines.anchor import Anchor
+from balsad.balsadm.backup.timelines.observations import AuthState, Observation
 from balsad.balsadm.backup.timelines.timeline import Timeline
 from balsad.balsadm.base.plain import of_plain
 
@@ -72,6 +73,7 @@ class Manifest:
     compacted: int = 0
     auth_revision: int | None = None
     """The revision of users and roles, which can change while the keys' revision stays; None if not recorded."""
+    auth_enabled: bool | None = None
     left_out: tuple[str, ...] = ()
     """Stores of the member that no snapshot holds: "v2"."""
     file: FileFacts
@@ -101,6 +103,11 @@ class Manifest:
     @property
     def time_ms(self) -> int:
         return self.taken_ms or int(self.taken.timestamp() * 1000)
+
+    @property
+    def observation(self) -> Observation:
+        auth = None if self.auth_revision is None else AuthState(self.auth_revision, self.auth_enabled)
+        return Observation(self.time_ms, self.revision, auth)
 
     @property
     def cluster(self) -> str:

@@ -27,6 +27,9 @@ class MemberHttp:
         self._endpoints = endpoints
         self._tls = tls
 
+    def only(self, endpoints: Sequence[str]) -> MemberHttp:
+        return MemberHttp(endpoints, self._tls)
+
     def clock_offset_ms(self, clock_ms: Callable[[], int] = lambda: int(time.time() * 1000)) -> int | None:
         """What must be added to a local clock to get the members' median time; 0 if they agree within the error."""
         from email.utils import parsedate_to_datetime

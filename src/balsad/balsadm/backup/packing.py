@@ -23,6 +23,10 @@ class UnreadableError(Exception):
     """The data is damaged, or encrypted for another key. `str()` says which."""
 
 
+class OtherKeyError(UnreadableError):
+    """None of the secret keys fits."""
+
+
 def best_compression() -> str:
     """zstd, or gzip where the package zstandard is not installed."""
     try:
@@ -38,6 +42,8 @@ class Packer:
 
     steps: tuple[str, ...]
     recipients: tuple[Any, ...] = ()
+    public_keys: frozenset[str] = frozenset()
+    """`recipients` as the manifest names them."""
 
     def pack(self, data: bytes) -> bytes:
         """May be called by several threads at once."""
@@ -67,7 +73,7 @@ def make_packer(recipients: Sequence[str]) -> Packer:
             keys.append(kind.Recipient.from_str(text))
         except pyrage.RecipientError as error:
             raise Problem("recipient", code=USAGE, key=text, reason=str(error)) from error
-    return Packer((best_compression(), AGE), tuple(keys))
+    return Packer((best_compression(), AGE), tuple(keys), frozenset(recipients))
 
 
 def read_identity(path: str) -> list[Any]:
@@ -99,7 +105,8 @@ def unpack(data: bytes, steps: Sequence[str], identities: Sequence[Any]) -> byte
             try:
                 data = pyrage.decrypt(data, list(identities))
             except pyrage.DecryptError as error:
-                raise UnreadableError(f"age: {error}") from error
+                kind = OtherKeyError if "no matching keys" in str(error).lower() else UnreadableError
+                raise kind(f"age: {error}") from error
         elif step == ZSTD:
             zstandard = extra_package("zstandard", "backup", ZSTD)
             try:

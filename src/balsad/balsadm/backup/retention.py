@@ -7,25 +7,34 @@
 
 A branch is a run of timelines without a proved break between them. Each branch keeps its own newest backup in a period,
 so a restored or emptied cluster never displaces the backups from before. Each branch also keeps its last verified
-backup, and the backup that its end is restored from.
+backup, and the backup that its end is restored from. The backups that point-in-time recovery needs within
+`keep.changes` are kept whatever the other rules say.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from balsad.balsadm.backup.archive import Backup
-from balsad.balsadm.backup.changes.chain import expired
+from balsad.balsadm.backup.changes.chain import expired, longest_chains
 from balsad.balsadm.backup.changes.segment import Segment
-from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.targets import Target
+from balsad.balsadm.backup.timelines.by_revision import (
+    furthest,
+    restored_point,
+)
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.resolver import furthest
+from balsad.balsadm.backup.timelines.observations import Record
+from balsad.balsadm.backup.timelines.store import open_for_writing
+from balsad.balsadm.backup.timelines.users import (
+    users_periods,
+)
 
 _PERIOD_FORMATS: Final = {"hourly": "%Y%m%d%H", "daily": "%Y%m%d", "weekly": "%G%V", "monthly": "%Y%m"}
+_DAY_MS: Final = 86_400_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,8 +75,40 @@ def kept(history: ClusterHistory, keep: Keep, now: datetime) -> set[str]:
         names |= {backup.name for backup in (verified or backups)[:1]}
         if end := next(filter(None, map(furthest, reversed(branch))), None):
             names.add(end.chain.base.name)
+            names |= {base.name for base in users_periods(end.stored)[-1].bases[:1]}
+    for stored in history.timelines:
+        if keep.changes:
+            names.update(_window_bases(stored, int((now - keep.changes).timestamp() * 1000)))
+        if not stored.bases and stored is history.current and (source := restored_point(history, stored)):
+            names |= {source.chain.base.name, source.chain.users_base.name}
     # Without the newest backup, even a failed one, the resolver could not tell that the end of a branch lacks data.
     return names | {backup.name for branch in branches for backup in branch[-1].backups[:1]}
+
+
+def _window_bases(stored: StoredTimeline, start_ms: int) -> Iterator[str]:
+    """The backups that the times from `start_ms` on are restored from, where an archiver has recorded them."""
+    times = [segment.time_ms for segment in stored.segments] + [seen.time_ms for seen in stored.observations]
+    if max(times, default=0) < start_ms:
+        return
+    oldest_first = stored.bases[::-1]
+    bases = [base for base in oldest_first if base.time_ms <= start_ms][-1:]
+    bases += [base for base in oldest_first if base.time_ms > start_ms]
+    covered, seen_revisions = 0, {seen.revision for seen in stored.observations}
+    for chain in longest_chains(bases, stored.usable_segments):
+        if chain.revision > covered and (not covered or chain.segments or chain.revision in seen_revisions):
+            covered = chain.revision
+            yield chain.base.name
+    # The window moves on, and can give up its oldest segments only at a backup.
+    next_ms = 0
+    for base in bases:
+        if next_ms <= base.time_ms <= max(times):
+            next_ms = base.time_ms + _DAY_MS
+            yield base.name
+    for period in users_periods(stored):
+        if period.bases and period.span.last_ms >= start_ms and period.span.first_ms <= max(times):
+            yield period.bases[0].name
+            if period.span.first_ms >= start_ms:
+                yield period.bases[-1].name
 
 
 def _by_preference(branch: Sequence[StoredTimeline]) -> list[Backup]:
@@ -82,15 +123,27 @@ def expired_backups(history: ClusterHistory, keep: Keep, now: datetime) -> list[
 
 
 def expired_segments(history: ClusterHistory, stored: StoredTimeline, before_ms: int) -> list[Segment]:
-    """The segments of a timeline that are older than `before_ms`, or that no full backup leads to."""
-    if stored.is_directory_shared:
+    """The segments of a timeline that no time from `before_ms` on needs."""
+    current = history.timelines[-1]
+    source = None if current.bases else restored_point(history, current)
+    if stored.is_directory_shared or (source is not None and source.stored is stored):
         return []
     if stored.backups or stored is history.current:
         return expired(stored.bases, stored.segments, before_ms)
     return list(stored.segments) if all(segment.time_ms < before_ms for segment in stored.segments) else []
 
 
+def _expired_records(stored: StoredTimeline, before_ms: int) -> list[Record]:
+    """Those that describe the time before the first full backup that is still needed."""
+    if stored.backups:
+        before_ms = max((base.time_ms for base in stored.bases if base.time_ms <= before_ms), default=0)
+    records: list[Record] = [*stored.observations, *stored.delays]
+    return [record for record in records if record.time_ms < before_ms]
+
+
 def remove_expired_segments(target: Target, history: ClusterHistory, before_ms: int) -> None:
     """Raises Problem."""
     for stored in history.timelines:
-        ChangeStore(target, stored.timeline.directory).remove(expired_segments(history, stored, before_ms))
+        store = open_for_writing(target, stored)
+        store.remove(expired_segments(history, stored, before_ms))
+        store.remove_records(_expired_records(stored, before_ms))

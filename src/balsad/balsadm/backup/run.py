@@ -32,6 +32,7 @@ from balsad.balsadm.backup.packing import AGE, Packer
 from balsad.balsadm.backup.retention import Keep, expired_backups
 from balsad.balsadm.backup.source import LiveHash, Source
 from balsad.balsadm.backup.spool import Spool
+from balsad.balsadm.backup.timelines.observations import AuthState
 from balsad.balsadm.backup.timelines.placement import Placement
 from balsad.balsadm.backup.timelines.store import load_catalog, record_backup, remove_backups
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
@@ -215,7 +216,7 @@ class BackupRun:
         except OSError as error:
             spool.clear()
             raise Problem("spool", path=spool.directory, reason=reason(error)) from error
-        revision, compacted, auth_revision = _revisions(spool.snapshot, chosen.name)
+        revision, compacted, auth = _revisions(spool.snapshot, chosen.name)
         draft = Manifest(
             name=held.backup,
             taken=taken,
@@ -224,7 +225,8 @@ class BackupRun:
             member=self._source.saved_member(chosen, revision),
             revision=revision,
             compacted=compacted,
-            auth_revision=auth_revision,
+            auth_revision=auth.revision,
+            auth_enabled=auth.is_enabled,
             left_out=("v2",) if self._source.has_v2_keys(chosen) else (),
             file=FileFacts(size, sha256),
             piece=options.piece_bytes or _piece_bytes(size),
@@ -364,6 +366,7 @@ class BackupRun:
             archive.remove_incomplete(now)
         except Problem as problem:
             outcome.not_removed = problem
+        archive.metadata.save()
         outcome.kept = len(history.backups) - len(outcome.removed)
 
 
@@ -376,15 +379,17 @@ def _piece_bytes(size: int) -> int:
     return next((piece for piece in (8 * _MIB, 16 * _MIB) if size <= piece * PARTS_WANTED), 32 * _MIB)
 
 
-def _revisions(path: str, member: str) -> tuple[int, int, int]:
-    """The newest revision of a db file, the one it was last compacted at, and that of its users. Raises Problem."""
+def _revisions(path: str, member: str) -> tuple[int, int, AuthState]:
+    """The newest revision of a db file, the one it was last compacted at, and its users' state. Raises Problem."""
     from balsad.server.offline.db_file import compacted_revision, last_revision, open_view
     from balsad.server.offline.errors import OpsError
     from balsad.server.storage import schema
 
     try:
         with open_view(path) as view:
-            users = view.get(schema.AUTH, schema.AUTH_REVISION) if schema.AUTH in view.buckets else None
-            return max(1, last_revision(view)), compacted_revision(view), int.from_bytes(users or b"", "big")
+            rows = dict(zip(*view.scan(schema.AUTH, b"", None, 0), strict=True)) if schema.AUTH in view.buckets else {}
+            auth_revision = int.from_bytes(rows.get(schema.AUTH_REVISION, b""), "big")
+            auth = AuthState(auth_revision, rows.get(schema.AUTH_ENABLED) == b"\x01")
+            return max(1, last_revision(view)), compacted_revision(view), auth
     except OpsError as error:
         raise Problem("does-not-restore", member=member, reason=str(error)) from error

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
@@ -55,6 +56,14 @@ class BackupSettings:
         """The secret keys; none if no file is configured."""
         path = self.text("identity")
         return read_identity(path) if path else []
+
+    def readable_keys(self) -> frozenset[str]:
+        """The public keys whose backups a restore with these settings can read; none if that is unknown."""
+        with suppress(Problem):  # The secret key need not be on this machine, or readable by this user.
+            identities = self.identities()
+            if identities and all(hasattr(identity, "to_public") for identity in identities):
+                return frozenset(str(identity.to_public()) for identity in identities)
+        return frozenset(self.recipients())
 
     def target(self, *, patient: bool = True) -> Target:
         """The configured target, or a directory of this machine."""

@@ -234,7 +234,11 @@ def list_all(context: Context) -> None:
     archive = context.backups.archive()
     revision = cluster_revision(context.session)
     catalog = load_catalog(archive)
-    clusters, own = sorted(catalog.clusters(), key=lambda history: history.name), _own_history(context, catalog)
+    own = _own_history(context, catalog)
+    clusters = catalog.clusters()
+    if own is not None and own.timelines:
+        clusters = [own, *(other for other in clusters if other.current not in own.timelines)]
+    clusters.sort(key=lambda history: history.name)
     now = datetime.now(UTC)
     listed = [
         (history, stored, backup)
@@ -252,9 +256,12 @@ def list_all(context: Context) -> None:
     context.output.table(columns, rows, header=True)
     if not listed:
         context.output.say("backup.none", url=archive.target.url)
-    is_full, current = is_target_full(context.backups, archive), own.current if own else None
+    is_full = is_target_full(context.backups, archive)
+    keys = context.backups.readable_keys()
     health = [
-        assess(history, revision if history.current is current else 0, now.timestamp(), is_target_full=is_full)
+        assess(history, revision, now.timestamp(), is_target_full=is_full, keys=keys)
+        if history is own
+        else assess(history, 0, now.timestamp(), is_target_full=is_full)
         for history in clusters
     ]
     print_timelines(context, health)
@@ -263,7 +270,7 @@ def list_all(context: Context) -> None:
     for note in archive.notes:
         context.output.note("backup.foreign", file=note)
     for history, cluster_health in zip(clusters, health, strict=True):
-        if history.current is current:
+        if history is own:
             # Scripts use `list` to find a backup after a failure, so these do not change its exit code.
             context.output.report(*map(_as_warning, cluster_health.findings))
     _check_age(context, own.backups if own else [backup for _, _, backup in listed], now)
@@ -408,11 +415,7 @@ def _drill(context: Context, archive: Archive, backup: Backup, identities: Seque
 
 def prune(context: Context) -> None:
     archive = context.backups.archive()
-    keep, keep_changes_s, now = (
-        context.backups.keep(),
-        context.backups.keep().changes.total_seconds(),
-        datetime.now(UTC),
-    )
+    keep, now = context.backups.keep(), datetime.now(UTC)
     history = _prunable(context, load_catalog(archive))
     expired = expired_backups(history, keep, now)
     kept = {backup.name for backup in history.backups} - {backup.name for backup in expired}
@@ -426,7 +429,7 @@ def prune(context: Context) -> None:
         context.output.say("backup.would-prune", kept=len(kept), removed=len(expired))
         return
     remove_backups(archive, expired)
-    before_ms = int((now.timestamp() - keep_changes_s) * 1000)
+    before_ms = int((now - keep.changes).timestamp() * 1000)
     remove_expired_segments(archive.target, _prunable(context, load_catalog(archive)), before_ms)
     incomplete = archive.remove_incomplete(now)
     context.output.result["leavings"] = incomplete
@@ -434,8 +437,8 @@ def prune(context: Context) -> None:
 
 
 def _prunable(context: Context, catalog: Catalog) -> ClusterHistory:
-    """Without a cluster name, the backups of a named cluster are not removed."""
-    history = select_history(context.backups, catalog)
-    if not context.session.connection.name and any(stored.names for stored in history.timelines):
+    """Backups under another name are not removed: another machine may use that name, with its own rules."""
+    history, name = select_history(context.backups, catalog), context.session.connection.name
+    if not name and any(stored.names for stored in history.timelines):
         return replace(history, timelines=())
-    return history
+    return replace(history, timelines=tuple(own for own in history.timelines if name in own.names or not own.names))

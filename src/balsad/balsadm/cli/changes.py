@@ -5,17 +5,32 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from itertools import zip_longest
 
 from balsad.balsadm.backup.archive import Archive, Backup
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.health import BackupHealth, TimelineSummary, range_fields, range_note
-from balsad.balsadm.backup.timelines.resolver import Refusal, Request, resolve
+from balsad.balsadm.backup.timelines.health import (
+    BackupHealth,
+    TimelineSummary,
+    range_fields,
+    range_note,
+    whole_seconds,
+)
+from balsad.balsadm.backup.timelines.outcomes import (
+    EmptiedClusterError,
+    Refusal,
+    Request,
+)
+from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.base.problem import ignored
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.sources import BackupSource, advising, time_text
+from balsad.balsadm.history.reporting import time_text
+from balsad.balsadm.history.sources import BackupSource, advising
 from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
+
+_RANGES_SHOWN = 3
 
 
 def print_timelines(context: Context, clusters: Sequence[BackupHealth]) -> None:
@@ -45,6 +60,10 @@ def _fields(summary: TimelineSummary) -> dict[str, object]:
         "started": time_text(summary.started_ms, exact=True),
         "current": summary.is_current,
         "reached": summary.reached,
+        "times": [
+            {"from": time_text(span.first_ms, exact=True), "to": time_text(span.last_ms, exact=True)}
+            for span in summary.times
+        ],
         "ranges": [
             {
                 "first": span.first,
@@ -63,32 +82,20 @@ def _rows(context: Context, summary: TimelineSummary) -> list[dict[str, str]]:
     head = {"timeline": label, "cluster": summary.cluster, "started": time_text(summary.started_ms)}
     head["timeline-reason"] = describe_reason(context, summary.reason)
     spans = summary.ranges
-    if not spans:
-        return [{**head, "restorable-revisions": context.text("timeline.nothing"), "restorable-times": "-"}]
-    if len(spans) > 3:
-        revisions = context.text("timeline.ranges", count=len(spans), first=spans[0].first, last=spans[-1].last)
-        return [
-            {
-                **head,
-                "restorable-revisions": revisions,
-                "restorable-times": _times(spans[0].first_ms, spans[-1].last_ms),
-            }
-        ]
+    revisions = [f"{span.first} - {span.last}" for span in spans] or [context.text("timeline.nothing")]
+    if len(spans) > _RANGES_SHOWN:
+        revisions = [context.text("timeline.ranges", count=len(spans), first=spans[0].first, last=spans[-1].last)]
+    periods = [
+        "{first} - {last}".format(**whole_seconds(span)) for span in summary.times if span.first_ms < span.last_ms
+    ]
+    times = periods[-_RANGES_SHOWN:] or [context.text("timeline.backups-only") if spans else "-"]
+    if len(periods) > _RANGES_SHOWN:
+        times.insert(0, context.text("timeline.earlier-periods", count=len(periods) - _RANGES_SHOWN))
     rows = []
-    for span in spans:
-        rows.append(
-            {
-                **head,
-                "restorable-revisions": f"{span.first} - {span.last}",
-                "restorable-times": _times(span.first_ms, span.last_ms),
-            }
-        )
+    for revision_range, period in zip_longest(revisions, times, fillvalue=""):
+        rows.append({**head, "restorable-revisions": revision_range, "restorable-times": period})
         head = dict.fromkeys(head, "")
     return rows
-
-
-def _times(first_ms: int, last_ms: int) -> str:
-    return f"{time_text(first_ms)} - {time_text(last_ms)}"
 
 
 def verify_latest(context: Context, archive: Archive, history: ClusterHistory, verified: Backup) -> None:
@@ -100,14 +107,14 @@ def verify_latest(context: Context, archive: Archive, history: ClusterHistory, v
     try:
         with advising(context.sources, ""):
             chain = resolve(history, request).chain
-            if not context.output.code and (chain.segments or chain.base.name != verified.name):
+            if not context.output.code and (chain.segments or chain.users_from or chain.base.name != verified.name):
                 with (
                     ignored("no-identity", "changes-encrypted"),
                     BackupSource(context.sources, archive, history).built(request),
                 ):
                     pass
     except Refusal as refusal:
-        if refusal.id != "timeline-reset":  # Both timelines can be restored; the user has to choose.
+        if not isinstance(refusal, EmptiedClusterError):
             context.output.find_errors([(refusal.id, refusal.facts)])
 
 
@@ -118,10 +125,13 @@ def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) 
     if not stored.segments:
         return
     store = ChangeStore(archive.target, stored.timeline.directory, context.backups.identities())
-    failures = damaged_segments(store, stored.segments) + missing_segments(stored)
+    failures, unread = damaged_segments(store, stored.segments)
+    failures += missing_segments(stored)
+    if unread:
+        context.output.find("segments-other-key", count=len(unread), first=unread[0].first, last=unread[-1].last)
     context.output.result["changes"] = len(stored.segments)
     context.output.find_errors(failures)
-    if not failures:
+    if not failures and not unread:
         first, last = stored.segments[0].first, stored.segments_end
         context.output.say("changes.verified", count=len(stored.segments), first=first, last=last)
 

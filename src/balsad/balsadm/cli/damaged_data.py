@@ -58,7 +58,7 @@ def _report(context: Context, member: str, result: Salvaged) -> None:
         "revision": result.revision,
         "stray_rows": result.stray_rows,
         "damage": list(result.damage),
-        "is_complete": not loss,
+        "is_complete": result.is_checked and not loss,
         "lost": asdict(loss),
     }
     output.say("salvage.damage" if result.damage else "salvage.no-damage", member=member)
@@ -68,7 +68,7 @@ def _report(context: Context, member: str, result: Salvaged) -> None:
         output.say("restore.more", count=len(result.damage) - _SHOWN)
     output.say(f"salvage.base-{result.base}", count=result.replayed, revision=result.revision)
     if not loss:
-        output.say("salvage.complete")
+        output.say("salvage.complete" if result.is_checked else "salvage.unchecked")
     if loss.entries:
         output.find("lost-entries", about=member, ranges=_ranges(loss.entries))
     if loss.is_end_unknown:

@@ -45,5 +45,5 @@ def _measure(context: Context, root: bytes, depth: int) -> Usage:
     from balsad.balsadm.history.file import reading
     from balsad.balsadm.history.sources import snapshot_file
 
-    with snapshot_file(context.sources, backup) as path, reading(backup):
+    with snapshot_file(context.sources, backup, needs_users=False) as path, reading(backup):
         return measure_file(path, root, depth)

@@ -10,7 +10,7 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import check_is_key, limit_of, name_of, shown
 from balsad.balsadm.history import State, Version, differences
 from balsad.balsadm.history.points import BACKUP, FILE, open_state, with_stored
-from balsad.balsadm.history.sources import time_text
+from balsad.balsadm.history.reporting import time_text
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import UnreadableValueError, decode, find_stored, to_yaml
 from balsad.client.messages import KeyValue

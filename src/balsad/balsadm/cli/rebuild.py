@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from functools import partial
+from typing import Any
 
+from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.damaged_data import salvage_member
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import make_runner, start
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
+from balsad.balsadm.history.reporting import describe_source
 from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
@@ -26,6 +30,7 @@ from balsad.balsadm.operations.membership.relocation import plan_relocation
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.balsadm.operations.recover.new_data import members_and_zombies, write_archives
 from balsad.balsadm.operations.recover.rebuild import RebuildPlanner, RebuildRequest, refuse_serving, wanted_members
+from balsad.balsadm.operations.recover.succession import reached_revision
 
 
 def quorum(context: Context) -> None:
@@ -82,7 +87,7 @@ def rebuild(context: Context, source: str, when: str = "") -> None:
     """All members get the keys of a backup, a file or a data dir. Raises Problem."""
     try:
         with snapshot_file(context.sources, source, when) as path:
-            _from_snapshot(context, path, str(context.output.result["backup"]))
+            _from_snapshot(context, path, describe_source(context.output))
     except Problem as problem:
         if problem.id == "snapshot-damaged":
             problem.code = REFUSED  # like every source that does not restore
@@ -113,7 +118,20 @@ def _request(context: Context) -> RebuildRequest:
         only=context.flags.texts("only"),
         gone=context.flags.texts("gone"),
         source=context.flag("from"),
+        origin=_origin(context),
         needs_outage=context.name in ("recover quorum", "recover data"),
+    )
+
+
+def _origin(context: Context) -> RestoreOrigin:
+    """The source that `snapshot_file` has opened; without one, a member's data."""
+    result: dict[str, Any] = context.output.result
+    delivered = result.get("delivered", {})
+    return RestoreOrigin(
+        target=context.backups.target().url if context.flag("target") else "",
+        backup=delivered.get("backup", ""),
+        revision=delivered.get("revision", 0),
+        is_member="backup" not in result,
     )
 
 
@@ -174,10 +192,15 @@ def print_hosts(context: Context, path: str) -> None:
         context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
     settings = context.session.connection.host_settings
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
-    stamp = new_stamp()
+    stamp, session = new_stamp(), context.session
+    cluster = None
+    if session.connection.cluster is not None or session.connection.is_named:
+        with suppress(Problem):  # --print is for hosts that this machine cannot reach.
+            cluster = connect(session, may_be_down=True)
+    reached = reached_revision(session, context.output, cluster, _origin(context))
     with prepared_source(path, str(context.output.result.get("backup", path))) as source:
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        restored = write_archives(source, hosts, directory, f"restored-{stamp}")
+        restored = write_archives(source, hosts, directory, f"restored-{stamp}", reached)
     for host in hosts:
         write_script(host, directory, stamp)
     context.output.result.update(

@@ -53,7 +53,7 @@ def _restore(context: Context) -> None:
     if not chosen:
         rebuild(context, source, when)
         return
-    with snapshot_file(context.sources, source, when) as path:
+    with snapshot_file(context.sources, source, when, needs_users=chosen != ["prefix"]) as path:
         {"to-dir": _to_dir, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, path)
 
 

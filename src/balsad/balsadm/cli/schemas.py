@@ -44,6 +44,7 @@ MANIFEST: Final = {
     "revision": int,
     "compacted": int,
     "auth_revision": int,
+    "auth_enabled": bool,
     "hash": int,
     "keys": int,
     "stores": [str],
@@ -82,6 +83,7 @@ TIMELINE: Final = {
     "started": str,
     "current": bool,
     "reached": int,
+    "times": [{"from": str, "to": str}],
     "ranges": [{"first": int, "last": int, "from": str, "to": str}],
 }
 CHANGES: Final = {"cluster": str, "first": int, "last": int, "from": str, "to": str, "behind_s": Maybe(float)}
@@ -94,6 +96,14 @@ RENEWED: Final = {
     "files": [{"host": str, "path": str, "expires": str, "handshakes": int}],
     "restarted": [str],
     "client_files": [str],
+}
+POINT: Final = {
+    "requested": {
+        "latest": Maybe(bool),
+        "revision": Maybe(int),
+        **dict.fromkeys(("backup", "time", "timeline"), Maybe(str)),
+    },
+    "delivered": {"revision": int, "evidence": str, **dict.fromkeys(("backup", "time", "timeline"), Maybe(str))},
 }
 REPAIR: Final = {"plan": [str], "repair": str, "path": str, "done": [str]}
 TEXT: Final = bytes
@@ -110,6 +120,7 @@ PUT_BACK: Final = {**COUNTS, "plan": [str], "changed_meanwhile": [TEXT]}
 DIFFERENCES: Final = {"added": int, "changed": int, "deleted": int, "keys": [{"key": TEXT, "state": str}]}
 DIFFS: Final = {"diffs": [{"member": str, "diff": str}]}
 REBUILT: Final = {
+    **POINT,
     **DIFFS,
     "timeline": str,
     "survivors": [{"name": str, "cluster_id": str, "term": int, "index": int}],
@@ -166,6 +177,7 @@ RESULTS: Final[dict[str, Any]] = {
     },
     "doctor": {"checks": [str], "unread": [{"source": str, "about": str, "reason": str}]},
     "du": {
+        **POINT,
         "timeline": str,
         "backup": str,
         "revision": int,
@@ -195,23 +207,25 @@ RESULTS: Final[dict[str, Any]] = {
     "backup prune": {"kept": [str], "removed": [str], "leavings": int},
     "backup schedule": {"name": str, "every": str, "command": [str]},
     "restore": {**REPAIR, **REBUILT, "name": str, **PUT_BACK},
-    "rollback": {"path": TEXT, "backup": str, **PUT_BACK},
+    "rollback": {**POINT, "path": TEXT, "backup": str, **PUT_BACK},
     "recover space": {
         **REPAIR,
         "shares": [{"prefix": str, "bytes": int, "revisions": int, "keys": int}],
         "size_before": int,
         "size_after": int,
     },
-    "get": {"key": TEXT, "revision": int, "backup": str, **KEY_VERSION},
+    "get": {**POINT, "key": TEXT, "revision": int, "backup": str, **KEY_VERSION},
     "ls": {
+        **POINT,
         "prefix": TEXT,
         "revision": int,
         "backup": str,
         "count": int,
         "keys": [{"key": TEXT, "mod_revision": int}],
     },
-    "diff": {"prefix": TEXT, "from": int, "to": int, "backup": str, **DIFFERENCES},
+    "diff": {**POINT, "prefix": TEXT, "from": int, "to": int, "backup": str, **DIFFERENCES},
     "history": {
+        **POINT,
         "key": TEXT,
         "revision": int,
         "backup": str,
@@ -245,12 +259,13 @@ RESULTS: Final[dict[str, Any]] = {
     "recover clean": {"plan": [str], "leftovers": [{"host": str, "path": str, "bytes": int, "is_old": bool}]},
     "recover resume": {**REPAIR, **REPLACED, **REBUILT, "size_before": int, "size_after": int},
     "k8s ls": {
+        **POINT,
         "revision": int,
         "backup": str,
         "count": int,
         "objects": [{"kind": str, "namespace": str, "name": str, "key": TEXT}],
     },
-    "k8s get": {"revision": int, "backup": str, "key": TEXT, "object": {}},
+    "k8s get": {**POINT, "revision": int, "backup": str, "key": TEXT, "object": {}},
     "k8s delete": {
         "kind": str,
         "namespace": str,
@@ -265,6 +280,7 @@ RESULTS: Final[dict[str, Any]] = {
         "changed_meanwhile": [TEXT],
     },
     "k8s undo": {
+        **POINT,
         "copy": str,
         "backup": str,
         "missing": int,

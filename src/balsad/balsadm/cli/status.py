@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -127,20 +126,17 @@ def _show_leftovers(context: Context) -> None:
 
 
 def _show_backups(context: Context, report: Report) -> None:
-    from balsad.balsadm.backup.timelines.health import backup_health, range_fields, range_note
+    from balsad.balsadm.backup.timelines.health import range_fields, range_note
 
-    if not report.facts.backups:
+    health = report.facts.backup_health
+    if health is None:
         return
-    with suppress(Problem):  # the target responded just now
-        health = backup_health(
-            context.backups, max((member.revision for member in report.members if member.is_alive), default=0)
-        )
-        if (backup := health.last_verified) is not None:
-            context.output.result["last_proven_backup"] = backup.manifest.facts["taken"]
-            context.output.say("status.last-backup", age=context.text.ago(datetime.now(UTC) - backup.manifest.taken))
-        if note := range_note(health):
-            context.output.result["changes"] = [range_fields(health)]
-            context.output.say(note.text_id, **note.facts)
+    if (backup := health.last_verified) is not None:
+        context.output.result["last_proven_backup"] = backup.manifest.facts["taken"]
+        context.output.say("status.last-backup", age=context.text.ago(datetime.now(UTC) - backup.manifest.taken))
+    if note := range_note(health):
+        context.output.result["changes"] = [range_fields(health)]
+        context.output.say(note.text_id, **note.facts)
 
 
 def _json(member: MemberStatus, quota: int) -> dict[str, object]:

@@ -159,12 +159,14 @@ def _backup() -> Command:
 
 
 def _keep_flags() -> list[Flag]:
-    return [number(f"keep-{period}") for period in ("hourly", "daily", "weekly", "monthly")] + [text("keep-within")]
+    return [number(f"keep-{period}") for period in ("hourly", "daily", "weekly", "monthly")] + texts(
+        "keep-within", "keep-changes"
+    )
 
 
 def _follow_flags() -> list[Flag]:
     """Flags of commands that run continuous backup."""
-    return [*texts("every", "max-lag", "keep-changes", "metrics-file"), *lists("recipient"), *_keep_flags()]
+    return [*texts("every", "max-lag", "metrics-file"), *lists("recipient"), *_keep_flags()]
 
 
 def _guard() -> Command:

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.shell import etcdctl_command
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
+
+if TYPE_CHECKING:
+    from balsad.balsadm.backup.timelines.health import BackupHealth
 
 __all__ = ["Finding"]
 
@@ -178,6 +182,7 @@ class Facts:
     """What the backup target shows about continuous backup, verification and timelines."""
     host_findings: tuple[Finding, ...] = ()
     """What would block a repair on the members' hosts."""
+    backup_health: BackupHealth | None = None
     machine: MachineFacts | None = None
     unread: tuple[Unread, ...] = ()
 

@@ -293,7 +293,7 @@ def _gather_backups(context: Context, gatherer: Gatherer) -> None:
         gatherer.unread("backups", archive.target.url, context.text.reason(problem.id, problem.facts))
         return
     gatherer.backups(health.backups[:BACKUPS_READ], health.target)
-    gatherer.facts = replace(gatherer.facts, backup_findings=health.findings)
+    gatherer.facts = replace(gatherer.facts, backup_findings=health.findings, backup_health=health)
 
 
 def _gather_machine(context: Context, gatherer: Gatherer) -> None:

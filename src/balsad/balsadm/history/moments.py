@@ -1,7 +1,7 @@
 """The revision of a time in a Kubernetes cluster. etcd stores no timestamps, but Lease objects do.
 
 The holder of a Lease writes the time into it every few seconds, so a binary search over the uncompacted revisions finds
-the revision of a time.
+the two renewals around a time.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from balsad.balsadm.backup.changes.times import TIME_TOLERANCE_MS
 from balsad.balsadm.history.live import LiveState, first_revision
 from balsad.balsadm.k8s import UnreadableValueError, decode
 from balsad.client import Client
@@ -19,10 +20,15 @@ _LEASES: Final = ("kube-system/", "kube-node-lease/")
 
 
 async def revision_at(client: Client, at: datetime, root: str) -> int:
-    """The last revision of that time, by the clock of Kubernetes' leases; 0 if they do not reach so far back."""
+    """The highest possible revision of a time; 0 if the leases do not reach so far back."""
+    return (await revisions_at(client, at, root))[1]
+
+
+async def revisions_at(client: Client, at: datetime, root: str) -> tuple[int, int]:
+    """The lowest and highest possible revision of a time; zeros if the leases do not reach so far back."""
     clock = await _clock(client, root)
     if clock is None:
-        return 0
+        return 0, 0
     live = await LiveState.at(client, clock)
 
     def is_before(kv: KeyValue | None) -> bool:
@@ -30,12 +36,23 @@ async def revision_at(client: Client, at: datetime, root: str) -> int:
         return written is not None and written <= at
 
     now = (await live.load([clock])).get(clock)
-    if now is None or is_before(now):
-        return live.revision
+    if now is None:
+        return 0, 0
     first = max(await first_revision(client, clock, live.revision), now.create_revision)
     if not is_before((await LiveState(client, first).load([clock])).get(clock)):
-        return 0
-    return await live.last_revision(clock, first, live.revision, is_before)
+        return 0, 0
+    last = live.revision if is_before(now) else await live.last_revision(clock, first, live.revision, is_before)
+    renewal = (await LiveState(client, last).load([clock]))[clock]
+    written = renewed(renewal)
+    if written is None or renewal.mod_revision < first:
+        return 0, 0
+    is_close = (at - written).total_seconds() * 1000 <= TIME_TOLERANCE_MS
+    return renewal.mod_revision, renewal.mod_revision if is_close else last
+
+
+async def is_unchanged(client: Client, prefix: bytes, first: int, last: int) -> bool:
+    """Whether a prefix has the same versions of the same keys at two revisions."""
+    return await LiveState(client, first).keys(prefix) == await LiveState(client, last).keys(prefix)
 
 
 async def _clock(client: Client, root: str) -> bytes | None:

@@ -18,16 +18,20 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.backup.timelines.resolver import Request, RestorePoint
-from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.backup.timelines.outcomes import (
+    ExactPoint,
+    Request,
+)
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history import FileState, LiveState, State, Version
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead
-from balsad.balsadm.history.moments import revision_at
+from balsad.balsadm.history.kinds import DEFINITIONS
+from balsad.balsadm.history.moments import is_unchanged, revisions_at
+from balsad.balsadm.history.reporting import record_delivery, record_request, report_choice, time_text
 from balsad.balsadm.history.segments import History
 from balsad.balsadm.history.snapshot_file import check_hash
-from balsad.balsadm.history.sources import BackupSource, Sources, advising, report_log_beside, report_notes, time_text
-from balsad.client.messages import ResponseHeader
+from balsad.balsadm.history.sources import BackupSource, Sources, advising, report_log_beside
 
 BACKUP: Final = "backup:"
 FILE: Final = "file:"
@@ -56,7 +60,7 @@ def state_in(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
             return _stored_state(files, source, replace(request, revision=revision))
         if when.isdecimal():
             return _at_revision(files, sources, int(when), about)
-        return _at_time(files, sources, parse_past_time(when, datetime.now(UTC)), about)
+        return _at_time(files, sources, when, about)
 
 
 def _at_revision(files: ExitStack, sources: Sources, revision: int, about: bytes) -> State:
@@ -75,48 +79,35 @@ def _at_revision(files: ExitStack, sources: Sources, revision: int, about: bytes
         raise
 
 
-def _at_time(files: ExitStack, sources: Sources, at: datetime, about: bytes) -> State:
-    """From the running cluster if the revision of that time is known and not compacted; else from the target."""
-    time_ms = int(at.timestamp() * 1000)
-    session, live, revision = sources.session, None, 0
-    if not sources.backups.timeline:
+def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> State:
+    """The revision comes from the target or from Kubernetes' leases; the keys from the cluster if it has them."""
+    at = parse_past_time(when, datetime.now(UTC))
+    request = Request(time_ms=int(at.timestamp() * 1000), timeline=sources.backups.timeline, needs_users=False)
+    record_request(sources.output, request)
+    session, readable_key = sources.session, b""
+    if not request.timeline:
         with ignored(*_NO_LIVE_READ):
-            live = session.call(
-                session.client.kv.get(about or b"\0", count_only=True, timeout=session.timeout_s)
-            ).header
-            revision = _archived_revision(sources, time_ms, live) or _by_leases(sources, at, about)
-    if revision:
+            session.call(session.client.kv.get(about or b"\0", count_only=True, timeout=session.timeout_s))
+            readable_key = about or b"\0"
+    try:
+        source = replace(BackupSource.open(sources)[0], readable_key=readable_key)
+        point = _resolve_time(source, request, at)
+    except Problem:
+        revision = _by_leases(sources, when, at, about) if readable_key else 0
+        if not revision:
+            raise
+        sources.output.note("past.moment", time=_local(at), revision=revision)
+        sources.output.result["delivered"] = {"revision": revision, "evidence": "kubernetes-lease"}
+        return session.call(LiveState.at(session.client, about, revision))
+    sources.output.note("past.moment", time=_local(at), revision=point.revision)
+    if readable_key and point.stored is source.history.current and source.is_continued():
         with ignored("compacted"):
-            state = session.call(LiveState.at(session.client, about, revision))
-            sources.output.note("past.moment", time=_local(at), revision=revision)
-            return state
-    source, request = BackupSource.open(sources)
-    request = replace(request, time_ms=time_ms)
-    point = _resolve_time(source, request, at)
-    base = point.chain.base
-    fields = {"time": _local(at), "name": base.name, "taken": _local_ms(base.time_ms)}
-    is_current = live is not None and point.stored is source.history.current
-    continues = is_current and source.is_continued()
-    is_last_stored = point.revision == point.stored.reached
-    source.check_open_end(request, may_read_cluster=live is not None)
-    if point.chain.segments or point.revision != base.revision:
-        sources.output.note("past.moment", time=_local(at), revision=point.revision)
-        if live is not None and continues and is_last_stored and live.revision > point.revision:
-            sources.output.note("restore.time-uncertain", revision=point.revision, unsure=live.revision)
-        return _stored_state(files, source, request)
-    if live is not None and continues:
-        with ignored("compacted"):
-            state = session.call(LiveState.at(session.client, about, point.revision))  # This needs no download.
-            later = [(one.revision, one.time_ms) for one in point.stored.bases if one.time_ms > time_ms]
-            upper, until_ms = min(later, default=(live.revision, int(time.time() * 1000)))
-            until = _local_ms(until_ms)
-            sources.output.note("past.moment-sample", revision=point.revision, upper=upper, until=until, **fields)
-            return state
-    sources.output.note("past.moment-backup", **fields)
+            record_delivery(sources.output, point)
+            return session.call(LiveState.at(session.client, about, point.revision))  # This needs no download.
     return _stored_state(files, source, request)
 
 
-def _resolve_time(source: BackupSource, request: Request, at: datetime) -> RestorePoint:
+def _resolve_time(source: BackupSource, request: Request, at: datetime) -> ExactPoint:
     backups = source.history.backups
     if not backups and not source.history.unassigned_manifests:
         raise Problem("no-moment-ever", code=USAGE, time=_local(at))
@@ -128,25 +119,30 @@ def _resolve_time(source: BackupSource, request: Request, at: datetime) -> Resto
         raise Problem("no-moment", code=USAGE, time=_local(at), oldest=_local(backups[-1].manifest.taken)) from problem
 
 
-def _by_leases(sources: Sources, at: datetime, about: bytes) -> int:
-    """The revision of a time by Kubernetes' leases; 0 where there are none, or none that the user may read."""
-    root = sources.kubernetes_root
+def _by_leases(sources: Sources, when: str, at: datetime, about: bytes) -> int:
+    """The revision of a time by Kubernetes' leases; 0 where there are none, or none that the user may read.
+
+    Raises Problem if keys below `about` changed between the two renewals around the time.
+    """
+    session, root = sources.session, sources.kubernetes_root
     try:
-        return sources.session.call(revision_at(sources.session.client, at, root))
+        first, last = session.call(revisions_at(session.client, at, root))
     except Problem as problem:
         if problem.id != "not-permitted":
             raise
         if about.startswith(f"{root}/".encode()):
             sources.output.note("past.no-leases", user=problem.facts["user"], prefix=f"{root}/leases/")
         return 0
+    # A custom resource is found through its definition, and may then be anywhere.
+    prefix = f"{root}/".encode() if about.startswith(f"{root}/{DEFINITIONS}".encode()) else about
+    if first == last or session.call(is_unchanged(session.client, prefix, first, last)):
+        return first
+    command = sources.command_for(first, when)
+    raise Problem("time-between-leases", code=REFUSED, revision=first, unsure=last, command=command)
 
 
 def _local(at: datetime) -> str:
     return at.astimezone().isoformat(sep=" ", timespec="seconds")
-
-
-def _local_ms(time_ms: int) -> str:
-    return _local(datetime.fromtimestamp(time_ms / 1000, UTC))
 
 
 def _split(text: str) -> tuple[str, int]:
@@ -184,13 +180,14 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
 
 def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> State:
     """A restore point is built in a scratch directory for as long as it is read. Raises Problem."""
+    request = replace(request, needs_users=False)
+    record_request(source.sources.output, request)
     point, path = files.enter_context(source.built(request))
     base = point.chain.base
     name = base.name if point.revision == base.revision else f"{base.name}@{point.revision}"
     source.sources.output.result["backup"] = name
-    report_notes(
-        source.sources, replace(point, notes=tuple(note for note in point.notes if "users" not in note.text_id))
-    )
+    record_delivery(source.sources.output, point)
+    report_choice(source.sources.output, source.history, request, point)
     return files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
 
 
@@ -201,22 +198,6 @@ def continued_source(sources: Sources) -> BackupSource | None:
         return source if any(stored.segments for stored in source.history.timelines) and source.is_continued() else None
     except Problem:
         return None
-
-
-def _archived_revision(sources: Sources, time_ms: int, live: ResponseHeader) -> int:
-    """The running cluster's revision at a time, if the segments give it exactly; else 0."""
-    source = continued_source(sources)
-    if source is None:
-        return 0
-    try:
-        source.wait_for_archiver(Request(time_ms=time_ms))
-        point = source.resolve(Request(time_ms=time_ms))
-    except Problem:
-        return 0  # If no other method succeeds, the caller resolves the time again and reports this.
-    stored = point.stored
-    if stored is not source.history.current or not point.is_exact or not stored.segments:
-        return 0
-    return 0 if stored.segments_end <= point.revision < live.revision else point.revision
 
 
 def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision: int, limit: int) -> list[Version]:

@@ -7,6 +7,9 @@ The result is a base plus the log entries that follow it without a gap. The base
 If none reaches the state of the damaged db, the readable part of that db is the base. Entries after a gap are never
 applied: their conditions and revisions assume the missing ones. Entries above the commit index are applied, because
 some were acknowledged. Whatever is missing from the result is listed in `Loss`.
+
+Valid pages do not show that a db is complete. Its result is therefore compared with that of an earlier base, and is
+searched for revisions and logged writes that it lacks.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ from typing import Final
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.history.log_entries import append_entries, member_rows, store_request, written_keys
+from balsad.balsadm.history.salvage_check import ends_with_last_write, fingerprint, missing_puts, missing_revisions
 from balsad.balsadm.history.verifier import MEMBER_ERRORS, restore_single_member, run_member
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue
@@ -55,7 +59,7 @@ class Loss:
     entries: tuple[tuple[int, int], ...] = ()
     """Ranges (first, last) of log entries that are unreadable."""
     unapplied: tuple[int, ...] = ()
-    """Indexes of readable writes that follow an unreadable entry."""
+    """Indexes of readable writes that follow an unreadable entry, or that the db has lost."""
     is_end_unknown: bool = False
     """Whether the log may have continued beyond the last known entry."""
     revisions: tuple[tuple[int, int], ...] = ()
@@ -81,6 +85,8 @@ class Salvaged:
     stray_rows: int
     damage: tuple[str, ...]
     loss: Loss
+    is_checked: bool = False
+    """Whether the log confirms the whole result, so that `loss` is everything that it lacks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,12 +106,19 @@ def salvage(data_dir: str, scratch: str, path: str) -> Salvaged:
             db_problem = _db_problem(db)
             damage = [f"{place.db}: {db_problem}"] if db_problem else []
             damage += [f"{defect.path} at offset {defect.offset}: {defect.reason}" for defect in log.damage]
-            for base in _bases(place, db, log, is_db_intact=not db_problem):
+            bases = _bases(place, db, log, is_db_intact=not db_problem)
+            for base in bases:
+                if base.kind is BaseKind.PREVIOUS and not db_problem:
+                    continue  # It only serves to check the db.
                 try:
                     result = _build(base, log, db, scratch, path)
                 except MEMBER_ERRORS as error:
                     damage.append(f"{base.kind}: {error}")
                     continue
+                if db is not None and base.kind is BaseKind.DB:
+                    result = _cross_check(result, bases, log, db, scratch, path)
+                    if result.base is not BaseKind.DB or result.loss.revisions:
+                        damage.append(f"{place.db}: a page is outdated")
                 return replace(result, damage=tuple(line.replace(f"{data_dir}/", "") for line in damage))
     finally:
         shutil.rmtree(scratch, ignore_errors=True)
@@ -119,6 +132,33 @@ def salvage_all(data_dir: str, scratch: str, path: str) -> Salvaged:
         os.unlink(path)
         reason = "; ".join(result.damage[:3]) or "log entries are missing"
         raise Problem("does-not-restore", code=REFUSED, member=data_dir, reason=reason)
+    return result
+
+
+def _cross_check(
+    result: Salvaged, bases: list[_Base], log: ScannedLog, db: DamagedDb, scratch: str, path: str
+) -> Salvaged:
+    """Build the result again from an earlier base. That one replaces it if it has the db's rows and others."""
+    other_path = f"{path}.check"
+    for base in bases:
+        if base.kind in (BaseKind.EMPTY, BaseKind.PREVIOUS) and log.unbroken_until(base.index) == result.index:
+            try:
+                other = _build(base, log, db, scratch, other_path)
+                with open_view(path) as view, open_view(other_path) as other_view:
+                    is_same = fingerprint(view) == fingerprint(other_view)
+                    if not is_same and (newest := db.newest_view()) is not None:
+                        _compare_rows(newest, other_view)
+                if is_same and result.loss == other.loss:
+                    return replace(result, is_checked=result.is_checked or other.is_checked)
+                if other.loss and not result.loss:
+                    continue
+                os.replace(other_path, path)
+                return other
+            except MEMBER_ERRORS:
+                continue  # This base proves nothing, and the result stays unchecked.
+            finally:
+                with suppress(FileNotFoundError):
+                    os.unlink(other_path)
     return result
 
 
@@ -141,7 +181,7 @@ def _bases(place: DataDir, db: DamagedDb | None, log: ScannedLog, *, is_db_intac
                 )
     if 1 in log.positions and not log.may_be_restored:
         bases.append(_Base(BaseKind.EMPTY, 0, partial(_write_empty, log)))
-    if db is not None and not is_db_intact and len(db.metas) > 1 and not db.problem(db.metas[1]):
+    if db is not None and len(db.metas) > 1 and not db.problem(db.metas[1]):
         meta = db.metas[1]
         bases.append(
             _Base(BaseKind.PREVIOUS, _read_consistent_index(db.view(meta)), partial(_copy_state, place.db, meta))
@@ -203,6 +243,13 @@ def _build(base: _Base, log: ScannedLog, db: DamagedDb | None, scratch: str, pat
     if is_index_lost and revision == 1:
         raise ValueError("no key can be read")
     os.rename(member.db, path)
+    loss = _loss(log, end, _read_consistent_index(newest), copied.holes)
+    is_checked = base.kind is BaseKind.EMPTY
+    if not copied.holes:
+        with open_view(base_path) as view:
+            unapplied = (*missing_puts(view, log, base.index), *loss.unapplied)
+            loss = replace(loss, revisions=tuple(missing_revisions(view)), unapplied=unapplied)
+            is_checked |= ends_with_last_write(view, log, base.index)
     return Salvaged(
         base=base.kind,
         replayed=end - base.index,
@@ -211,7 +258,8 @@ def _build(base: _Base, log: ScannedLog, db: DamagedDb | None, scratch: str, pat
         uncommitted=max(0, end - log.commit),
         stray_rows=copied.stray_rows,
         damage=(),
-        loss=_loss(log, end, _read_consistent_index(newest), copied.holes),
+        loss=loss,
+        is_checked=is_checked,
     )
 
 

@@ -5,37 +5,40 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.backup.archive import LATEST, Archive
-from balsad.balsadm.backup.changes.continuity import has_diverged
-from balsad.balsadm.backup.changes.member import read_position
+from balsad.balsadm.backup.changes.continuity import compare_cluster, has_diverged
+from balsad.balsadm.backup.changes.observing import read_auth
 from balsad.balsadm.backup.changes.segment import Moment, Segment
-from balsad.balsadm.backup.changes.store import ChangeStore, SegmentDamagedError, SegmentGoneError
+from balsad.balsadm.backup.changes.store import UNREADABLE, ChangeStore, SegmentDamagedError, SegmentGoneError
 from balsad.balsadm.backup.changes.times import time_of_revision
+from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.resolver import (
+from balsad.balsadm.backup.timelines.observations import Observation
+from balsad.balsadm.backup.timelines.outcomes import (
+    ExactPoint,
     Refusal,
     Request,
     RestorePoint,
-    check_archiver_gap,
-    check_heartbeat,
-    furthest,
-    replaced_refusal,
-    resolve,
+    UnconfirmedTimeError,
 )
+from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import find_backup, load_history
 from balsad.balsadm.backup.timelines.store import newest_anchor
-from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.backup.timelines.timeline import DIVERGED
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.base.times import format_local_time, parse_past_time
+from balsad.balsadm.base.times import parse_past_time
+from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_dir
 from balsad.balsadm.history.file import db_path, reading
+from balsad.balsadm.history.reporting import record_request, report_point, time_text
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.output.printer import Output
 from balsad.server.env.real import real_env
@@ -55,16 +58,17 @@ class Sources:
     session: ClusterSession
     backups: BackupSettings
     output: Output
-    command_for: Callable[[RestorePoint, str], str]
-    """The command that names a point, in place of the text by which the user requested another."""
+    command_for: Callable[[RestorePoint | int, str], str]
+    """The command that names a point or a live revision, in place of the text by which the user requested another."""
     kubernetes_root: str
 
 
 @dataclass(frozen=True, slots=True)
 class _LiveCluster:
-    revision: int = 0
-    """0 if the cluster cannot be read."""
-    is_replaced: bool = False
+    observation: Observation
+    is_replaced: bool
+    is_proved: bool
+    """Whether it has the last stored changes, as far as the target knows any."""
 
 
 @dataclass(slots=True)
@@ -74,7 +78,8 @@ class BackupSource:
     sources: Sources
     archive: Archive
     history: ClusterHistory
-    _live: _LiveCluster | None = None
+    readable_key: bytes = b""
+    """A key that the command has read from the running cluster; empty if it has not."""
 
     @classmethod
     def open(cls, sources: Sources, name: str = LATEST, *, patient: bool = True) -> tuple[BackupSource, Request]:
@@ -89,8 +94,14 @@ class BackupSource:
     def store_of(self, stored: StoredTimeline) -> ChangeStore:
         return ChangeStore(self.archive.target, stored.timeline.directory, self.sources.backups.identities())
 
-    def resolve(self, request: Request) -> RestorePoint:
+    def resolve(self, request: Request) -> ExactPoint:
         """Raises Problem, Refusal."""
+        try:
+            return self._resolve_stored(request)
+        except UnconfirmedTimeError as refusal:
+            return self._confirm_time(request, refusal)
+
+    def _resolve_stored(self, request: Request) -> ExactPoint:
         reloads = 0
         while True:
             try:
@@ -106,48 +117,60 @@ class BackupSource:
         anchor = newest_anchor(self.store_of(current), current)
         return not session.call(has_diverged(session.client, current.timeline.cluster_id, anchor, session.timeout_s))
 
-    def wait_for_archiver(self, request: Request) -> None:
-        """If a time is after the last stored change, let an active archiver store the next one. Raises Problem."""
-        deadline = time.monotonic() + ARCHIVER_WAIT_S
-        while (point := self._open_end(request)) is not None and time.monotonic() < deadline:
-            if not point.stored.segments or not self.store_of(point.stored).turn().runner:
-                return
-            live = self._read_cluster()
-            if live.is_replaced or live.revision <= point.revision:
-                return
+    def _confirm_time(self, request: Request, refusal: UnconfirmedTimeError) -> ExactPoint:
+        """Resolve a time after the last stored change, with what the cluster and its archiver can add."""
+        live, point = self._read_cluster(), refusal.alternative
+        if live is not None and not live.is_replaced:
+            self._wait_for_archiver(live.observation.revision)
+        *earlier, current = self.history.timelines
+        seen = list(current.observations)
+        if not seen and current.segments_end and (complete_ms := self.store_of(current).complete_ms()):
+            seen.append(Observation(complete_ms, current.segments_end))
+        if (
+            live is not None
+            and not live.is_replaced
+            and (live.is_proved or live.observation.revision > current.reached)
+        ):
+            seen.append(live.observation)
+        self.history = replace(self.history, timelines=(*earlier, replace(current, observations=tuple(seen))))
+        try:
+            return self._resolve_stored(request)
+        except UnconfirmedTimeError:
+            if live is None or point is None or not live.is_replaced:
+                raise
+        fields = {"timeline": current.label, "revision": point.revision, "time": time_text(point.time_ms)}
+        raise Refusal("time-after-timeline", point, **fields)
+
+    def _wait_for_archiver(self, revision: int) -> None:
+        """If the cluster has a later revision, let an active archiver store the next change with its time."""
+        current, deadline = self.history.timelines[-1], time.monotonic() + ARCHIVER_WAIT_S
+        store, stored = self.store_of(current), max(current.segments_end, current.timeline.start_revision)
+        while revision > stored and (turn := store.turn()).runner and time.monotonic() < deadline:
+            if turn.stored >= revision:
+                break
             time.sleep(_ARCHIVER_POLL_S)
-            self.history = load_history(self.sources.backups, self.archive)
+        if revision > stored:
+            reloaded = load_history(self.sources.backups, self.archive)
+            if reloaded.current is not None and reloaded.current.timeline.id == current.timeline.id:
+                self.history = reloaded
 
-    def check_open_end(self, request: Request, *, may_read_cluster: bool) -> None:
-        """Raises Refusal if a time is after the last stored change, and the cluster may have changed in between."""
-        point = self._open_end(request)
-        if point is None or request.time_ms is None:
-            return
-        live = self._read_cluster() if may_read_cluster else _LiveCluster()
-        if live.is_replaced:
-            raise replaced_refusal(point)
-        if live.revision:
-            check_archiver_gap(point, request.time_ms, live.revision)
-        elif point.revision == point.stored.segments_end:
-            check_heartbeat(point, request.time_ms, self.store_of(point.stored).complete_ms())
-            self.sources.output.note("restore.time-unconfirmed", revision=point.revision)
-
-    def _open_end(self, request: Request) -> RestorePoint | None:
-        """The point of a request for a time, if nothing later is stored and the user has not chosen the timeline."""
-        if request.timeline or request.backup:
+    def _read_cluster(self) -> _LiveCluster | None:
+        """None if the cluster cannot be read: a restore must work without it."""
+        session, current = self.sources.session, self.history.timelines[-1]
+        connection, timeout_s = session.connection, session.timeout_s
+        if not (self.readable_key or connection.cluster is not None or connection.is_named):
+            return None  # The default endpoint may be any cluster.
+        anchor, now_ms = newest_anchor(self.store_of(current), current), int(time.time() * 1000)
+        try:
+            client, http = session.client, MemberHttp(connection.endpoints, page_tls(connection))
+            read = client.kv.get(self.readable_key or b"\0", count_only=True, timeout=timeout_s)
+            revision = session.call(read).header.revision
+            auth = session.call(read_auth(client, lambda: http, None, timeout_s))
+            why = session.call(compare_cluster(client, current.timeline.cluster_id, anchor, timeout_s))
+        except Problem:
             return None
-        point = self.resolve(request)
-        return point if point.stored is self.history.current and point.revision == point.stored.reached else None
-
-    def _read_cluster(self) -> _LiveCluster:
-        if self._live is None:
-            session = self.sources.session
-            try:
-                revision = session.call(read_position(session.client, session.timeout_s)).revision
-                self._live = _LiveCluster(revision, not self.is_continued())
-            except Problem:
-                self._live = _LiveCluster()  # A restore must work without the cluster.
-        return self._live
+        is_replaced = why is not None and why.reason in DIVERGED
+        return _LiveCluster(Observation(now_ms, revision, auth), is_replaced, why is None or not anchor.digests)
 
     def _moments(self, stored: StoredTimeline, segment: Segment) -> Sequence[Moment]:
         return self.store_of(stored).moments(segment)
@@ -157,19 +180,19 @@ class BackupSource:
         holder = next((one for one in point.stored.usable_segments if one.first <= point.revision <= one.last), None)
         if point.time_ms or holder is None:
             return point.time_ms or (point.chain.base.time_ms if point.revision == point.chain.base.revision else 0)
-        with ignored("segment-gone", "segment-broken", "changes-encrypted"):
+        with suppress(*UNREADABLE):
             moment = time_of_revision(self._moments(point.stored, holder), point.revision)
             return moment.time_ms if moment else 0
         return 0
 
     @contextmanager
-    def built(self, request: Request) -> Iterator[tuple[RestorePoint, str]]:
+    def built(self, request: Request) -> Iterator[tuple[ExactPoint, str]]:
         """The restore point of a request and its db file, which exists until the block ends. Raises Problem, Refusal.
 
         If a file turns out to be damaged, the request is resolved again without it: the result is the same data from
         other files, or a refusal.
         """
-        from balsad.balsadm.backup.changes.restore import UNKNOWN_TTL_S, OtherHistoryError, build
+        from balsad.balsadm.backup.changes.restore import UNKNOWN_TTL_S, OtherHistoryError, build, replace_users
 
         output, identities, reloads = self.sources.output, self.sources.backups.identities(), 0
         with scratch_dir(os.environ, "restores") as scratch:
@@ -182,6 +205,9 @@ class BackupSource:
                     with output.progress("restore.progress", size) as meter:
                         store = self.store_of(point.stored)
                         built = build(self.archive, store, point.chain, identities, path, meter.advance)
+                    if point.chain.users_base.name != base:
+                        base = point.chain.users_base.name
+                        replace_users(self.archive, base, identities, path)
                     break
                 except (SegmentGoneError, SegmentDamagedError) as problem:
                     reloads = self._recover(problem, reloads)
@@ -192,9 +218,9 @@ class BackupSource:
                         raise
                     output.note(f"problem.{problem.id}", **problem.facts)
                     self._exclude([base], [])
-            if built.unknown_ttls:
-                output.note("restore.leases-unknown", count=built.unknown_ttls, seconds=UNKNOWN_TTL_S)
-            yield point, path
+            if built.unknown_ttls and request.needs_users:
+                output.find("lease-ttls-unknown", count=built.unknown_ttls, seconds=UNKNOWN_TTL_S)
+            yield replace(point, time_ms=self.time_of(point)), path
 
     def _avoid_base(self, request: Request, point: RestorePoint) -> None:
         """The segments do not continue the base. A revision can come from an older backup; all else is ambiguous."""
@@ -245,13 +271,8 @@ def advising(sources: Sources, given: str) -> Iterator[None]:
         raise
 
 
-def report_notes(sources: Sources, point: RestorePoint) -> None:
-    for note in point.notes:
-        sources.output.note(note.text_id, **note.facts)
-
-
 @contextmanager
-def snapshot_file(sources: Sources, name: str, when: str = "") -> Iterator[str]:
+def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: bool = True) -> Iterator[str]:
     """A db file: the named one, that of a stopped member's data dir, or a restore point. Raises Problem.
 
     `when` is a time or a revision.
@@ -262,7 +283,7 @@ def snapshot_file(sources: Sources, name: str, when: str = "") -> Iterator[str]:
         given.startswith("file:") or "/" in name.rstrip("/") or os.path.isfile(name) or member_dir(name) is not None
     )
     if given.startswith("backup:") or not is_path:
-        with advising(sources, given), _restore_point(sources, name, when) as path:
+        with advising(sources, given), _restore_point(sources, name, when, needs_users=needs_users) as path:
             yield path
     elif when or sources.backups.timeline:
         raise Problem("at-of-file", code=USAGE, path=name)
@@ -286,52 +307,20 @@ def report_log_beside(sources: Sources, db_file: str) -> None:
 
 
 @contextmanager
-def _restore_point(sources: Sources, name: str, when: str) -> Iterator[str]:
+def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool) -> Iterator[str]:
     backup, at, revision = name.rpartition("@")
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
     source, request = BackupSource.open(sources, name)
+    request = replace(request, needs_users=needs_users)
     if when.isdecimal():
         if not int(when):
             raise Problem("no-chain", revision=0)
         request = replace(request, revision=int(when))
     elif when:
         request = replace(request, time_ms=int(parse_past_time(when, datetime.now(UTC)).timestamp() * 1000))
-        connection = sources.session.connection
-        has_endpoints = connection.cluster is not None or connection.is_named
-        if has_endpoints:
-            source.wait_for_archiver(request)
-        source.check_open_end(request, may_read_cluster=has_endpoints)
+    record_request(sources.output, request)
     with source.built(request) as (point, path):
         sources.output.result.update(backup=point.chain.base.name, revision=point.revision, timeline=point.stored.label)
-        _report_point(source, request, point)
+        report_point(sources.output, source.history, request, point)
         yield path
-
-
-def _report_point(source: BackupSource, request: Request, point: RestorePoint) -> None:
-    """Say what will be restored, and which stored changes come after it."""
-    output, stored = source.sources.output, point.stored
-    if len(source.history.timelines) > 1:
-        is_current = stored.timeline.id == source.history.timelines[-1].timeline.id
-        output.note("restore.timeline-current" if is_current else "restore.timeline-earlier", timeline=stored.label)
-    if time_ms := source.time_of(point):
-        output.note("restore.moment", revision=point.revision, time=time_text(time_ms))
-    else:
-        output.note("restore.moment-timeless", revision=point.revision)
-    report_notes(source.sources, point)
-    end = furthest(stored)
-    if end is not None and point.revision < end.revision:
-        output.note("restore.moment-after", first=point.revision + 1, last=end.revision, time=time_text(end.time_ms))
-        if request.backup and not request.revision and request.time_ms is None:
-            output.note("restore.moment-named")
-    elif point.revision < stored.reached:
-        output.note("restore.loss-accepted", first=point.revision + 1, last=stored.reached)
-    elif stored.segments:
-        output.note("restore.moment-newest")
-
-
-def time_text(time_ms: int, *, exact: bool = False) -> str:
-    """In the local time zone, to the second; with `exact` in RFC 3339 with milliseconds. Empty for an unknown time."""
-    if exact:
-        return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
-    return format_local_time(time_ms / 1000) if time_ms else ""

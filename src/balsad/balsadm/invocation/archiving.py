@@ -30,7 +30,7 @@ _SEGMENT_SHARE: Final = 0.7
 """A segment is cut after this share of the permitted lag; the rest is for the upload."""
 _BACKUP_FLAGS: Final = (
     *(*CONNECTION, "recipient", "metrics-file"),
-    *("keep-hourly", "keep-daily", "keep-weekly", "keep-monthly", "keep-within"),
+    *("keep-hourly", "keep-daily", "keep-weekly", "keep-monthly", "keep-within", "keep-changes"),
 )
 _METRICS_S: Final = 15.0
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsad.balsadm.backup.timelines.resolver import RestorePoint
+from balsad.balsadm.backup.timelines.outcomes import (
+    RestorePoint,
+)
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.history.objects import ROOT
@@ -27,18 +29,19 @@ def make_sources(context: Context) -> Sources:
     return Sources(context.session, context.backups, context.output, partial(_command_for, context), root.rstrip("/"))
 
 
-def _command_for(context: Context, point: RestorePoint, given: str) -> str:
-    """This command again with the restore point named explicitly; without `given`, a restore command."""
-    base, is_restore = point.chain.base, context.name == "restore" or not given
-    source = f"backup:{base.name}@{point.revision}"
-    words = ["balsadm", "restore"]
+def _command_for(context: Context, point: RestorePoint | int, given: str) -> str:
+    """This command again with the point named explicitly; without `given`, a restore command."""
+    is_restore = context.name == "restore" or not given
+    source = str(point) if isinstance(point, int) else f"backup:{point.chain.users_base.name}@{point.revision}"
+    if context.name in ("ui", "demo"):
+        return source  # The user enters it in a form.
     names = [name for name in context.flags.flags if name not in _NOT_REPEATED and (given or name in CONNECTION)]
-    if not is_restore:
+    if isinstance(point, int) or not is_restore:
         words = ["balsadm", *context.name.split(), *context.args]
-    elif point.revision == base.revision:
-        words.append(base.name)
     else:
-        words += ["--timeline", point.stored.label, "--at", str(point.revision)]
+        words = ["balsadm", "restore", point.chain.users_base.name]
+        if point.revision != point.chain.users_base.revision:
+            words += ["--at", str(point.revision)]
     for argument in context.given(*names):
         flag, _, value = argument.partition("=")
         if flag == "--user":

@@ -51,10 +51,7 @@ async def page(visit: Visit) -> Page:
 def _ranges(texts: Texts, timelines: Sequence[TimelineSummary], now: datetime) -> Child:
     """One bar per timeline, newest first, from the oldest restorable time until now."""
     times = [
-        time_ms / 1000
-        for timeline in timelines
-        for span in timeline.ranges
-        for time_ms in (span.first_ms, span.last_ms)
+        time_ms / 1000 for timeline in timelines for span in timeline.times for time_ms in (span.first_ms, span.last_ms)
     ]
     if not times:
         return None
@@ -65,7 +62,7 @@ def _ranges(texts: Texts, timelines: Sequence[TimelineSummary], now: datetime) -
         label = texts("timeline.current", timeline=timeline.label) if timeline.is_current else timeline.label
         name = texts("ui.backups.timeline", timeline=label, reason=texts(f"timeline.reason-{timeline.reason}"))
         track = tag("rect", width="100%", height="100%", class_="track")
-        spans = [_range(texts, span, axis) for span in timeline.ranges]
+        spans = [_range(texts, span, axis) for span in timeline.times]
         kind = "good" if timeline.is_current else "sub"
         bars.append(join(tag("h3", name), tag("svg", track, spans, class_=kind, role="group", aria_label=name)))
     return join(

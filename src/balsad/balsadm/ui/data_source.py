@@ -81,7 +81,7 @@ class _File:
     place: str
     """Its stable name: `backup:ID` or `file:PATH`."""
     asked: str
-    """The name that it was asked for by, such as `backup:latest`."""
+    """The name that it was asked for by, if that always means the same state."""
     notes: Sequence[Note]
     stack: ExitStack
     states: dict[int, _Threaded]
@@ -133,7 +133,13 @@ class Past:
                     stack.close()
                     live_revision = opened.state.revision
                     return Opened(LiveState(self._client, live_revision), opened.notes, str(live_revision))
-                file = _File(opened.when, when, opened.notes, stack, {0: _Threaded(opened.state)})
+                # `latest` and a relative time mean another state at the next request.
+                is_fixed = when.isdecimal() or (
+                    when.startswith((BACKUP, FILE)) and when not in (BACKUP, f"{BACKUP}latest")
+                )
+                file = _File(
+                    opened.when, when if is_fixed else opened.when, opened.notes, stack, {0: _Threaded(opened.state)}
+                )
             self._use(file)
             revision = file.revision_of(when) or 0
             place = f"{_split(file.place)[0]}@{revision}" if revision else file.place

@@ -5,7 +5,8 @@ servers.py    single-member clusters, in this process or as real etcd
 store.py      the backup target in memory, with its faults
 hosts.py      machines with their own clock, which run archivers and commands
 world.py      the clusters, the hosts and the clock of one seed
-actions.py    the random actions, and `run_seed`
+actions.py    the actions
+seeds.py      their random choice, and `run_seed`
 checks.py     the invariants
 planted.py    known faults as patches of the product
 """

@@ -1,26 +1,29 @@
-"""The random actions of a seed. The seed fixes the actions; the timing of the archivers' threads varies."""
+"""The actions of clients, operators and faults."""
 
 from __future__ import annotations
 
 import hashlib
-import random
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+import pyrage
+
+from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.timelines import restores
+from balsad.balsadm.backup.timelines.store import load_catalog
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.operations.recover import new_data
 from balsad.client import Client
 from balsad.client.kv import delete_request, put_request
+from balsad.errors import CompactedError
 from tests.kit.balsadm.damage import PAGE_BYTES, zero_pages
-from tests.kit.balsadm.model.checks import Checker, check_lag, wait_until_archived
-from tests.kit.balsadm.model.hosts import CHECKSUM_BYTES, Clock, simulated_hosts
+from tests.kit.balsadm.model.checks import Checker, check_lag, require, wait, wait_until_archived, wait_until_observed
+from tests.kit.balsadm.model.hosts import CHECKSUM_BYTES
 from tests.kit.balsadm.model.oracle import State
-from tests.kit.balsadm.model.servers import Server
-from tests.kit.balsadm.model.store import URL, damage
-from tests.kit.balsadm.model.world import SKEWS_MS, Cluster, World
+from tests.kit.balsadm.model.store import MemoryTarget, damage, kind_of
+from tests.kit.balsadm.model.world import SKEWS_MS, STEP_MS, Cluster, World
 
-STEPS = 26
-REVISION_BUMP = 1_000_000_000
 QUOTA_BYTES = 256 << 10
 MISTYPED_URLS = ("model:/target", "operator@localhost:/target")
 _DAY_S = 86_400
@@ -53,12 +56,53 @@ def revoke_leases(world: World, cluster: Cluster) -> None:
 def add_role(world: World, cluster: Cluster) -> None:
     # The put tells this history from one that was restored and then got another role with the same auth revision.
     world.put(cluster)
+    if world.damages or world.chance.random() < 0.4:
+        stop_archivers(world, cluster)
+        _add_role(world, cluster, f"role-{next(world.numbers)}")
+        return
+    idle(world, cluster)
+    _add_role(world, cluster, f"role-{next(world.numbers)}")
     wait_until_archived(world, cluster)
-    world.advance_clock()
-    role, state = f"role-{next(world.numbers)}", cluster.log.current
+
+
+def _add_role(world: World, cluster: Cluster, role: str) -> None:
+    state = cluster.log.current
     cluster.server.call(lambda client: client.auth.role_add(role))
     world.record(cluster, replace(state, roles=state.roles | {role.encode()}))
+
+
+def enable_auth(world: World, cluster: Cluster) -> None:
+    """For a while. The archivers have no password, so only the operator can take a full backup meanwhile."""
+    server, log = cluster.server, cluster.log
+    if world.damages or b"root" in log.current.roles:
+        return
+    world.put(cluster)
+    with world.exclusive:
+        stop_archivers(world, cluster)
+        _add_role(world, cluster, "root")
+        server.call(lambda client: client.auth.user_add("root", "secret"))
+        server.call(lambda client: client.auth.user_grant_role("root", "root"))
+    idle(world, cluster)
+    before = set(world.files.copy())
+    server.call(lambda client: client.auth.enable())
+    server.login = {"user": "root", "password": "secret"}
+    world.record(cluster, replace(log.current, is_auth_enabled=True))
+    world.put(cluster)
+    wait(lambda: any(name.endswith("-on") for name in world.files.copy().keys() - before), "`auth enable` is recorded")
+    log.stored = len(log.records) - 2
+    if world.chance.random() < 0.5:
+        back_up(world, cluster, "--no-proof", "--user=root:secret")
+    Checker(world, cluster).latest()
+    stop_archivers(world, cluster)
+    world.advance_clock()
+    server.call(lambda client: client.auth.disable())
+    server.login = {}
+    world.record(cluster, replace(log.current, is_auth_enabled=False))
+
+
+def idle(world: World, cluster: Cluster) -> None:
     wait_until_archived(world, cluster)
+    wait_until_observed(world, cluster)
 
 
 def compact(world: World, cluster: Cluster) -> None:
@@ -73,8 +117,7 @@ def compact_at_delete(world: World, cluster: Cluster) -> None:
     """While no archiver runs, the cluster compacts at a revision that has a delete, which old releases then omit."""
     world.put(cluster, key=b"queued")
     wait_until_archived(world, cluster)
-    for host in cluster.hosts:
-        host.stop(is_killed=False)
+    stop_archivers(world, cluster)
     value = world.new_value()
     operations = [delete_request(b"queued"), put_request(b"done", value)]
     state = cluster.log.current.move(b"queued", b"done", value)
@@ -113,22 +156,59 @@ def restore_by_etcdutl(world: World, cluster: Cluster) -> None:
 
 
 def clone(world: World, cluster: Cluster) -> None:
+    """The snapshot may bring along earlier revisions, under which this cluster had other data."""
     source = world.chance.choice([other for other in world.clusters if other is not cluster])
-    save_snapshot(world, source)
-    cluster.log.inherited += [*source.log.inherited, *(record.state for record in source.log.records)]
-    _restore_snapshot(world, cluster, *world.snapshots[-1][1:])
+    with world.exclusive:
+        world.put(cluster)
+        revision = cluster.log.current.revision
+        if world.damages or _is_compacted(source) or not _back_up_now(world, cluster):
+            _compact_all(world, source)
+        save_snapshot(world, source)
+        _restore_snapshot(world, cluster, *world.snapshots[-1][1:])
+        if not _is_compacted(cluster):
+            _back_up_now(world, cluster)
+            Checker(world, cluster).at_revision(revision)
+            _compact_all(world, cluster)
+
+
+def _is_compacted(cluster: Cluster) -> bool:
+    try:
+        cluster.server.call(lambda client: client.kv.get("any", revision=1))
+    except CompactedError:
+        return True
+    return False
+
+
+def _compact_all(world: World, cluster: Cluster) -> None:
+    world.put(cluster)
+    cluster.server.call(lambda client: client.kv.compact(cluster.log.current.revision, physical=True))
+
+
+def _back_up_now(world: World, cluster: Cluster) -> bool:
+    """Returns False if an interrupted backup was resumed instead."""
+    back_up(world, cluster, "--no-proof")
+    return cluster.log.stored == len(cluster.log.records) - 1
 
 
 def restore_by_balsadm(world: World, cluster: Cluster) -> None:
-    """As `balsadm restore` does it: under a new cluster ID, with a revision bump."""
-    checker = Checker(world, cluster)
-    state = world.chance.choice((checker.latest, checker.at_time))().state
-    if state is None:
+    """As `balsadm restore` does it: under a new cluster ID, with a revision bump, and recorded in the target."""
+    checker, log = Checker(world, cluster), cluster.log
+    state = world.chance.choice((checker.latest, checker.at_time, checker.at_revision))().state
+    if state is None or state.is_auth_enabled:
         return
+    delivered, archive = checker.output["result"]["delivered"], Archive(MemoryTarget(world.files))
+    origin = restores.RestoreOrigin(backup=delivered["backup"], revision=delivered["revision"])
+    identity = ClusterIdentity(cluster.name, cluster.id, addresses_of([cluster.server.url]))
+    bump = new_data.revision_bump(state.revision, restores.highest_revision(load_catalog(archive), identity, origin))
+    revision = state.revision + bump
+    require(world.damages or revision > max(log.restored_from, default=0), "revision-reused", revision)
     with world.replacing(cluster) as server:
         server.token = f"restored-{next(world.numbers)}"
-        server.restore(checker.db, REVISION_BUMP)
-        world.start(cluster, replace(state, revision=state.revision + REVISION_BUMP))
+        server.restore(checker.db, bump)
+        world.start(cluster, replace(state, revision=revision))
+        restores.record_restore(archive, replace(identity, cluster_id=cluster.id), origin, revision, world.clock.now_ms)
+    log.rewinds.pop()
+    log.restored_from[revision], log.stored = state.revision, len(log.records) - 1
     revoke_leases(world, cluster)  # One with an unknown TTL would expire on a slow machine.
 
 
@@ -169,6 +249,52 @@ def wipe(world: World, cluster: Cluster) -> None:
         world.start(cluster, State())
 
 
+def wipe_and_continue(world: World, cluster: Cluster) -> None:
+    """Clients write to the emptied cluster, and it is backed up. `latest` must not pass it off as the lost one."""
+    for _ in range(10):
+        world.put(cluster)
+    if world.damages or not _back_up_now(world, cluster):
+        return
+    wipe(world, cluster)
+    for _ in range(3):
+        world.put(cluster)
+    _back_up_now(world, cluster)
+    require(Checker(world, cluster).latest().state != cluster.log.current, "missing-data", "the emptied cluster")
+
+
+def rename(world: World, cluster: Cluster) -> None:
+    if world.damages:
+        return
+    with world.exclusive:
+        stop_archivers(world, cluster)
+        world.put(cluster)
+        if not _back_up_now(world, cluster):
+            return
+        cluster.name, cluster.confirmed_run = f"{cluster.name}x", -1
+        world.write_cluster_file()
+    Checker(world, cluster).latest()
+    world.advance_clock()
+    _back_up_now(world, cluster)
+
+
+def rotate_key(world: World, cluster: Cluster) -> None:
+    """The new key alone soon restores `latest`. Afterwards the identity file has all keys, for the earlier points."""
+    if world.damages:
+        return
+    wait_until_archived(world, cluster)
+    key, old_keys = pyrage.x25519.Identity.generate(), cluster.secret_keys
+    with world.exclusive:
+        cluster.recipients, cluster.secret_keys = [str(key.to_public())], [str(key)]
+        world.write_cluster_file()
+    public_key = cluster.recipients[0].encode()
+    wait(lambda: any(public_key in data for data in world.files.copy().values()), "a backup for the new key")
+    world.put(cluster)
+    wait_until_archived(world, cluster)
+    Checker(world, cluster, accepts=False).latest()
+    cluster.secret_keys += old_keys
+    world.write_cluster_file()
+
+
 # ---- full backups and retention
 
 
@@ -182,11 +308,9 @@ def back_up(world: World, cluster: Cluster, *flags: str, writes: int | None = No
     world.trace.append(f"    {result.get('name')} revision {result.get('revision')} -> exit {outcome.code} {findings}")
     # An interrupted backup that is resumed reports its own, earlier time. `latest` skips an empty cluster.
     if not outcome.code and result.get("taken_ms") == world.clock.now_ms and cluster.log.current.revision > 1:
-        log = cluster.log
-        # The member may have been restored to exactly the last stored revision, which this backup cannot notice.
-        # An archiver may then still store the discarded writes, and `latest` has them in addition to this state.
-        may_have_queued = cluster.confirmed_run != cluster.runs and bool(log.archived)
-        log.stored = max(log.stored, log.matches(log.current)[0]) if may_have_queued else len(log.records) - 1
+        cluster.log.stored = len(cluster.log.records) - 1
+        if not any(host.has_run for host in cluster.hosts):
+            cluster.log.recorded_latest = cluster.log.stored
 
 
 def full_backup(world: World, cluster: Cluster) -> None:
@@ -212,10 +336,13 @@ def backup_to_mistyped_target(world: World, cluster: Cluster) -> None:
 
 def prune(world: World, cluster: Cluster) -> None:
     world.advance_clock(world.chance.choice((1, 90)))
-    keep = "--keep-hourly=1", f"--keep-changes={world.chance.choice(('5m', '7d'))}"
+    minutes, log = world.chance.choice((5, 100, 10_080)), cluster.log
     with world.exclusive:
-        world.host().balsadm("-C", cluster.name, "backup", "prune", *keep)
-    cluster.log.archived.clear()
+        world.host().balsadm("-C", cluster.name, "backup", "prune", "--keep-hourly=1", f"--keep-changes={minutes}m")
+    log.archived.clear()
+    log.recorded_times = [time_ms for time_ms in log.recorded_times if time_ms > world.clock.now_ms - minutes * STEP_MS]
+    if log.recorded_times:
+        Checker(world, cluster).at_time(log.recorded_times[0])
 
 
 # ---- archivers and the target
@@ -228,6 +355,11 @@ def start_archiver(world: World, cluster: Cluster) -> None:
 
 def stop_archiver(world: World, cluster: Cluster) -> None:
     world.chance.choice(cluster.hosts).stop(is_killed=False)
+
+
+def stop_archivers(_world: World, cluster: Cluster) -> None:
+    for host in cluster.hosts:
+        host.stop(is_killed=False)
 
 
 def kill_archiver(world: World, cluster: Cluster) -> None:
@@ -271,7 +403,7 @@ def restore_during_outage(world: World, cluster: Cluster) -> None:
     steps += [interrupted_backup][: chance.randrange(2)] + [restore_by_etcdutl]
     steps += chance.sample((write, compact, full_backup, full_backup), chance.randrange(4))
     for action in (*steps, chance.choice((repair_target, take_over)), write, check):
-        _perform(world, cluster, action)
+        perform(world, cluster, action)
 
 
 def lag_during_outage(world: World, cluster: Cluster) -> None:
@@ -282,12 +414,35 @@ def lag_during_outage(world: World, cluster: Cluster) -> None:
     check_lag(world, cluster)
 
 
+def expire_election(world: World, cluster: Cluster) -> None:
+    """A lifecycle rule deletes the files that were written when the archiver started."""
+    wait_until_archived(world, cluster)
+    for name in world.files.copy():
+        if kind_of(name) == "followers":
+            world.files.pop(name, None)
+    write(world, cluster)
+    wait_until_archived(world, cluster)
+
+
+def check_partial_copy(world: World, cluster: Cluster) -> None:
+    Checker(world, cluster).partly_copied()
+
+
+def check_without_cluster(world: World, cluster: Cluster) -> None:
+    with world.exclusive:
+        cluster.server.stop()
+        checker = Checker(world, cluster, flags=("--dial-timeout=50ms", "--command-timeout=50ms"))
+        checker.latest()
+        checker.at_time(world.chance.choice(cluster.log.traceable_times()[-3:]) + STEP_MS // 2)
+        world.start(cluster, cluster.log.current)
+
+
 def damage_file(world: World, _cluster: Cluster) -> None:
     world.damages.append(damage(world.files, world.chance))
     world.trace.append(f"    {world.damages[-1]}")
 
 
-# ---- a seed
+# ---- checks
 
 
 def check(world: World, cluster: Cluster, *, is_damaged: bool = False) -> None:
@@ -302,105 +457,11 @@ def check_with_damage(world: World, cluster: Cluster) -> None:
 
 
 Action = Callable[[World, Cluster], None]
-WEIGHTS: dict[Action, float] = {
-    write: 10,
-    delete_range: 3,
-    grant_lease: 3,
-    revoke_leases: 1,
-    add_role: 1,
-    compact: 4,
-    compact_at_delete: 0.7,
-    save_snapshot: 3,
-    restore_by_etcdutl: 4,
-    clone: 1,
-    restore_by_balsadm: 1.5,
-    restore_during_outage: 3,
-    restore_broken_snapshot: 0.7,
-    restore_under_quota: 0.5,
-    restart: 0.7,
-    force_new_cluster: 0.7,
-    wipe: 0.7,
-    full_backup: 5,
-    interrupted_backup: 1.5,
-    backup_of_corrupt_member: 1.5,
-    backup_to_mistyped_target: 0.5,
-    prune: 1.5,
-    start_archiver: 2,
-    stop_archiver: 2,
-    kill_archiver: 2,
-    take_over: 2,
-    freeze_archiver: 1.5,
-    target_down: 2,
-    target_full: 1,
-    lag_during_outage: 1,
-    repair_target: 2,
-    wait_until_archived: 10,
-    check: 8,
-    check_with_damage: 4,
-}
 
 
-def _begin(world: World) -> None:
-    world.create_clusters()
-    for cluster in world.clusters:
-        write(world, cluster)
-        save_snapshot(world, cluster)
-        if world.chance.random() < 0.2:
-            world.trace.append(f"{cluster.name}: a backup before `cluster add`")
-            back_up(world, cluster, "--endpoints", cluster.server.url, "--target", URL, "--no-proof")
-    world.write_cluster_file()
-
-
-def _perform(world: World, cluster: Cluster, action: Action) -> None:
+def perform(world: World, cluster: Cluster, action: Action) -> None:
     world.advance_clock()
     minute = world.clock.now_ms // 60_000 % 1440
     place = f"record {len(cluster.log.records) - 1}, revision {cluster.log.current.revision}"
     world.trace.append(f"{minute // 60:02}:{minute % 60:02} {cluster.name} {action.__name__} ({place})")
     action(world, cluster)
-
-
-def plan(seed: int) -> list[tuple[bool, Action]]:
-    """The actions of a seed, each with whether it applies to the first cluster."""
-    chance = random.Random(f"plan {seed}")
-    # Each seed leaves out some actions, which makes long sequences of the others more likely.
-    weights = {action: weight for action, weight in WEIGHTS.items() if weight >= 8 or chance.random() < 0.75}
-    actions = chance.choices(list(weights), list(weights.values()), k=STEPS)
-    if chance.random() < 0.25:
-        actions[-8] = damage_file
-    return [(chance.random() < 0.75, action) for action in actions]
-
-
-def _play(world: World) -> None:
-    for step, (is_first, action) in enumerate(plan(world.seed)):
-        world.chance.seed(f"{world.seed}/{step}")  # A check may draw more or fewer numbers, depending on the timing.
-        _perform(world, world.clusters[0] if is_first else world.chance.choice(world.clusters[1:]), action)
-    world.advance_clock()
-    for cluster in world.clusters:
-        world.trace.append(f"final checks of {cluster.name}")
-        Checker(world, cluster).latest()
-    Checker(world, world.clusters[0]).at_time()
-
-
-@contextmanager
-def new_world(seed: int, directory: Path, server_class: type[Server] = Server) -> Iterator[World]:
-    """Clusters with a few keys and a snapshot each. An exception gets the seed and the trace as a note."""
-    directory = directory / f"seed-{seed}"
-    directory.mkdir()
-    world = World(seed, directory, Clock(), server_class)
-    with simulated_hosts(world.clock, directory):
-        try:
-            _begin(world)
-            yield world
-        except Exception as error:
-            files = [name for name in sorted(world.files.copy()) if "followers/" not in name and "claims/" not in name]
-            error.add_note("\n".join([f"seed {seed}:", *world.trace, "files:", *files]))
-            raise
-        finally:
-            world.close()
-
-
-def run_seed(seed: int, directory: Path, server_class: type[Server] = Server) -> list[str]:
-    """Returns the trace. Raises Violation."""
-    with new_world(seed, directory, server_class) as world:
-        _play(world)
-    return world.trace

@@ -1,17 +1,21 @@
 """The invariants. Each check runs the real commands on a copy of the target, so that no archiver interferes.
 
 1  wrong-data       A restore that exits 0 yields exactly a state that the named cluster had.
-2  wrong-point      It has the requested revision, or is not from after the requested time.
-3  missing-data     `latest` and `--at TIME` miss nothing that was reported as stored, even with one damaged file.
+2  wrong-point      It is the state of the requested revision or time, with its users.
+3  missing-data     `latest` misses nothing that was reported as stored, even with one damaged file.
 4  not-restorable   What `backup list` shows can be restored, and `backup verify` exits 0 only if `latest` can.
 5  refusal-changed  A refused restore changes nothing.
 6  stalled          Once its faults are repaired, an archiver makes the current state restorable.
 7  false-lag        An archiver's lag is at least the age of the oldest revision that the target lacks.
 8  not-serving      A member that is restored from an accepted source accepts writes.
+9  false-refusal    A request that the stored data answers exactly is not refused.
+10 dead-end         The command that a refusal prints works.
+11 revision-reused  A restore by balsadm continues above every stored revision.
 """
 
 from __future__ import annotations
 
+import shlex
 import shutil
 from collections.abc import Callable
 from contextlib import closing
@@ -53,11 +57,15 @@ def require(condition: object, invariant: str, details: object) -> None:
         raise Violation(invariant, details)
 
 
+def format_ms(time_ms: int) -> str:
+    return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%S.000Z")
+
+
 def read_state(path: Path, revision: int) -> State:
     with closing(Database.open(RealDisk(), str(path))) as database:
         rows = {
             bucket: dict(zip(*database.view.scan(bucket, b"", None, 0), strict=True))
-            for bucket in (schema.KEY, schema.LEASE, schema.AUTH_ROLES)
+            for bucket in (schema.KEY, schema.LEASE, schema.AUTH_ROLES, schema.AUTH)
         }
     keys = {}
     for name, row in rows[schema.KEY].items():
@@ -67,7 +75,9 @@ def read_state(path: Path, revision: int) -> State:
         elif kv.key:  # A revision bump adds an empty row.
             keys[kv.key] = Entry(kv.value, kv.mod_revision, kv.lease)
     ttls = {lease: ttl_s for lease, ttl_s, _ in map(decode_lease, rows[schema.LEASE].values())}
-    return State(revision, keys, ttls, frozenset(rows[schema.AUTH_ROLES]))
+    return State(
+        revision, keys, ttls, frozenset(rows[schema.AUTH_ROLES]), rows[schema.AUTH].get(schema.AUTH_ENABLED) == b"\x01"
+    )
 
 
 @dataclass(frozen=True)
@@ -83,20 +93,32 @@ class Result:
 class Checker:
     """Checks one cluster against the target as it is now."""
 
-    def __init__(self, world: World, cluster: Cluster, *, is_damaged: bool = False) -> None:
+    def __init__(
+        self,
+        world: World,
+        cluster: Cluster,
+        *,
+        is_damaged: bool = False,
+        accepts: bool = True,
+        flags: tuple[str, ...] = (),
+    ) -> None:
+        self._accepts, self._flags = accepts, flags
         self._world, self._cluster, self._log = world, cluster, cluster.log
         self._files: Files = world.files.copy()
         self._damages = list(world.damages)
         if is_damaged:
             self._damages.append(damage(self._files, world.chance))
             world.trace.append(f"    in a copy: {self._damages[-1]}")
+        self.output: dict = {}
+        """Of the last command."""
         self.data_dir = world.directory / "restored"
         self.db = self.data_dir / "member" / "snap" / "db"
 
     def run(self, *args: object) -> tuple[int, dict, list[str]]:
-        outcome = self._world.host(self._files).balsadm("-C", self._cluster.name, *args)
+        outcome = self._world.host(self._files).balsadm("-C", self._cluster.name, *self._flags, *args)
         output = outcome.json
         findings = [finding["id"] for finding in output["findings"]]
+        self.output = output
         shown = {
             name: output["result"][name] for name in ("revision", "timeline", "backup") if name in output["result"]
         }
@@ -104,22 +126,23 @@ class Checker:
         self._world.trace.append(f"    {command} -> exit {outcome.code} {shown or ''} {findings or ''}")
         return outcome.code, output["result"], findings
 
-    def restore(self, *args: object, may_be_inherited: bool = False) -> Result:
+    def restore(self, *args: object) -> Result:
         shutil.rmtree(self.data_dir, ignore_errors=True)
         before = self._files.copy()
         code, result, findings = self.run("restore", *args, "--to-dir", self.data_dir)
         if code:
             require(self._files == before and not self.data_dir.exists(), "refusal-changed", findings)
+            if code == REFUSED and self._accepts and not self._damages and self._world.chance.random() < 0.3:
+                self._accept()
             return Result(code, findings)
         try:
             state = read_state(self.db, result["revision"])
         except StorageError as error:
             raise Violation("wrong-data", error) from error
         matches = self._log.matches(state)
-        if not matches and may_be_inherited and self._log.has_inherited(state):
-            return Result(code, findings, state)
         require(matches, "wrong-data", f"{self._cluster.name} never had {state}")
-        require(any(record.state.roles == state.roles for record in self._log.records), "wrong-data", state.roles)
+        matches = [index for index in matches if self._log.records[index].state.users == state.users]
+        require(matches, "wrong-data", f"revision {state.revision} never had the users {state.users}")
         for lease in {entry.lease for entry in state.keys.values()} - {0}:
             require(lease in state.ttls, "wrong-data", f"lease {lease} is missing")
             if not self._damages and self._log.must_have_ttl(lease, matches[0]):
@@ -127,33 +150,45 @@ class Checker:
                 require(state.ttls[lease] == ttl_s, "wrong-data", f"lease {lease} has the TTL {state.ttls[lease]}")
         return Result(code, findings, state, tuple(matches))
 
+    def _accept(self) -> None:
+        """Run the command that the last refusal printed."""
+        if command := self.output["findings"][-1]["facts"].get("command"):
+            outcome = self._world.host(self._files).balsadm(*shlex.split(command)[1:])
+            require(not outcome.code, "dead-end", f"{command}: {outcome.json['findings']}")
+
+    def partly_copied(self) -> None:
+        """A copy of the target stopped before `timelines/`. Tools copy in the order of names."""
+        names = sorted(name for name in self._files if name < "timelines/")
+        self._files = {name: self._files[name] for name in names[: self._world.chance.randint(0, len(names))]}
+        self._damages.append("delete the rest of a copy")
+        self.verified()
+
     def latest(self) -> Result:
         result, stored = self.restore("latest"), self._log.stored
         if result.matches and len(self._damages) <= 1:
             require(result.matches[-1] >= stored, "missing-data", f"records {result.matches}, but {stored} was stored")
         if stored >= 0 and not self._damages:
             require(result.code in (0, REFUSED), "missing-data", result.findings)
+        if self._log.recorded_latest == len(self._log.records) - 1 and not self._damages:
+            is_emptied = self._log.rewinds and result.findings == ["timeline-reset"]
+            require(not result.code or is_emptied, "false-refusal", result.findings)
         return result
 
-    def at_time(self) -> Result:
+    def at_time(self, time_ms: int = 0) -> Result:
         log, chance = self._log, self._world.chance
-        times = [time_ms for _, time_ms in log.archived] if chance.random() < 0.6 else []
-        time_ms = chance.choice(times or [record.time_ms for record in log.records]) + STEP_MS // 2
-        result = self.restore("--at", datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"))
+        times = log.recorded_times if chance.random() < 0.5 else []
+        time_ms = time_ms or chance.choice(times or [start_ms + STEP_MS // 2 for start_ms in log.traceable_times()])
+        result = self.restore("--at", format_ms(time_ms))
         if result.state is None:
-            return result
-        current, archived = log.index_at(time_ms), log.archived_by(time_ms)
-        earlier = [index for index in result.matches if index <= current]
-        require(earlier, "wrong-point", f"records {result.matches}, but {current} was current")
-        if not self._damages:
-            require(earlier[-1] >= archived, "missing-data", f"records {earlier}, but {archived} was stored")
-            if archived == current:
-                require(result.state.roles == log.records[current].state.roles, "missing-data", result.state.roles)
+            require(self._damages or time_ms not in log.recorded_times, "false-refusal", result.findings)
+        else:
+            current = log.index_at(time_ms)
+            require(current in result.matches, "wrong-point", f"records {result.matches}, but {current} was current")
         return result
 
     def at_revision(self, revision: int = 0, *flags: str) -> Result:
         revision = revision or self._world.chance.choice(self._log.records).state.revision
-        result = self.restore("--at", revision, *flags, may_be_inherited=True)
+        result = self.restore("--at", revision, *flags)
         require(result.state is None or result.state.revision == revision, "wrong-point", result)
         return result
 
@@ -163,6 +198,12 @@ class Checker:
         ranges = [(entry["timeline"], span["first"], span["last"]) for entry in own for span in entry["ranges"]]
         if not ranges:
             return
+        periods = [period for entry in own for period in entry["times"]]
+        times = [time_ms + STEP_MS // 2 for time_ms in self._log.traceable_times()]
+        times = [time_ms for time_ms in times if any(p["from"] <= format_ms(time_ms) <= p["to"] for p in periods)]
+        if times and not self._damages:
+            result = self.at_time(self._world.chance.choice(times))
+            require(not result.code, "not-restorable", f"listed: {periods}")
         timeline, first, last = self._world.chance.choice(ranges)
         revision = self._world.chance.choice((first, last, self._world.chance.randint(first, last)))
         result = self.at_revision(revision, "--timeline", timeline)
@@ -206,7 +247,7 @@ def check_lag(world: World, cluster: Cluster) -> None:
             require(status.behind_s >= age_s, "false-lag", f"{host.name} reports {status}, but {age_s} s are missing")
 
 
-def _wait(condition: Callable[[], object], what: str) -> None:
+def wait(condition: Callable[[], object], what: str) -> None:
     try:
         wait_until(condition, what, timeout_s=STALLED_S, interval_s=0.04)
     except WaitTimeout as timeout:
@@ -237,7 +278,7 @@ def wait_until_archived(world: World, cluster: Cluster) -> None:
         point = _latest_point(world, cluster)
         if point is None or point.revision != state.revision:
             return False
-        if is_confirmed and cluster.log.records[cluster.log.archived[-1][0]].state.roles == state.roles:
+        if is_confirmed and cluster.log.records[cluster.log.archived[-1][0]].state.users == state.users:
             return True
         if tried[-1] == point.chain:
             return False
@@ -247,11 +288,22 @@ def wait_until_archived(world: World, cluster: Cluster) -> None:
             result = checker.restore("--timeline", point.stored.label)
         restored = result.state
         tried.append(point.chain if restored else ())
-        return restored is not None and (restored.keys, restored.roles) == (state.keys, state.roles)
+        return restored is not None and (restored.keys, restored.users) == (state.keys, state.users)
 
-    _wait(is_archived, f"revision {state.revision} of {cluster.name} is restorable")
+    wait(is_archived, f"revision {state.revision} of {cluster.name} is restorable")
     cluster.confirmed_run, cluster.log.stored = cluster.runs, len(cluster.log.records) - 1
     cluster.log.archived.append((cluster.log.stored, world.clock.now_ms))
+    cluster.log.recorded_latest = cluster.log.stored
+
+
+def wait_until_observed(world: World, cluster: Cluster) -> None:
+    """After `wait_until_archived`: let a minute pass, and wait until the target shows that the cluster was idle."""
+    world.advance_clock()
+    if world.damages:
+        return
+    name = f"{_latest_point(world, cluster).stored.timeline.id}/seen-{world.clock.now_ms}-"
+    wait(lambda: any(name in file for file in world.files.copy()), name)
+    cluster.log.recorded_times.append(world.clock.now_ms - STEP_MS // 2)
 
 
 def _latest_point(world: World, cluster: Cluster) -> resolver.RestorePoint | None:

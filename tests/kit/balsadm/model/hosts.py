@@ -7,6 +7,7 @@ the length of a merge run. The commands themselves are the real ones.
 from __future__ import annotations
 
 import asyncio
+import gc
 import hashlib
 import os
 import tempfile
@@ -22,11 +23,12 @@ from typing import Any
 import pytest
 
 from balsad.balsadm.backup import archive, drill, manifest, run, settings, source, verify
-from balsad.balsadm.backup.changes import gathering, merging, outbox, verification
+from balsad.balsadm.backup.changes import merging, outbox, verification
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.targets import Target, open_target
 from balsad.balsadm.backup.timelines import store
-from balsad.balsadm.cli import backups
+from balsad.balsadm.cli import backups, restore
+from balsad.balsadm.history import sources
 from balsad.server.api import mount
 from balsad.server.env.real import RealDisk
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
@@ -122,16 +124,33 @@ def simulated_hosts(clock: Clock, directory: Path) -> Iterator[None]:
             patch.setattr(module, "Drill", _InProcessDrill)
         for module in (merging, outbox):
             patch.setattr(module, "RUN", MERGE_RUN)
-        # The clock jumps between actions, which would make almost every change look late and every time be refused.
-        patch.setattr(gathering, "TIME_TOLERANCE_MS", 1 << 62)
+        patch.setattr(sources, "ARCHIVER_WAIT_S", 0)  # No archiver writes to the copy that a check reads.
         _save_cpu_time(patch)
-        yield
+        thresholds = gc.get_threshold()
+        gc.set_threshold(200_000)
+        try:
+            yield
+        finally:
+            gc.set_threshold(*thresholds)
+
+
+def _once_per_file(verify: Callable[[str, str], None]) -> Callable[[str, str], None]:
+    passed: set[bytes] = set()
+
+    def verify_new(path: str, name: str) -> None:
+        digest = hashlib.sha256(Path(path).read_bytes()).digest()
+        if digest not in passed:
+            verify(path, name)
+            passed.add(digest)
+
+    return verify_new
 
 
 def _save_cpu_time(patch: pytest.MonkeyPatch) -> None:
     """None of this changes a result."""
     patch.setattr(RealDisk, "fallocate", lambda *_: None)  # Each member would reserve 64 MB for its WAL.
     patch.setattr(mount, "CHECK_INTERVAL_S", 60.0)  # An idle member would check for slow calls ten times a second.
+    patch.setattr(restore, "verify_source", _once_per_file(restore.verify_source))
     patch.setattr(manifest, "parse", cache(manifest.parse))
     for module in (archive, store):
         patch.setattr(module, "in_order", lambda work, items, *_: map(work, items))

@@ -21,6 +21,11 @@ class State:
     keys: Mapping[bytes, Entry] = field(default_factory=dict)
     ttls: Mapping[int, int] = field(default_factory=dict)
     roles: frozenset[bytes] = frozenset()
+    is_auth_enabled: bool = False
+
+    @property
+    def users(self) -> tuple[frozenset[bytes], bool]:
+        return self.roles, self.is_auth_enabled
 
     def put(self, key: bytes, value: bytes, lease: int = 0) -> State:
         revision = self.revision + 1
@@ -61,9 +66,15 @@ class Log:
     stored: int = -1
     """The newest record that balsadm reported as stored."""
     archived: list[tuple[int, int]] = field(default_factory=list)
-    """Records that an archiver reported as stored, each with the time of the report. Retention empties it."""
-    inherited: list[State] = field(default_factory=list)
-    """Earlier states of the clusters that this one was cloned from. Their revisions are in its database."""
+    """Records that an archiver reported as stored, each with the time of the report. """
+    recorded_times: list[int] = field(default_factory=list)
+    """Times whose state was stored, and was seen again afterwards. They must be restorable."""
+    recorded_latest: int = -1
+    """A record that `latest` must deliver for as long as it is the last one."""
+    restored_from: dict[int, int] = field(default_factory=dict)
+    """By the first revision after a restore by balsadm: the revision of its source, which has the same keys."""
+    rewinds: list[int] = field(default_factory=list)
+    """The first records after the cluster's data was replaced without balsadm."""
 
     @property
     def current(self) -> State:
@@ -71,21 +82,29 @@ class Log:
 
     def matches(self, state: State) -> list[int]:
         """The records with this revision and exactly these keys."""
-        wanted = state.revision, state.keys
         return [
-            index for index, record in enumerate(self.records) if (record.state.revision, record.state.keys) == wanted
+            index
+            for index, record in enumerate(self.records)
+            if record.state.keys == state.keys
+            and state.revision in (record.state.revision, self.restored_from.get(record.state.revision))
         ]
 
-    def has_inherited(self, state: State) -> bool:
-        return any((inherited.revision, inherited.keys) == (state.revision, state.keys) for inherited in self.inherited)
+    def traceable_times(self) -> list[int]:
+        """The times of all records, except those that a tool has undone by returning to an earlier state.
+
+        Unless something was stored in between, no observer can tell such a cluster from an idle one.
+        """
+        undone: set[int] = set()
+        for rewind in self.rewinds:
+            *earlier, _ = [index for index in self.matches(self.records[rewind].state) if index <= rewind]
+            if earlier and not any(earlier[-1] < index < rewind for index, _ in self.archived):
+                undone |= {record.time_ms for record in self.records[earlier[0] : rewind]}
+        undone.discard(self.records[-1].time_ms)
+        return sorted({record.time_ms for record in self.records} - undone)
 
     def index_at(self, time_ms: int) -> int:
         """The record that was current at a time; -1 before the first."""
         return sum(record.time_ms <= time_ms for record in self.records) - 1
-
-    def archived_by(self, time_ms: int) -> int:
-        """The newest record that an archiver had reported by a time; -1 if there is none."""
-        return max((index for index, reported_ms in self.archived if reported_ms <= time_ms), default=-1)
 
     def must_have_ttl(self, lease: int, index: int) -> bool:
         """Whether a lease's TTL must be known for a record. It cannot be requested once the lease has ended."""

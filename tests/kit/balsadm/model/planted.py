@@ -5,21 +5,27 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
 from pytest import MonkeyPatch
 
-from balsad.balsadm.backup import targets
+from balsad.balsadm.backup import retention, targets
 from balsad.balsadm.backup.archive import Backup
 from balsad.balsadm.backup.changes import archiver, member, watching
 from balsad.balsadm.backup.changes.leases import LeaseLookup
 from balsad.balsadm.backup.changes.scheduler import Scheduler
 from balsad.balsadm.backup.changes.times import ClusterClock
-from balsad.balsadm.backup.timelines import placement
-from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
-from balsad.balsadm.backup.timelines.resolver import Refusal, Request, resolve
+from balsad.balsadm.backup.timelines import by_time, placement, restores
+from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.outcomes import (
+    Evidence,
+    Refusal,
+    Request,
+)
+from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli import restore
@@ -27,7 +33,7 @@ from balsad.balsadm.history import sources, verifier
 from balsad.balsadm.history.snapshot_file import check_hash
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.restore import RestoreOptions
-from tests.kit.balsadm.model.actions import plan
+from tests.kit.balsadm.model.seeds import plan
 from tests.kit.balsadm.model.servers import OldRealServer, Server
 
 
@@ -68,7 +74,7 @@ def loss_is_accepted_silently(patch: MonkeyPatch) -> None:
         except Refusal as refusal:
             if refusal.alternative is None or request != Request() or not refusal.id.startswith("loss-"):
                 raise
-            return refusal.alternative
+            return refusal.alternative.proved_by(Evidence.END)
 
     patch.setattr(sources, "resolve", resolve_nearest)
 
@@ -101,7 +107,7 @@ def clock_skew_is_ignored(patch: MonkeyPatch) -> None:
 
 
 def user_changes_trigger_no_backup(patch: MonkeyPatch) -> None:
-    patch.setattr(Scheduler, "set_auth_revision", lambda *_: None)
+    patch.setattr(Scheduler, "set_auth", lambda *_: None)
 
 
 def watch_has_no_overlap(patch: MonkeyPatch) -> None:
@@ -149,6 +155,27 @@ def any_target_is_a_directory(patch: MonkeyPatch) -> None:
     patch.setattr(targets, "_local_path", str)
 
 
+def a_time_needs_no_evidence(patch: MonkeyPatch) -> None:
+    patch.setattr(by_time, "last_seen_ms", lambda *_: 1 << 42)
+
+
+def idle_periods_are_refused(patch: MonkeyPatch) -> None:
+    patch.setattr(by_time, "last_seen_ms", lambda *_: 0)
+
+
+def retention_ignores_the_window(patch: MonkeyPatch) -> None:
+    kept = retention.kept
+    patch.setattr(retention, "kept", lambda history, keep, now: kept(history, replace(keep, changes=timedelta()), now))
+
+
+def own_restore_is_not_recorded(patch: MonkeyPatch) -> None:
+    patch.setattr(restores, "record_restore", lambda *_: None)
+
+
+def partial_copy_looks_complete(patch: MonkeyPatch) -> None:
+    patch.setattr(StoredTimeline, "is_partial_copy", False)
+
+
 @dataclass(frozen=True)
 class PlantedFault:
     plant: Callable[[MonkeyPatch], None]
@@ -172,8 +199,15 @@ class PlantedFault:
         return [seed for _, seed in sorted(candidates)]
 
 
-_WAIT = "wait_until_archived"
+_WAIT = "idle"
 PLANTED = (
+    PlantedFault(a_time_needs_no_evidence, "wrong-point", "full_backup write check_without_cluster"),
+    PlantedFault(idle_periods_are_refused, "false-refusal", "idle prune"),
+    PlantedFault(retention_ignores_the_window, "false-refusal", "idle compact full_backup prune"),
+    PlantedFault(
+        own_restore_is_not_recorded, "missing-data revision-reused", "full_backup restore_by_balsadm restore_by_balsadm"
+    ),
+    PlantedFault(partial_copy_looks_complete, "missing-data", "idle write idle check_partial_copy"),
     PlantedFault(events_are_not_compared, "wrong-data missing-data", f"{_WAIT} restore_during_outage {_WAIT}"),
     PlantedFault(cluster_id_is_the_identity, "wrong-data", "full_backup other:full_backup check"),
     PlantedFault(latest_is_the_highest_revision, "missing-data", "write full_backup restore_by_etcdutl full_backup"),
@@ -181,7 +215,7 @@ PLANTED = (
     PlantedFault(failed_backup_is_a_base, "wrong-data", f"backup_of_corrupt_member {_WAIT}"),
     PlantedFault(pages_are_not_checked, "wrong-data", "restore_broken_snapshot"),
     PlantedFault(lease_ttls_are_not_stored, "wrong-data", f"{_WAIT} grant_lease {_WAIT} check"),
-    PlantedFault(clock_skew_is_ignored, "wrong-point missing-data", f"{_WAIT} write {_WAIT} check check"),
+    PlantedFault(clock_skew_is_ignored, "wrong-point false-refusal stalled", f"{_WAIT} write {_WAIT} check check"),
     PlantedFault(user_changes_trigger_no_backup, "stalled", "add_role"),
     PlantedFault(watch_has_no_overlap, "wrong-data", "compact_at_delete", OldRealServer),
     PlantedFault(lag_is_the_time_since_the_last_poll, "false-lag", "lag_during_outage"),

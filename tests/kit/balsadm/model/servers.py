@@ -31,6 +31,7 @@ class Server:
         self.peer_url = peer_url or self._member.peer_url
         self.token = "etcd-cluster"
         self.data_dir = ""
+        self.login: dict[str, str] = {}
         self.use_empty_data_dir()
 
     def use_empty_data_dir(self) -> None:
@@ -46,7 +47,13 @@ class Server:
         ]
 
     def start(self, *flags: str) -> None:
-        self._member.flags = (*self._identity(), "--heartbeat-interval=2000", "--election-timeout=10000", *flags)
+        self._member.flags = (
+            *self._identity(),
+            "--heartbeat-interval=2000",
+            "--election-timeout=10000",
+            "--bcrypt-cost=4",
+            *flags,
+        )
         self._member.start()
 
     def stop(self) -> None:
@@ -69,7 +76,7 @@ class Server:
 
     def call(self, work: Callable[[Client], Coroutine[Any, Any, Any]]) -> Any:
         loop = SmallLoop()
-        client = Client([self.url], loop=loop, dial_timeout_s=TIMEOUT_S)
+        client = Client([self.url], loop=loop, dial_timeout_s=TIMEOUT_S, **self.login)
         try:
             return loop.run(work(client))
         finally:

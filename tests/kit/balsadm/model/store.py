@@ -73,6 +73,8 @@ def kind_of(name: str) -> str:
     if directory == "changes":
         return "segment" if rest.count("/") == 1 else rest.split("/")[1]
     if directory == "timelines":
+        if "/seen-" in rest or "/late-" in rest:
+            return "observation"
         if "/changes-" in rest:
             return "changes-entry"
         return "entry" if "/" in rest else "timeline"

@@ -7,7 +7,7 @@ import shutil
 import threading
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
 from typing import Any
@@ -34,9 +34,9 @@ TIMINGS = Timings(
     read_pause_s=0.002,
     request_s=60.0,
     revision_poll_s=1.0,
-    users_poll_s=0.4,
-    election_poll_s=0.3,
-    takeover_s=1.5,
+    users_poll_s=0.15,
+    election_poll_s=0.1,
+    takeover_s=0.8,
     retry_s=0.1,
     retry_s_max=0.4,
     drain_s=0.2,
@@ -53,10 +53,11 @@ class ArchiverHost:
         self.name = f"{cluster.name}/{number}"
         self.host = Host(world.clock, MemoryTarget(world.files), world.chance.choice(SKEWS_MS))
         self.archiver: Archiver | None = None
+        self.has_run = False
         self._world, self._cluster = world, cluster
         self._options = Options(
             directory=str(world.directory / f"outbox-{cluster.name}-{number}"),
-            packer=lambda: make_packer(()),
+            packer=lambda: make_packer(cluster.recipients),
             cluster=cluster.name,
             expected_id=lambda: cluster.id,
             every_s=0,
@@ -85,8 +86,11 @@ class ArchiverHost:
             backup_command("verify", "--changes", name)
 
         actions = BackupActions(lambda: backup_command("run", *self._world.backup_flags), verify_chain)
-        self.archiver = Archiver(connect, Archive(target), self._options, actions, self._log)
+        self.archiver = Archiver(
+            connect, Archive(target), replace(self._options, cluster=self._cluster.name), actions, self._log
+        )
         self.archiver.start()
+        self.has_run = True
 
     def _log(self, event: events.Event) -> None:
         problem = event.problem if isinstance(event, events.Failure) else None
@@ -110,6 +114,8 @@ class Cluster:
     runs: int = 0
     log: Log = field(default_factory=Log)
     hosts: list[ArchiverHost] = field(default_factory=list)
+    recipients: list[str] = field(default_factory=list)
+    secret_keys: list[str] = field(default_factory=list)
     confirmed_run: int = -1
     """The last run of the member that an archiver is known to have followed."""
 
@@ -155,11 +161,18 @@ class World:
     def write_cluster_file(self) -> None:
         text = "".join(
             f'[clusters.{cluster.name}]\nendpoints = ["{cluster.server.url}"]\nid = "{cluster.id}"\n'
-            f'[clusters.{cluster.name}.backup]\ntarget = "{URL}"\n'
+            f'[clusters.{cluster.name}.backup]\ntarget = "{URL}"\n{self._key_settings(cluster)}'
             for cluster in self.clusters
         )
         (self.directory / "clusters.new").write_text(text)
         (self.directory / "clusters.new").rename(self.directory / "clusters.toml")
+
+    def _key_settings(self, cluster: Cluster) -> str:
+        if not cluster.recipients:
+            return ""
+        path = self.directory / f"keys-{next(self.numbers)}"
+        path.write_text("\n".join(cluster.secret_keys))
+        return f'recipients = {cluster.recipients}\nidentity = "{path}"\n'
 
     def host(self, files: Files | None = None, skew_ms: int = 0) -> Host:
         """A host for one command, on the target or on a copy of it."""
@@ -185,6 +198,7 @@ class World:
         with self.exclusive:
             cluster.server.kill()
             yield cluster.server
+            cluster.log.rewinds.append(len(cluster.log.records) - 1)
             self.write_cluster_file()
 
     def request(self, cluster: Cluster, call: Callable[[Client], Coroutine[Any, Any, Any]], state: State) -> None:

@@ -208,7 +208,7 @@ def test_a_new_cluster_id_starts_one_timeline(etcd: Member, target: DirectoryTar
     with Member(name="other") as other:
         put_many(other, "other", "value", 5)
         with archiving([other.endpoint], target, tmp_path) as running:
-            assert running.wait_for(events.TimelineStarted).reason == Reason.CLUSTER_ID
+            assert running.wait_for(events.TimelineStarted).reason == Reason.RESET  # It has nothing in common.
             running.wait_until_stored(other.put("last", "1"))
         assert keys_of(running.restore(tmp_path)) == live_keys(other)
     assert [len(stored.backups) for stored in running.history().timelines] == [1, 1]

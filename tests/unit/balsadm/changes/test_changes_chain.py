@@ -8,10 +8,8 @@ from balsad.balsadm.backup.changes.chain import (
     Base,
     Gap,
     NoChainError,
-    Span,
     chain_to,
     expired,
-    followed,
     following,
     gaps,
     reach,
@@ -61,19 +59,10 @@ def test_a_gap_affects_only_revisions_up_to_the_next_full_backup() -> None:
     assert gaps(segments, 101, 500) == [Gap(201, 250), Gap(301, 400)]
 
 
-def test_point_in_time_recovery_covers_only_periods_when_an_archiver_ran() -> None:
-    """The full backup at 400 has the revisions from 301 on, but not when they were made."""
-    segments = [seg(101, 300), seg(401, 500)]
-    bases = [base(100), base(200), base(400, compacted=300), base(450), base(600, compacted=500)]
-
-    assert followed(bases, segments) == Span(400, 500, 400_000, 500_000)
-    assert followed(bases[:2], segments) == Span(100, 300, 100_000, 300_000)
-    assert followed(bases, segments[:1]) == Span(100, 300, 100_000, 300_000)
-
-
-def test_old_segments_are_pruned_but_never_those_after_the_newest_full_backup() -> None:
+def test_old_segments_are_pruned_but_only_up_to_the_last_full_backup_before_the_window() -> None:
     segments = [seg(1, 50, 10), seg(51, 150, 20), seg(151, 250, 30), seg(251, 300, 40)]
-    assert expired([base(60), base(200)], segments, 30) == [seg(1, 50, 10), seg(51, 150, 20)]
+    assert expired([base(60), base(200)], segments, 199_000) == [seg(1, 50, 10)]
+    assert expired([base(60), base(200)], segments, 200_000) == [seg(1, 50, 10), seg(51, 150, 20)]
     assert expired([base(200)], segments, 0) == [seg(1, 50, 10), seg(51, 150, 20)]
     assert expired([base(200)], segments, 99) == [seg(1, 50, 10), seg(51, 150, 20)]
     assert expired([], segments, 99) == []

@@ -305,19 +305,22 @@ def test_a_time_resolves_to_a_revision_through_kubernetes_leases() -> None:
                 await client.kv.put("/registry/leases/kube-system/a", lease(now - timedelta(minutes=minutes)))
                 await client.kv.put("/app", f"{minutes} minutes ago")
 
+        member.put("/steady", "same")
         member.call(live_on)
         connection = ["--endpoints", member.endpoint]
         half = balsadm("get", "/app", "--at", "12m30s", *connection)
+        accepted = balsadm(*shlex.split(half.error.splitlines()[-1])[1:])
+        unchanged = balsadm("get", "/steady", "--at", "12m30s", *connection)
         exact = balsadm("get", "/app", "--at", (now - timedelta(minutes=20)).isoformat(), *connection)
         too_old = balsadm("get", "/app", "--at", "2h", *connection)
 
-    assert half.out == "13 minutes ago\n"
+    assert (half.code, accepted.out, unchanged.out) == (3, "14 minutes ago\n", "same\n")
     # The lease of that minute is written just before the key.
     assert exact.out in ("21 minutes ago\n", "20 minutes ago\n")
     assert (too_old.code, too_old.error.startswith("The revision at ")) == (2, True)
 
 
-def test_without_kubernetes_leases_a_time_selects_the_newest_earlier_backup(tmp_path: Path) -> None:
+def test_without_kubernetes_leases_a_time_after_a_backup_is_refused(tmp_path: Path) -> None:
     clock = Clock()
     clock.now = datetime(2020, 1, 2, 3, 4, 5, tzinfo=UTC)
     (tmp_path / "backups").mkdir()
@@ -333,7 +336,7 @@ def test_without_kubernetes_leases_a_time_selects_the_newest_earlier_backup(tmp_
         before = balsadm("get", "/app", "--at", "2020-01-02T02:00:00Z", *connection)
         latest = balsadm("get", "/app", "--at", "backup:latest", *connection)
 
-    assert (then.out, latest.out) == ("saved\n", "saved\n"), then.error + latest.error
+    assert (then.code, latest.out) == (3, "saved\n"), then.error + latest.error
     assert before.code == 2
 
 

@@ -135,8 +135,10 @@ def test_a_user_who_cannot_read_leases_can_still_read_the_live_cluster(endpoint:
     answer = k8s(endpoint, "pods", *then)
 
     assert (answer.code, answer.out.startswith("apiVersion: v1\nkind: Pod\n")) == (0, True), answer.error
-    assert "User pods may not read the Kubernetes leases " in answer.error
-    assert "Reading the earlier one" in answer.error
+
+    too_old = k8s(endpoint, "pods", *then, "--at", "2020-01-01T00:00:00Z")
+    assert too_old.code == 2
+    assert "User pods may not read the Kubernetes leases " in too_old.error
 
 
 def test_a_missing_object_is_not_reported_as_a_permission_error(endpoint: str) -> None:

@@ -170,3 +170,30 @@ def test_a_broken_last_transaction_falls_back_to_the_previous_one(restored: Path
         os.pwrite(file.fileno(), bytes(PAGE_BYTES), root * PAGE_BYTES)
     result, keys = salvaged(restored)
     assert (result.base, bool(result.loss), keys) == (BaseKind.PREVIOUS, False, [*KEYS, b"/last"])
+
+
+def lose_rows(data: Path, keys: list[bytes]) -> None:
+    """As a stale page does: the rows are gone from both states of the db, and all pages are valid."""
+    for key in keys:
+        with closing(Backend.open(RealDisk(), str(data / DB))) as backend:
+            for row, value in backend.scan(schema.KEY, b"", None):
+                if key in value:
+                    backend.delete(schema.KEY, row)
+
+
+def test_a_db_counts_as_checked_only_if_the_whole_log_reproduces_it(data: Path, restored: Path) -> None:
+    assert [salvaged(data_dir)[0].is_checked for data_dir in (data, restored)] == [True, False]
+
+
+@pytest.mark.parametrize("lost", [KEYS[10:13], KEYS[-3:]], ids=["middle", "end"])
+def test_rows_that_a_valid_db_lacks_come_from_the_log(data: Path, lost: list[bytes]) -> None:
+    lose_rows(data, lost)
+    result, keys = salvaged(data)
+    assert (result.base, bool(result.loss), result.is_checked, keys) == (BaseKind.EMPTY, False, True, KEYS)
+
+
+@pytest.mark.parametrize("lost", [KEYS[10:13], [b"/last/2", b"/last/1"]], ids=["middle", "end"])
+def test_rows_that_a_valid_db_lacks_are_a_loss_without_the_whole_log(restored: Path, lost: list[bytes]) -> None:
+    write(restored, [b"/last/1", b"/last/2"])
+    lose_rows(restored, lost)
+    assert salvaged(restored)[0].loss

@@ -11,6 +11,8 @@ import shutil
 import tarfile
 import time
 from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -23,7 +25,7 @@ from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
-from tests.kit.balsadm.following import archiving, keys_of
+from tests.kit.balsadm.following import QUICK, archiving, keys_of
 from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -122,7 +124,7 @@ def damage(path: Path, how: str) -> None:
         )
 
 
-@pytest.mark.parametrize("release", ["7b73d01", "ce9d24df", "timelines"])
+@pytest.mark.parametrize("release", ["7b73d01", "ce9d24df", "timelines", "98a4ed6d", "observations"])
 def test_a_stored_target_is_listed_verified_restored_and_continued(world: World, release: str) -> None:
     world.unpack(release)
     files = {path: path.read_bytes() for path in world.target.rglob("*Z*") if path.is_file()}
@@ -222,11 +224,12 @@ def test_a_time_after_the_last_stored_change_is_refused_if_the_cluster_has_chang
     for refused in (world.run("get", "archived", "--at", at), world.restore("--at", at)):
         assert (refused.code, finding_ids(refused)) == (3, [finding])
         assert accept(refused).code == 0
-    assert world.restore("--at", at, "--timeline", 1).json["result"]["revision"] == revision
+    assert world.restore("--at", at, "--timeline", 1).code == 3
+    assert world.restore("--timeline", 1).json["result"]["revision"] == revision
 
 
-@pytest.mark.parametrize(("minutes", "findings"), [(10, []), (20, ["time-after-archiver"])])
-def test_a_time_long_after_the_last_heartbeat_is_refused_without_the_cluster(
+@pytest.mark.parametrize(("minutes", "findings"), [(0, []), (1, ["time-after-archiver"])])
+def test_a_time_after_the_last_heartbeat_is_refused_without_the_cluster(
     world: World, etcd: Member, minutes: int, findings: list[str]
 ) -> None:
     stopped_ms = int(time.time() - 3600) * 1000
@@ -335,3 +338,49 @@ def test_an_unnamed_backup_with_another_cluster_id_is_named_in_the_refusal(world
     assert (refused.code, finding_ids(refused)) == (3, ["only-unnamed-backup"])
     assert name in refused.out
     assert world.keys(name) == {b"base": b"1"}
+
+
+def test_a_time_after_a_full_backup_is_exact_only_while_the_cluster_is_unchanged(world: World, etcd: Member) -> None:
+    revision = world.back_up().json["result"]["revision"]
+    at = time_beyond_the_tolerance()
+    result = world.restore("--at", at).json["result"]
+    assert datetime.fromisoformat(result["requested"]["time"]).timestamp() == int(at[1:])
+    assert (result["delivered"]["revision"], result["delivered"]["evidence"]) == (revision, "unchanged")
+
+    etcd.put("/app/live", "1")
+    refused = world.run("restore", "--at", at, "--prefix", "/app/", "--delete-new", "--yes")
+
+    assert (refused.code, finding_ids(refused)) == (3, ["time-not-recorded"])
+    assert world.run("get", "/app/live").code == 0
+
+
+@pytest.mark.parametrize("missing", [("timelines",), ("changes/*/marks",), ("timelines", "changes")], ids=" ".join)
+def test_a_partial_copy_is_refused_and_fails_verification(world: World, missing: tuple[str, ...]) -> None:
+    world.unpack("98a4ed6d")
+    for pattern in missing:
+        shutil.rmtree(next(world.target.glob(pattern)))
+    refused = world.restore("latest")
+
+    assert (refused.code, finding_ids(refused)) == (3, ["target-incomplete"])
+    assert world.run("backup", "verify").code == 1
+    assert accept(refused).code == 0
+
+
+def test_a_renamed_cluster_reads_its_timelines_but_does_not_prune_them(world: World, etcd: Member) -> None:
+    world.back_up()
+    world.back_up()
+    world.configure(main=etcd.endpoint)
+
+    assert world.keys("latest") == world.keys("--timeline", 1) == {b"base": b"1"}
+    assert world.run("backup", "prune", "--keep-daily=1").json["result"]["removed"] == []
+
+
+def test_an_archiver_survives_a_lifecycle_rule_that_leaves_only_its_marks(world: World, etcd: Member) -> None:
+    timings = replace(QUICK, backup_check_s=0.1)
+    with archiving([etcd.endpoint], DirectoryTarget(str(world.target)), world.directory, timings=timings) as running:
+        running.wait_for(events.BackupFinished)
+        running.wait_until_stored(etcd.put("old", "1"))
+        running.target.delete([item.name for item in running.target.list() if "/marks/" not in item.name])
+        running.wait_until_stored(etcd.put("new", "1"))
+
+    assert set(world.keys("latest")) == {b"base", b"old", b"new"}

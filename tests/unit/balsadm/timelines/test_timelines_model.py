@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.kit.balsadm.model import checks
-from tests.kit.balsadm.model.actions import run_seed
 from tests.kit.balsadm.model.planted import PLANTED, PlantedFault
+from tests.kit.balsadm.model.seeds import run_seed
 from tests.kit.balsadm.model.servers import OldRealServer, RealServer
 
 SOAK = bool(os.environ.get("BALSAD_SOAK"))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -17,7 +17,7 @@ from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.scheduler import backup_cause
 from balsad.balsadm.backup.changes.segment import Moment, Segment
 from balsad.balsadm.backup.manifest import FileFacts, Manifest, name_of_time
-from balsad.balsadm.backup.retention import Keep, kept
+from balsad.balsadm.backup.retention import Keep, expired_segments, kept
 from balsad.balsadm.backup.timelines.catalog import (
     BackupEntry,
     Catalog,
@@ -27,7 +27,15 @@ from balsad.balsadm.backup.timelines.catalog import (
     assign_backups,
 )
 from balsad.balsadm.backup.timelines.health import assess
-from balsad.balsadm.backup.timelines.resolver import Refusal, Request, RestorePoint, resolve, restorable_ranges
+from balsad.balsadm.backup.timelines.observations import AuthState, Delay, Observation
+from balsad.balsadm.backup.timelines.outcomes import (
+    Evidence,
+    Refusal,
+    Request,
+    RestorePoint,
+)
+from balsad.balsadm.backup.timelines.ranges import restorable_ranges, restorable_times
+from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline
 from balsad.balsadm.base.problem import REFUSED, Problem
 
@@ -101,8 +109,8 @@ def refusal(cluster: ClusterHistory, second: float | None = None, **request: Any
     return caught.value.id, where(caught.value.alternative)
 
 
-def notes(point: RestorePoint) -> list[str]:
-    return [note.text_id for note in point.notes]
+def seen(second: float, revision: int, auth_revision: int = 1, *, is_enabled: bool = False) -> Observation:
+    return Observation(ms(second), revision, AuthState(auth_revision, is_enabled))
 
 
 SEGMENTS = [segment(11, 20, 10), segment(21, 30, 20), segment(31, 40, 30)]
@@ -127,7 +135,6 @@ def test_latest_is_the_end_of_the_current_timeline_not_the_highest_revision() ->
     point = ask(RESTORED_TWICE)
 
     assert where(point) == ("3", 1_000_000_015)
-    assert notes(point) == ["restore.earlier-timeline-longer"]
     assert where(ask(RESTORED_TWICE, timeline="2")) == ("2", 1_000_000_050)
     assert not assess(RESTORED_TWICE, 1_000_000_015, EPOCH_S + 300).is_cluster_behind
 
@@ -181,7 +188,7 @@ def test_a_backup_that_failed_verification_is_used_only_by_name() -> None:
     cluster = history(timeline(1, [good, failed], SEGMENTS))
 
     assert (ask(cluster).chain.base.name, ask(cluster).revision) == (good.name, 40)
-    assert notes(ask(cluster, backup=failed.name)) == ["restore.backup-failed-verification"]
+    assert ask(cluster, backup=failed.name).chain.base.name == failed.name
     assert refusal(history(timeline(1, [good, failed]))) == ("loss-backup-unusable", ("1", 10))
     assert assess(cluster, 40, EPOCH_S + 40).failed_verifications == (failed.name,)
 
@@ -237,13 +244,12 @@ def test_a_time_is_refused_if_late_changes_may_be_older_than_the_tolerance() -> 
 
     assert (refused.value.id, refused.value.facts["revision"]) == ("time-not-recorded", 20)
     assert refused.value.facts["unsure"] == 40
-    assert (at(3).revision, at(3).is_exact) == (10, True)
-    assert (at(4.5).revision, at(4.5).is_exact) == (10, False)
+    assert at(3).revision == at(4.5).revision == 10
 
 
 def test_a_time_that_may_be_after_a_restore_is_refused() -> None:
     assert refusal(RESTORED_TWICE, 150) == ("time-after-timeline", ("2", 1_000_000_050))
-    assert where(ask(RESTORED_TWICE, 150, timeline="2")) == ("2", 1_000_000_050)
+    assert refusal(RESTORED_TWICE, 150, timeline="2") == refusal(RESTORED_TWICE, 150)
 
 
 def test_a_time_at_which_the_archiver_still_saw_the_earlier_timeline_is_restored() -> None:
@@ -251,7 +257,7 @@ def test_a_time_at_which_the_archiver_still_saw_the_earlier_timeline_is_restored
     second = replace(second, timeline=replace(second.timeline, parent_revision=40, parent_complete_ms=ms(90)))
 
     assert where(ask(history(first, second), 89)) == ("1", 40)
-    assert refusal(history(first, second), 91) == ("time-after-timeline", ("1", 40))
+    assert refusal(history(first, second), 92) == ("time-after-timeline", ("1", 40))
 
 
 def test_a_time_between_the_last_segment_and_the_next_full_backup_is_refused() -> None:
@@ -269,17 +275,77 @@ def test_a_time_between_the_start_of_an_archiver_and_its_first_backup_is_refused
 
 
 def test_a_time_gets_the_users_of_that_time() -> None:
-    with_user, without_user = backup(10, 0), backup(20, 15, auth_revision=2)
-    cluster = history(timeline(1, [with_user, without_user], SEGMENTS))
+    old, new = backup(10, 0), backup(30, 25, auth_revision=2, compacted=30)
+    cluster = history(timeline(1, [old, new], SEGMENTS, observations=(seen(12, 20), seen(13, 20, 2))))
 
-    assert (ask(cluster, 12).chain.base.name, ask(cluster, 12).revision) == (with_user.name, 20)
-    assert ask(cluster, 16).chain.base.name == without_user.name
+    assert ask(cluster, 12).chain.users_base.name == old.name
+    assert (ask(cluster, 14).chain.base.name, ask(cluster, 14).chain.users_base.name) == (old.name, new.name)
+    assert ask(cluster, revision=25).chain.users_base.name == new.name
 
 
-def test_a_time_between_full_backups_without_segments_is_not_exact() -> None:
-    point = ask(history(timeline(1, [backup(10, 0), backup(50, 60)])), 30)
+def test_unknown_users_are_refused_unless_a_backup_is_named_or_only_keys_are_read() -> None:
+    old = backup(10, 0)
+    cluster = history(timeline(1, [old, backup(30, 25, auth_revision=2)], SEGMENTS))
 
-    assert (point.revision, point.is_exact) == (10, False)
+    assert refusal(cluster, 12) == refusal(cluster, revision=20) == ("users-uncertain", ("1", 20))
+    assert ask(cluster, 12, needs_users=False).revision == 20
+    assert ask(cluster, revision=20, backup=old.name).chain.users_base.name == old.name
+
+
+def test_latest_is_refused_until_a_backup_has_authentication_enabled() -> None:
+    off, on = backup(10, 0, auth_revision=4, auth_enabled=False), backup(40, 35, auth_revision=4, auth_enabled=True)
+    observations = (seen(15, 20, 4, is_enabled=True),)
+
+    assert refusal(history(timeline(1, [off], SEGMENTS, observations=observations)))[0] == "users-not-stored"
+    assert ask(history(timeline(1, [off, on], SEGMENTS, observations=observations))).chain.users_base.name == on.name
+
+
+def test_a_time_between_full_backups_is_exact_only_if_they_have_the_same_data() -> None:
+    def between(later: Backup) -> ClusterHistory:
+        return history(timeline(1, [backup(10, 0), later]))
+
+    assert ask(between(backup(10, 60)), 30).evidence is Evidence.UNCHANGED
+    assert refusal(between(backup(50, 60)), 30) == ("time-not-recorded", ("1", 10))
+    assert refusal(between(backup(10, 60, is_continuous=False)), 30)[1] == ("1", 10)
+    assert refusal(between(backup(50, 60)), 90) == ("time-after-archiver", ("1", 50))
+
+
+def test_a_time_whose_segments_have_expired_is_refused() -> None:
+    cluster = history(timeline(1, [backup(10, 0), backup(30, 25)], SEGMENTS[2:]))
+
+    assert refusal(cluster, 15) == ("time-not-recorded", ("1", 10))
+
+
+def test_listed_times_cover_only_periods_when_an_archiver_kept_up() -> None:
+    backups, delays = [backup(5, -50), backup(10, 0), backup(90, 100)], (Delay(ms(12), ms(20)),)
+    stored = timeline(1, backups, SEGMENTS, delays=delays, observations=(seen(50, 40),))
+    periods = [(span.first_ms, span.last_ms) for span in restorable_times(history(stored), stored)]
+
+    assert periods == [(ms(-50), ms(-50)), (ms(0), ms(12)), (ms(20), ms(50)), (ms(100), ms(100))]
+
+
+def test_backups_for_another_key_promise_nothing() -> None:
+    cluster = history(timeline(1, [backup(10, 0, recipients=("age1old",))], SEGMENTS))
+    health = assess(cluster, 40, EPOCH_S + 40, keys=frozenset({"age1new"}))
+
+    assert (health.continuous_range, health.findings[0].facts["cause"]) == (None, "other-key")
+    assert not assess(cluster, 40, EPOCH_S + 40, keys=frozenset({"age1new", "age1old"})).findings
+
+
+def test_retention_keeps_the_window_restorable_and_lets_it_move_on() -> None:
+    step_s, keep = 21_600, Keep(hourly=1, changes=timedelta(days=3))
+    backups, segments = [backup(10, 0)], []
+    for step in range(1, 40):
+        second, revision = step * step_s, 10 + 10 * step
+        backups.append(backup(revision, second, compacted=revision))
+        segments.append(segment(revision - 9, revision, second - 10))
+        names = kept(history(timeline(1, backups, segments)), keep, datetime.fromtimestamp(EPOCH_S + second, UTC))
+        backups, start = [own for own in backups if own.name in names], max(0, second - 3 * 86_400)
+        stored = timeline(1, backups, segments)
+        segments = sorted(set(segments) - set(expired_segments(history(stored), stored, ms(start))))
+
+        assert ask(history(timeline(1, backups, segments)), start + 5).revision == 10 + 10 * (start // step_s)
+        assert len(backups) <= 6 and len(segments) <= 17
 
 
 def test_clusters_with_one_id_are_told_apart_by_name_and_address() -> None:
@@ -319,10 +385,12 @@ def test_the_lag_is_measured_against_the_cluster() -> None:
 def test_a_full_backup_is_due_when_the_segments_or_the_users_need_one() -> None:
     whole = timeline(1, [backup(10, 0)], SEGMENTS)
 
-    assert backup_cause(whole, ms(40), 0, auth_revision=1) is None
+    assert backup_cause(whole, ms(40), 0, AuthState(1, False)) is None
     assert backup_cause(replace(whole, backups=()), ms(40), 0) == BackupCause.FIRST
     assert backup_cause(replace(whole, mark=50), ms(40), 0) == BackupCause.GAP
-    assert backup_cause(whole, ms(40), 0, auth_revision=2) == BackupCause.USERS
+    assert backup_cause(whole, ms(40), 0, AuthState(2, False)) == BackupCause.USERS
+    assert backup_cause(whole, ms(40), 0, AuthState(1, True)) == BackupCause.USERS
+    assert backup_cause(whole, ms(40), 0, keys=frozenset({"age1new"})) == BackupCause.KEY
     assert backup_cause(whole, ms(86_400), 86_400) == BackupCause.SCHEDULE
 
 
@@ -349,8 +417,8 @@ def test_every_listed_revision_resolves(present: set[int], rows: list[tuple[int,
             assert ask(history(stored), revision=revision).revision == revision
 
 
-@pytest.mark.parametrize(("second", "expected"), [(5, []), (60, ["restore.changes-before-backup"])])
-def test_changes_that_are_older_than_the_backup_they_follow_are_reported(second: int, expected: list[str]) -> None:
-    point = ask(history(timeline(1, [backup(10, 0), backup(10, second)], SEGMENTS)))
+def test_changes_that_are_older_than_the_backup_they_follow_are_refused() -> None:
+    assert ask(history(timeline(1, [backup(10, 0), backup(10, 5, taken_ms=ms(5))], SEGMENTS))).revision == 40
 
-    assert (point.revision, notes(point)) == (40, expected)
+    restored = history(timeline(1, [backup(10, 0), backup(10, 60, taken_ms=ms(60))], SEGMENTS))
+    assert refusal(restored) == ("backup-of-other-history", ("1", 10))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.balsadm.model import actions
+from tests.kit.balsadm.model import actions, seeds
 from tests.kit.balsadm.model.checks import REFUSED, Checker, wait_until_archived
 from tests.kit.balsadm.model.store import kind_of
 from tests.kit.balsadm.model.world import Cluster, World
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture
 def world(tmp_path: Path) -> Iterator[World]:
-    with actions.new_world(1, tmp_path) as world:
+    with seeds.new_world(1, tmp_path) as world:
         assert not world.files and world.clusters[0].id == world.clusters[1].id
         yield world
 
@@ -127,3 +127,33 @@ def test_the_first_backup_of_a_twin_does_not_count_for_another_cluster(world: Wo
     actions.back_up(world, prod, "--no-proof")
 
     assert Checker(world, prod).latest().state == prod.log.current
+
+
+@pytest.mark.parametrize(
+    "action",
+    [actions.enable_auth, actions.expire_election, actions.rename, actions.check_without_cluster],
+    ids=lambda action: action.__name__,
+)
+def test_the_invariants_hold_after(world: World, prod: Cluster, action: actions.Action) -> None:
+    for step in (actions.idle, action, actions.idle):
+        actions.perform(world, prod, step)
+
+    assert Checker(world, prod).latest().state == prod.log.current
+
+
+def test_an_emptied_cluster_is_refused_even_if_the_first_backup_was_empty(world: World, prod: Cluster) -> None:
+    for action in (actions.wipe, actions.full_backup, actions.wipe_and_continue):
+        actions.perform(world, prod, action)
+
+    assert Checker(world, prod).latest().findings == ["timeline-reset"]
+
+
+def test_segments_for_an_earlier_key_are_not_reported_as_damaged(world: World, prod: Cluster) -> None:
+    for _ in range(2):
+        actions.perform(world, prod, actions.rotate_key)
+        actions.perform(world, prod, actions.stop_archivers)
+    del prod.secret_keys[1:]
+    world.write_cluster_file()
+    code, _, findings = Checker(world, prod).run("backup", "verify")
+
+    assert (code, findings) == (0, ["segments-other-key"])

@@ -17,21 +17,23 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
+from itertools import count
 from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.continuity import check_newer_backup, find_break, identify, read_anchor
-from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, TakeoverTimer
+from balsad.balsadm.backup.changes.continuity import check_newer_backup, find_break, identify, read_anchor, read_digests
+from balsad.balsadm.backup.changes.leadership import TakeoverTimer
 from balsad.balsadm.backup.changes.member import StreamEndedError, choose_endpoint
+from balsad.balsadm.backup.changes.observing import Heartbeats
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.outbox import QUEUED, Outbox
 from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
 from balsad.balsadm.backup.changes.segment import SegmentError
-from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.changes.store import ChangeStore, ReplacedError
 from balsad.balsadm.backup.changes.times import ClusterClock
 from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks
 from balsad.balsadm.backup.manifest import format_time
@@ -39,6 +41,8 @@ from balsad.balsadm.backup.packing import AGE
 from balsad.balsadm.backup.timelines import store as timelines
 from balsad.balsadm.backup.timelines.anchor import Anchor, Break
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.emptied import NewHistory, classify_break
+from balsad.balsadm.backup.timelines.observations import parse_record
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.cluster.call_problem import problem_of_call
@@ -50,6 +54,8 @@ from balsad.server.storage import StorageError
 
 _LOCK: Final = "lock"
 _TIMELINE_PAUSE_S_MAX: Final = 600.0
+_IDLE_POLLS: Final = 5
+"""While nothing changes, only one in this many polls reads the target."""
 _ERRORS: Final = (RequestError, Problem, OSError, SegmentError, OpsError, StorageError, StreamEndedError)
 
 
@@ -115,11 +121,8 @@ class Archiver:
         """Why the watch of `_timeline` ended."""
         self._new_anchor: Anchor | None = None
         """The anchor of `_timeline`, if this archiver has just started it."""
-        self._complete_ms = 0
-        """When the cluster was last seen in `_timeline` with no revision that the target lacks."""
         self._timeline_started_s = -_TIMELINE_PAUSE_S_MAX
         self._timeline_pause_s = 0.0
-        self._polls_users_by_http = False
 
     # ---- for any thread
 
@@ -247,6 +250,8 @@ class Archiver:
         if not self._win_election(attempt, store, current):
             return
         resume = timelines.segment_anchor(store, current) or timelines.backup_anchor(current)
+        if current.timeline.is_restored and resume.revision == current.timeline.start_revision:
+            self._new_anchor = resume  # It has no events to compare, but only that restore has this cluster ID.
         if self._new_anchor is not None and not current.segments_end:
             resume = self._new_anchor
         newest = timelines.newest_anchor(store, current)
@@ -260,7 +265,7 @@ class Archiver:
 
     def _adopt(self, history: ClusterHistory, timeline: Timeline, *, is_new: bool) -> None:
         self._timeline, self._break, self._new_anchor = timeline, None, None
-        self._complete_ms = self.dropped_revision = 0
+        self.dropped_revision = 0
         if is_new:
             previous = next((stored.label for stored in history.timelines if stored.timeline.id == timeline.parent), "")
             revisions = timeline.start_revision, timeline.parent_revision
@@ -273,10 +278,12 @@ class Archiver:
             self._stop.wait(self._timeline_pause_s - elapsed_s)
             return False
         anchor, compacted = attempt.loop.run(read_anchor(attempt.member, self._timings.request_s))
-        planned = timelines.plan_timeline(
-            attempt.history, attempt.cluster, why, anchor, compacted, self._clock.now_ms()
+        now_ms = self._clock.now_ms()
+        new = NewHistory(
+            anchor.revision, bool(compacted), lambda *span: attempt.loop.run(read_digests(attempt.member, *span))
         )
-        planned = replace(planned, parent_complete_ms=self._complete_ms)
+        why = classify_break(why, new, attempt.history, self._archive.target, self._options.identities)
+        planned = timelines.plan_timeline(attempt.history, attempt.cluster, why, anchor, now_ms)
         stored_anchor = anchor.for_target(is_encrypted=AGE in self._options.packer().steps)
         timeline = timelines.create_timeline(self._archive.target, attempt.catalog, planned, stored_anchor)
         if timeline is None:
@@ -300,7 +307,7 @@ class Archiver:
                 self._adopt_legacy_outbox(stored.timeline, directory)
             if not os.path.isdir(directory):
                 continue
-            if any(name.endswith(QUEUED) for name in os.listdir(directory)):
+            if any(name.endswith(QUEUED) or parse_record(name) for name in os.listdir(directory)):
                 store = timelines.open_for_writing(self._archive.target, stored)
                 # While another archiver is active, it reads these revisions from the cluster itself.
                 is_own = store.turn().runner in self._own_runners
@@ -357,14 +364,16 @@ class Archiver:
 
     def _wait_for_takeover(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
         timer = TakeoverTimer(self._timings.takeover_s + self._timings.election_poll_s / 2)
+        turn, polls = store.turn(), count(1)
         while not self._stop.wait(self._timings.election_poll_s):
-            if timelines.has_newer_timeline(self._archive.target, attempt.catalog):
-                return False
-            turn = store.turn()
-            if turn.runner in self._own_runners:
-                return True
             header = attempt.loop.run(attempt.member.maintenance.status(timeout=self._timings.request_s)).header
             revision = header.revision if f"{header.cluster_id:x}" == current.timeline.cluster_id else -1
+            if revision != turn.stored or next(polls) % _IDLE_POLLS == 0:
+                if timelines.has_newer_timeline(self._archive.target, attempt.catalog):
+                    return False
+                turn = store.turn()
+            if turn.runner in self._own_runners:
+                return True
             if timer.should_take_over(time.monotonic(), revision, turn.stored, turn.heartbeat):
                 return True
         return False
@@ -374,7 +383,7 @@ class Archiver:
     def _watch(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline, anchor: Anchor) -> Break | None:
         """Extend the current timeline until a break, until it is superseded, or until the archiver must stop."""
         timeline, options = current.timeline, self._options
-        scheduler = Scheduler(self._archive, timeline.id, options, self._actions, self._clock.now_ms, self._emit)
+        scheduler = Scheduler(self._archive, timeline, options, self._actions, self._clock.now_ms, self._emit)
         is_done, is_superseded, is_replaced = threading.Event(), threading.Event(), threading.Event()
 
         def emit(event: events.Event) -> None:
@@ -389,7 +398,15 @@ class Archiver:
         hooks = self._hooks(timeline, anchor, scheduler, lambda: is_superseded.is_set() or is_replaced.is_set())
         is_new, self._new_anchor = self._new_anchor is not None, None
         watcher = Watcher(
-            attempt.client, timeline, outbox, options, hooks, anchor=anchor, anchor_ms=outbox.stored_ms, is_new=is_new
+            attempt.client,
+            timeline,
+            outbox,
+            options,
+            hooks,
+            anchor=anchor,
+            anchor_ms=outbox.stored_ms,
+            complete_ms=_complete_ms(current, anchor),
+            is_new=is_new,
         )
         sender = threading.Thread(target=outbox.send, args=(is_replaced.set,), name="outbox", daemon=True)
         monitor_args = attempt, store, scheduler, is_done, is_superseded, is_replaced
@@ -407,7 +424,9 @@ class Archiver:
             outbox.close()
             sender.join()
             self._active = None
-            self._complete_ms = max(self._complete_ms, watcher.lag.complete_ms(outbox.stored))
+            if (last := watcher.observer.last) is not None and outbox.error is None:
+                with suppress(Problem, ReplacedError):  # Without it, the last idle period is refused.
+                    store.put_record(last)
             self.stored, self.has_queued_segments = outbox.stored, outbox.queued_bytes > 0
         if is_replaced.is_set():
             self._emit(events.Replaced())
@@ -441,11 +460,6 @@ class Archiver:
         def on_dropped(revision: int) -> None:
             self.dropped_revision = revision
 
-        def on_auth_revision(auth_revision: int | None) -> None:
-            self._polls_users_by_http = auth_revision is None
-            if auth_revision is not None:
-                scheduler.set_auth_revision(auth_revision)
-
         return WatchHooks(
             should_stop=lambda: self._stop.is_set() or is_over(),
             now_ms=self._clock.now_ms,
@@ -454,7 +468,7 @@ class Archiver:
             on_queued=on_queued,
             on_dropped=on_dropped,
             on_error=self._report,
-            on_auth_revision=on_auth_revision,
+            on_auth=scheduler.set_auth,
             check_backups=lambda member, known: check_newer_backup(
                 member, self._archive, timeline.id, known, self._timings.request_s
             ),
@@ -471,32 +485,31 @@ class Archiver:
     ) -> None:
         """In a thread: the blocking checks of the active archiver."""
         catalog, own = attempt.catalog, attempt.history.timelines[-1].timeline.id
-        heartbeats, users_s, pause_s = 0, 0.0, 0.0
-        heartbeat_s = time.monotonic() + self._timings.election_poll_s  # after the first measurement of the lag
+        heartbeats, polls, pause_s = Heartbeats(store, self._timings.heartbeat_s), count(), 0.0
         clock_s = time.monotonic() + self._timings.clock_check_s
         while not is_done.wait(pause_s):
             pause_s, now_s = self._timings.election_poll_s, time.monotonic()
-            with suppress(Problem):  # The outbox reports a failing target.
-                if store.is_replaced():
-                    is_replaced.set()
+            with suppress(Problem):  # The cluster file is being edited.
+                scheduler.set_keys(self._options.packer().public_keys)
+                if now_s >= clock_s:
+                    clock_s = now_s + self._timings.clock_check_s
+                    self._synchronize_clock()
+            try:
+                if (active := self._active) is not None:
+                    outbox, watcher = active
+                    heartbeats.poll(now_s, watcher.observer.last, outbox.stored)
+                if next(polls) % _IDLE_POLLS:
+                    continue
+                store.check_elected()
                 if timelines.has_newer_timeline(self._archive.target, catalog):
                     catalog = timelines.load_catalog(self._archive)
                     current = catalog.history_of(attempt.cluster).current
                     if current is not None and current.timeline.id != own:
                         is_superseded.set()
-                if now_s >= heartbeat_s and (active := self._active) is not None:
-                    outbox, watcher = active
-                    heartbeats += 1
-                    is_repeatable = store.send_heartbeat(heartbeats, watcher.lag.complete_ms(outbox.stored))
-                    heartbeat_s = now_s + HEARTBEAT_S if is_repeatable else float("inf")
-            with suppress(Problem):  # The cluster file is being edited.
-                if now_s >= clock_s:
-                    clock_s = now_s + self._timings.clock_check_s
-                    self._synchronize_clock()
-                if self._polls_users_by_http and self._options.member_http is not None and now_s >= users_s:
-                    users_s = now_s + self._timings.users_poll_s
-                    if auth_revision := self._options.member_http().auth_revision():
-                        scheduler.set_auth_revision(auth_revision)
+            except ReplacedError:
+                is_replaced.set()
+            except Problem:
+                continue  # The outbox reports a failing target.
 
 
 def _anchor_time_ms(stored: StoredTimeline, anchor: Anchor) -> int:
@@ -504,6 +517,14 @@ def _anchor_time_ms(stored: StoredTimeline, anchor: Anchor) -> int:
     times = [segment.time_ms for segment in stored.segments if segment.last <= anchor.revision]
     times += [base.time_ms for base in stored.bases if base.revision <= anchor.revision]
     return max([stored.timeline.started_ms, *times])
+
+
+def _complete_ms(stored: StoredTimeline, anchor: Anchor) -> int:
+    """When the cluster was last seen with no revision after an anchor. A segment's time does not show that."""
+    times = [seen.time_ms for seen in stored.all_observations if seen.revision <= anchor.revision]
+    if stored.timeline.sequence and stored.timeline.start_revision <= anchor.revision:
+        times.append(stored.timeline.started_ms)
+    return max(times, default=0)
 
 
 def load_runner(lock: int) -> str:

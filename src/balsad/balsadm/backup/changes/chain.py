@@ -8,12 +8,13 @@ Segments may overlap after a takeover or a merge. Of those that continue a chain
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final
 
 from balsad.balsadm.backup.changes.segment import Segment
+from balsad.balsadm.backup.timelines.observations import AuthState
 
 NO_LIMIT: Final = 1 << 63
 
@@ -26,8 +27,7 @@ class Base:
     revision: int
     compacted: int
     time_ms: int
-    users: int = -1
-    """Its auth revision; -1 if unknown."""
+    auth: AuthState | None = None
     sequence: int = 0
     limit: int = NO_LIMIT
     """Segments must not extend it beyond this revision: they may belong to another history."""
@@ -57,6 +57,12 @@ class Chain:
 
     A restore uses it to check that both have one history.
     """
+    users_from: Base | None = None
+    """Another full backup, which supplies users, roles and the authentication switch."""
+
+    @property
+    def users_base(self) -> Base:
+        return self.users_from or self.base
 
 
 class NoChainError(Exception):
@@ -141,11 +147,21 @@ class Span:
     last_ms: int
 
 
+def longest_chains(bases: Sequence[Base], segments: Sequence[Segment]) -> Iterator[Chain]:
+    """The chain of each full backup, oldest first, except those that are the tail of an earlier one."""
+    previous: Chain | None = None
+    first = min((segment.first for segment in segments), default=NO_LIMIT)
+    for base in sorted(bases, key=lambda base: base.position):
+        if previous is None or base.revision >= previous.revision or base.limit != previous.base.limit:
+            previous = extend(base, segments if base.revision + 1 >= first else ())
+            yield previous
+
+
 def spans(bases: Sequence[Base], segments: Sequence[Segment]) -> list[Span]:
     """The revisions that can be restored, in order, from the oldest full backup on."""
     restorable: list[Span] = []
-    for base in sorted(bases, key=lambda base: base.position):
-        chain = extend(base, segments)
+    for chain in longest_chains(bases, segments):
+        base = chain.base
         last_ms = chain.segments[-1].time_ms if chain.segments else base.time_ms
         if restorable and base.compacted <= restorable[-1].last + 1:
             previous = restorable[-1]
@@ -157,32 +173,17 @@ def spans(bases: Sequence[Base], segments: Sequence[Segment]) -> list[Span]:
     return restorable
 
 
-def followed(bases: Sequence[Base], segments: Sequence[Segment]) -> Span | None:
-    """The newest range in which any time can be restored; None if no full backup is followed by a segment.
-
-    Full backups also contain revisions that no segment has, but not their times.
-    """
-    chains = [chain for base in bases if (chain := extend(base, segments)).segments]
-    if not chains:
-        return None
-    longest = max(chains, key=lambda chain: (chain.revision, -chain.base.revision))
-    return Span(longest.base.revision, longest.revision, longest.base.time_ms, longest.segments[-1].time_ms)
-
-
 def expired(bases: Sequence[Base], segments: Sequence[Segment], before_ms: int) -> list[Segment]:
-    """The oldest segments, as far as they are older than `before_ms` or than every full backup.
+    """The oldest segments, as far as no time from `before_ms` on needs them.
 
-    Segments after the newest full backup are never included, nor is the `joint` of a chain that remains or that
-    the next segment will begin.
+    They end at the last full backup before that time, or else at the oldest one. The `joint` of a chain that remains,
+    or that the next segment will begin, is never included.
     """
     if not bases:
         return []
-    oldest, newest = min(base.revision for base in bases), max(base.revision for base in bases)
-
-    def is_expired(segment: Segment) -> bool:
-        return segment.last <= newest and (segment.time_ms < before_ms or segment.last <= oldest)
-
-    removable = list(takewhile(is_expired, sorted(segments)))
+    oldest = min(base.revision for base in bases)
+    start = max((base.revision for base in bases if base.time_ms <= before_ms), default=oldest)
+    removable = list(takewhile(lambda segment: segment.last <= start, sorted(segments)))
     if removable and any(base.revision == removable[-1].last for base in bases):
         if len(removable) < len(segments) or removable[-1].time_ms >= before_ms:
             removable.pop()

@@ -64,10 +64,16 @@ async def check_newer_backup(
 
 
 async def has_diverged(client: Client, cluster_id: str, anchor: Anchor, timeout_s: float) -> bool:
-    """Whether a cluster provably left a timeline. A user who may not watch all keys gets the checks that are left."""
+    """Whether a cluster provably left a timeline."""
+    timeline_break = await compare_cluster(client, cluster_id, anchor, timeout_s)
+    return timeline_break is not None and timeline_break.reason in DIVERGED
+
+
+async def compare_cluster(client: Client, cluster_id: str, anchor: Anchor, timeout_s: float) -> Break | None:
+    """Compare a cluster with an anchor. A user who may not watch all keys gets the checks that are left."""
     header = (await client.maintenance.status(timeout=timeout_s)).header
     if f"{header.cluster_id:x}" != cluster_id:
-        return True
+        return Break(Reason.CLUSTER_ID)
     try:
         position = await read_position(client, timeout_s)
         timeline_break = check_position(anchor, position.revision, position.raft_term)
@@ -75,8 +81,8 @@ async def has_diverged(client: Client, cluster_id: str, anchor: Anchor, timeout_
             with closing(await open_overlap(client, anchor.first, anchor.revision)) as overlap:
                 timeline_break = overlap.check(anchor)
     except (RequestError, StreamEndedError):
-        return header.revision < anchor.revision
-    return timeline_break is not None and timeline_break.reason in DIVERGED
+        return Break(Reason.REVISION) if header.revision < anchor.revision else None
+    return timeline_break
 
 
 async def read_anchor(member: Client, timeout_s: float) -> tuple[Anchor, int]:
@@ -89,6 +95,12 @@ async def read_anchor(member: Client, timeout_s: float) -> tuple[Anchor, int]:
     with closing(await open_overlap(member, overlap_start(revision), revision)) as overlap:
         digests = {number: digest for number, digest in overlap.digests.items() if number > overlap.compacted}
     return make_anchor(revision, digests, position.raft_term), overlap.compacted or await _compacted(member, timeout_s)
+
+
+async def read_digests(member: Client, first: int, last: int) -> dict[int, str]:
+    """Raises StreamEndedError, RequestError."""
+    with closing(await open_overlap(member, first, last)) as overlap:
+        return overlap.digests
 
 
 async def _compacted(member: Client, timeout_s: float) -> int:

@@ -145,6 +145,7 @@ class BackupCause(StrEnum):
     FIRST = "first"
     GAP = "gap"
     USERS = "users"
+    KEY = "key"
     SCHEDULE = "schedule"
 
 

@@ -22,6 +22,7 @@ from balsad.balsadm.backup.changes.segment import (
 )
 from balsad.balsadm.backup.changes.times import TIME_TOLERANCE_MS
 from balsad.balsadm.backup.timelines.anchor import OVERLAP, Anchor, digest_revisions, make_anchor, overlap_start
+from balsad.balsadm.backup.timelines.observations import Delay
 from balsad.base.wire import read_uvarint
 
 MOMENT_MS: Final = 100
@@ -71,7 +72,7 @@ class SkippedError(Exception):
 
 
 class SegmentBuilder:
-    """Collects the changes from `next_revision` on. `time_ms` is when the revision before it was seen, or 0."""
+    """Collects the changes from `next_revision` on. `time_ms` is when the cluster last had none of them, or 0."""
 
     def __init__(self, next_revision: int, time_ms: int = 0) -> None:
         self.next_revision = next_revision
@@ -133,6 +134,12 @@ class SegmentBuilder:
             moments[-1] = Moment(revision, moments[-1].time_ms)
         else:
             moments.append(Moment(revision, now_ms))
+
+    @property
+    def delay(self) -> Delay | None:
+        """The period in which the collected changes have no exact times."""
+        late = [moment for moment in self._moments if 0 < moment.since_ms < moment.time_ms - TIME_TOLERANCE_MS]
+        return Delay(late[0].since_ms, late[-1].time_ms) if late else None
 
     def anchor(self, term: int = 0) -> Anchor:
         """The anchor of the last revision that was added."""

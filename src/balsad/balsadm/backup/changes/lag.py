@@ -24,11 +24,11 @@ class LagTracker:
         """At `time_ms`, the cluster's revision was at most `revision`."""
         with self._lock:
             if self._samples and self._samples[-1][1] == revision:
-                self._samples.pop()
+                time_ms = max(time_ms, self._samples.pop()[0])
             self._samples.append((time_ms, revision))
 
     def complete_ms(self, stored_revision: int) -> int:
         with self._lock:
             while self._samples and self._samples[0][1] <= stored_revision:
-                self._complete_ms = self._samples.popleft()[0]
+                self._complete_ms = max(self._complete_ms, self._samples.popleft()[0])
             return self._complete_ms

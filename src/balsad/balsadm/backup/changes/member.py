@@ -142,7 +142,7 @@ async def _read_overlap(member: Client, overlap: Overlap, start: int, first: int
         created = decode(WatchResponse, await stream.read() or b"")
         if created.canceled and created.cancel_reason:
             raise error_of_reason(created.cancel_reason)
-        if not created.created:
+        if not created.created or created.header.revision < last:  # The member may have been restored meanwhile.
             raise StreamEndedError
         overlap.cluster_id = f"{created.header.cluster_id:x}"
         reached = 0
@@ -157,3 +157,7 @@ async def _read_overlap(member: Client, overlap: Overlap, start: int, first: int
         overlap.stream = None
     finally:
         timer.cancel()
+
+
+def status_code(error: RequestError) -> object:
+    return getattr(error, "status", error.code)

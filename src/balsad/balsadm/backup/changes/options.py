@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from balsad.balsadm.backup.changes.leadership import TAKEOVER_S
+from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, TAKEOVER_S
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.packing import Packer
 
@@ -20,10 +20,12 @@ class Timings:
     request_s: float = 5.0
     revision_poll_s: float = 0.4
     """How often the cluster's revision is read, to measure the lag. It must be well below `TIME_TOLERANCE_MS`."""
-    users_poll_s: float = 5.0
+    users_poll_s: float = 0.8
+    """How often the state of authentication is read. It must be below `TIME_TOLERANCE_MS`."""
     silence_s: float = 6.0
     """A member that delivers no events for this long, although it has some, is replaced by another."""
     election_poll_s: float = 2.0
+    heartbeat_s: float = HEARTBEAT_S
     takeover_s: float = TAKEOVER_S
     retry_s: float = 0.5
     retry_s_max: float = 8.0

@@ -2,6 +2,7 @@
 
 NAME.new      queued             the only copy of these changes outside the cluster
 NAME.0, .1    stored, unmerged   compressed but not encrypted, so that merging needs no secret key
+seen-, late-  queued             an observation; it is stored before any segment that is queued after it
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import zlib
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -22,6 +24,7 @@ from balsad.balsadm.backup.changes.segment import HEAD, Segment, SegmentError, p
 from balsad.balsadm.backup.changes.store import ChangeStore, ReplacedError
 from balsad.balsadm.backup.packing import AGE, ZSTD, Packer, best_compression, unpack
 from balsad.balsadm.backup.timelines.anchor import Anchor, digest_revisions, make_anchor, overlap_start
+from balsad.balsadm.backup.timelines.observations import Delay, Record, parse_record
 from balsad.balsadm.base.problem import Problem, os_errors_as, reason
 
 QUEUED: Final = ".new"
@@ -44,6 +47,8 @@ class Outbox:
         self._compressor = Packer((best_compression(),))
         self._merging = Merging()
         self._queue: list[tuple[Segment, Anchor | None]] = []
+        self._records: list[Record] = []
+        self._last_delay: Delay | None = None
         self._changed = threading.Condition()
         self._is_closing = False
         self._marks = 0
@@ -60,7 +65,9 @@ class Outbox:
         unmerged = []
         for path in sorted(Path(self.directory).iterdir()):
             segment = parse_name(path.stem, path.stat().st_size)
-            if segment is None or not self._is_intact(segment, path):
+            if record := parse_record(path.name):
+                self._records.append(record)
+            elif segment is None or not self._is_intact(segment, path):
                 path.unlink()
             elif path.suffix == QUEUED and stored_revision in (0, segment.first - 1):
                 self._queue.append((segment, None))
@@ -94,9 +101,17 @@ class Outbox:
             self.queued_bytes += len(packed)
             self._changed.notify_all()
 
+    def put_record(self, record: Record) -> None:
+        """Queue a record. Raises Problem if the local disk fails."""
+        with os_errors_as("spool", path=self.directory):
+            Path(self.directory, record.name).touch(0o600)
+        with self._changed:
+            self._records.append(record)
+            self._changed.notify_all()
+
     def wait_until_empty(self, timeout_s: float) -> bool:
         with self._changed:
-            return self._changed.wait_for(lambda: not self._queue, timeout_s)
+            return self._changed.wait_for(lambda: not self._queue and not self._records, timeout_s)
 
     def close(self) -> None:
         """Make `send` return when the queue is empty, or at the next failure."""
@@ -131,9 +146,9 @@ class Outbox:
         """Store the queued segments, oldest first, until `close` or until another archiver takes over."""
         timings = self._options.timings
         pause_s = timings.retry_s
-        while (queued := self._next()) is not None:
+        while (send_next := self._next()) is not None:
             try:
-                self._send(*queued)
+                send_next()
             except ReplacedError:
                 on_replaced()
                 return
@@ -156,10 +171,35 @@ class Outbox:
         if previous is None or previous.id != problem.id:
             self._emit(events.TargetUnavailable(problem))
 
-    def _next(self) -> tuple[Segment, Anchor | None] | None:
+    def _next(self) -> Callable[[], None] | None:
         with self._changed:
-            self._changed.wait_for(lambda: self._queue or self._is_closing)
-            return self._queue[0] if self._queue else None
+            self._changed.wait_for(lambda: self._queue or self._records or self._is_closing)
+            if self._records:
+                return partial(self._send_record, self._records[0])
+            return partial(self._send, *self._queue[0]) if self._queue else None
+
+    def _send_record(self, record: Record) -> None:
+        if isinstance(record, Delay):
+            self._send_delay(record)
+        else:
+            self._store.put_record(record)
+        Path(self.directory, record.name).unlink(missing_ok=True)
+        with self._changed:
+            self._records.pop(0)
+            self._changed.notify_all()
+
+    def _send_delay(self, delay: Delay) -> None:
+        """Overlapping delays become one file: an overloaded archiver reports one with each segment."""
+        previous = self._last_delay
+        if previous is not None and previous.since_ms <= delay.since_ms <= previous.time_ms < delay.time_ms:
+            delay = Delay(previous.since_ms, delay.time_ms)
+        else:
+            previous = None
+        self._store.put_record(delay)
+        self._last_delay = delay
+        if previous is not None:
+            with suppress(Problem):  # Some targets refuse all deletes.
+                self._store.remove_records([previous])
 
     def _send(self, segment: Segment, anchor: Anchor | None) -> None:
         try:

@@ -9,7 +9,8 @@ The result is the db of that revision, with byte-identical keys: `HashKV` matche
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from itertools import islice, takewhile
 from typing import Any, Final
@@ -18,7 +19,7 @@ from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.changes.catching_up import PUT_BYTES, rows_after
 from balsad.balsadm.backup.changes.chain import Base, Chain
 from balsad.balsadm.backup.changes.segment import Change, SegmentError, lease_ttls, whole_changes
-from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.changes.store import ChangeStore, SegmentKeyError
 from balsad.balsadm.backup.timelines.anchor import overlap_start
 from balsad.balsadm.backup.verify import fetch
 from balsad.balsadm.base.disk_space import require_space
@@ -27,7 +28,7 @@ from balsad.client.codec import decode
 from balsad.client.messages import KeyValue
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.lease.lessor import Lease, encode_lease, lease_key
-from balsad.server.offline.db_file import compacted_revision
+from balsad.server.offline.db_file import compacted_revision, open_view
 from balsad.server.storage import Backend, StorageError, schema
 
 UNKNOWN_TTL_S: Final = 60
@@ -72,16 +73,33 @@ def build(
     fetch(archive, backup, identities, path, progress)
     if not chain.segments and chain.revision == chain.base.revision:
         return Built(chain.revision)
+    with _editing(path) as backend:
+        if chain.revision < chain.base.revision:
+            return _cut_off(backend, chain.revision)
+        _check_same_history(backend, store, chain)
+        return _add(backend, store, chain)
+
+
+def replace_users(archive: Archive, name: str, identities: Sequence[Any], path: str) -> None:
+    """Give a db file the users, roles and authentication switch of a full backup. Raises Problem."""
+    source = f"{path}.users"
+    fetch(archive, archive.find(name), identities, source)
+    with _editing(path) as backend, open_view(source) as view:
+        for bucket in (schema.AUTH, schema.AUTH_USERS, schema.AUTH_ROLES):
+            for key, _ in backend.scan(bucket, b"", None):
+                backend.delete(bucket, key)
+            for key, value in zip(*view.scan(bucket, b"", None, 0), strict=True):
+                backend.put(bucket, key, value)
+    os.unlink(source)
+
+
+@contextmanager
+def _editing(path: str) -> Iterator[Backend]:
+    """Open a snapshot for writing, which removes its checksum. Raises Problem."""
     try:
         os.truncate(path, os.path.getsize(path) // _SECTOR_BYTES * _SECTOR_BYTES)
-        backend = Backend.open(UnsyncedDisk(), path, sync=False)
-        try:
-            if chain.revision < chain.base.revision:
-                return _cut_off(backend, chain.revision)
-            _check_same_history(backend, store, chain)
-            return _add(backend, store, chain)
-        finally:
-            backend.close()
+        with closing(Backend.open(UnsyncedDisk(), path, sync=False)) as backend:
+            yield backend
     except (StorageError, OSError) as error:
         why = reason(error) if isinstance(error, OSError) else str(error)
         raise Problem("system", path=path, reason=why) from error
@@ -100,6 +118,8 @@ def _check_same_history(backend: Backend, store: ChangeStore, chain: Chain) -> N
             revision = change.revision
             if revision >= first and not _has_change(backend, base, data, change, place):
                 raise OtherHistoryError
+    except SegmentKeyError:
+        return  # It was stored before a key rotation. If its changes are needed, `_add` reports that.
     except SegmentError as error:
         raise store.damaged(segment, error) from error
 

@@ -13,10 +13,17 @@ from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.chain import reach
 from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.options import Options
+from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.changes.verification import needs_verification
 from balsad.balsadm.backup.retention import remove_expired_segments
+from balsad.balsadm.backup.timelines.anchor import make_anchor
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.store import load_catalog
+from balsad.balsadm.backup.timelines.observations import AuthState
+from balsad.balsadm.backup.timelines.store import load_catalog, write_record
+from balsad.balsadm.backup.timelines.timeline import Timeline
+from balsad.balsadm.backup.timelines.users import (
+    users_periods,
+)
 from balsad.balsadm.base.problem import Problem, reason
 
 _RETRY_S_MAX: Final = 900.0
@@ -31,19 +38,35 @@ class BackupActions:
     """Compares the named full backup with the previous one and the segments between them."""
 
 
-def backup_cause(stored: StoredTimeline, now_ms: int, every_s: float, auth_revision: int = -1) -> BackupCause | None:
-    """Why a timeline needs a full backup now; None if it does not. `auth_revision` is the cluster's, or -1."""
+def backup_cause(
+    stored: StoredTimeline,
+    now_ms: int,
+    every_s: float,
+    auth: AuthState | None = None,
+    keys: frozenset[str] | None = None,
+) -> BackupCause | None:
+    """Why a timeline needs a full backup now; None if it does not.
+
+    `auth` is the cluster's, and `keys` are the configured recipients; None where they need not be compared.
+    """
     chain = reach(stored.bases, stored.usable_segments)
     if chain is None:
         return BackupCause.FIRST
-    if chain.revision < stored.reached or stored.lacks_changes_after(chain.base):
+    if chain.revision < stored.reached or stored.lacks_changes_after(chain.base) or stored.is_partial_copy:
         return BackupCause.GAP
-    if auth_revision not in (-1, chain.base.users):
+    manifest = next(backup.manifest for backup in stored.backups if backup.name == chain.base.name)
+    if keys is not None and keys != frozenset(manifest.recipients):
+        return BackupCause.KEY
+    if auth is not None and not (_has_users(chain.base.auth, auth) and users_periods(stored)[-1].bases):
         return BackupCause.USERS
     every_ms = int(every_s * 1000)
     if every_ms and chain.base.time_ms // every_ms < now_ms // every_ms:
         return BackupCause.SCHEDULE
     return None
+
+
+def _has_users(saved: AuthState | None, current: AuthState) -> bool:
+    return saved is not None and saved.matches(current) and bool(saved.is_enabled) == current.is_enabled
 
 
 class Scheduler:
@@ -52,22 +75,23 @@ class Scheduler:
     def __init__(
         self,
         archive: Archive,
-        timeline_id: str,
+        timeline: Timeline,
         options: Options,
         actions: BackupActions,
         now_ms: Callable[[], int],
         emit: events.Listener,
     ) -> None:
         self._archive = archive
-        self._timeline_id = timeline_id
+        self._timeline = timeline
         self._options = options
         self._timings = options.timings
         self._actions = actions
         self._now_ms = now_ms
         self._emit = emit
-        self._auth_revision = -1
-        self._saved_auth_revision = -1
-        """The auth revision that the last backup was taken for: each change causes one backup at most."""
+        self._auth: AuthState | None = None
+        self._keys: frozenset[str] | None = None
+        self._saved_keys: frozenset[str] | None = None
+        """The recipients of this scheduler's last backup: another host with others must not cause endless backups."""
         self._is_stopped = False
         self._is_delete_refused = False
         self._has_failed = False
@@ -89,9 +113,16 @@ class Scheduler:
     def wake(self) -> None:
         self._wake.set()
 
-    def set_auth_revision(self, auth_revision: int) -> None:
-        if auth_revision != self._auth_revision:
-            self._auth_revision = auth_revision
+    def set_auth(self, auth: AuthState) -> None:
+        previous, self._auth = self._auth, auth
+        if previous is not None and previous.is_enabled != auth.is_enabled:
+            self._next_backup_s = 0.0
+        self._wake.set()
+
+    def set_keys(self, keys: frozenset[str]) -> None:
+        """The configured recipients. A new key cannot read anything until there is a full backup for it."""
+        if keys != self._keys:
+            self._keys, self._next_backup_s = keys, 0.0
             self._wake.set()
 
     def _run(self) -> None:
@@ -115,16 +146,21 @@ class Scheduler:
     def _load(self) -> tuple[ClusterHistory, StoredTimeline]:
         for history in load_catalog(self._archive).clusters():
             for stored in history.timelines:
-                if stored.timeline.id == self._timeline_id:
+                if stored.timeline.id == self._timeline.id:
                     return history, stored
+        # A lifecycle rule can remove the record and all backups, and leave the newer segments.
+        target, anchor = self._archive.target, make_anchor(self._timeline.start_revision, {})
+        if ChangeStore(target, self._timeline.directory).turn().number and write_record(target, self._timeline, anchor):
+            return self._load()
         raise Problem("target-emptied", url=self._archive.target.url)
 
     def _check(self) -> float:
         """Do what is due. Returns the time until the next check."""
         history, stored = self._load()
         every_s, now_ms = self._options.every_s, self._now_ms()
-        auth_revision = -1 if self._auth_revision == self._saved_auth_revision else self._auth_revision
-        if cause := backup_cause(stored, now_ms, every_s, auth_revision):
+        self._archive.metadata.save()
+        keys = None if self._keys == self._saved_keys else self._keys
+        if cause := backup_cause(stored, now_ms, every_s, self._auth, keys):
             pause_s = self._next_backup_s - time.monotonic()
             return pause_s if pause_s > 0 else self._take_backup(stored, cause)
         if self._has_failed:
@@ -144,7 +180,7 @@ class Scheduler:
     def _take_backup(self, before: StoredTimeline, cause: BackupCause) -> float:
         if self._is_stopped:
             return 0
-        started_s, auth_revision = time.monotonic(), self._auth_revision
+        started_s, keys = time.monotonic(), self._keys
         self._emit(events.BackupStarted(cause))
         self._actions.take_backup()
         known = {backup.name for backup in before.backups}
@@ -152,9 +188,9 @@ class Scheduler:
         if not new_backups:
             return self._back_off()  # Another process may still be taking it.
         self._emit(events.BackupFinished(new_backups[0].name, new_backups[0].manifest.revision))
-        self._saved_auth_revision, self._has_failed = auth_revision, False
+        self._saved_keys, self._has_failed = keys, False
         self._retry_s = self._timings.backup_retry_s
-        self._next_backup_s = started_s + self._timings.backup_pause_s
+        self._next_backup_s = started_s + (self._timings.backup_pause_s if keys == self._keys else 0)
         return 0
 
     def _verify_chain(self, stored: StoredTimeline) -> None:

@@ -16,9 +16,10 @@ from typing import Any, Final
 from balsad.balsadm.backup.ahead import in_order
 from balsad.balsadm.backup.changes.segment import FOLDER, Moment, Segment, SegmentError, moments, parse_name
 from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
-from balsad.balsadm.backup.packing import AGE, GZIP, ZSTD, UnreadableError, unpack
+from balsad.balsadm.backup.packing import AGE, GZIP, ZSTD, OtherKeyError, UnreadableError, unpack
 from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.backup.timelines.anchor import Anchor
+from balsad.balsadm.backup.timelines.observations import Record
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import USAGE, Problem
 
@@ -38,6 +39,18 @@ class SegmentGoneError(Problem):
 
 class SegmentDamagedError(Problem):
     segment: Segment
+
+
+class SegmentEncryptedError(Problem):
+    """The secret key of a segment was not given."""
+
+
+class SegmentKeyError(SegmentEncryptedError):
+    """A segment is encrypted for another key than the given ones."""
+
+
+UNREADABLE: Final = (SegmentGoneError, SegmentDamagedError, SegmentEncryptedError, SegmentError)
+"""How reading a segment can fail although the target works."""
 
 
 class ReplacedError(Exception):
@@ -61,15 +74,20 @@ class ChangeStore:
     """All methods raise Problem if the target fails.
 
     `entry` names a file outside the directory. It is created with the first mark, and reveals the directory's loss.
+    `records` is the prefix of the timeline's observations.
     """
 
-    def __init__(self, target: Target, directory: str, identities: Sequence[Any] = (), *, entry: str = "") -> None:
+    def __init__(
+        self, target: Target, directory: str, identities: Sequence[Any] = (), *, entry: str = "", records: str = ""
+    ) -> None:
         self._unwritten_entry = entry
         self.target = target
         self.prefix = f"{FOLDER}{directory}/"
         self._identities = identities
         self._runners: dict[int, str] = {}
         self._own_election = 0
+        self._election_data = b""
+        self._records = records
 
     # ---- segments
 
@@ -80,12 +98,7 @@ class ChangeStore:
 
     def put(self, segment: Segment, packed: bytes) -> None:
         """Store a segment; an existing one of that name is from an earlier attempt. Raises ReplacedError."""
-        if self._own_election:
-            # The mount point of an unmounted disk accepts writes, but lacks this archiver's election file.
-            if self.target.get(self._election_name(self._own_election)) is None:
-                raise Problem("target-emptied", url=self.target.url)
-            if self.is_replaced():
-                raise ReplacedError
+        self.check_elected()
         self.target.put_new(self.prefix + segment.name, packed)
 
     def remove(self, segments: Iterable[Segment]) -> None:
@@ -104,8 +117,10 @@ class ChangeStore:
         try:
             while step := next((step for magic, step in _MAGIC if data.startswith(magic)), ""):
                 if step == AGE and not self._identities:
-                    raise Problem("changes-encrypted", code=USAGE, name=self.prefix + segment.name)
+                    raise SegmentEncryptedError("changes-encrypted", code=USAGE, name=self.prefix + segment.name)
                 data = unpack(data, [step], self._identities)
+        except OtherKeyError as error:
+            raise SegmentKeyError("segment-other-key", code=USAGE, name=self.prefix + segment.name) from error
         except UnreadableError as error:
             raise self.damaged(segment, error) from error
         return data
@@ -128,6 +143,17 @@ class ChangeStore:
         problem = SegmentDamagedError("segment-broken", part=self.prefix + segment.name, **fields)
         problem.segment = segment
         return problem
+
+    # ---- observations
+
+    def put_record(self, record: Record) -> None:
+        """Raises ReplacedError."""
+        self.check_elected()
+        self.target.put_new(self._records + record.name, b"")
+
+    def remove_records(self, records: Iterable[Record]) -> None:
+        if names := [self._records + record.name for record in records]:
+            self.target.delete(names)
 
     # ---- the high-water mark
 
@@ -155,10 +181,10 @@ class ChangeStore:
     # ---- the election
 
     def turn(self) -> Election:
-        """The active archiver and its progress, from one listing."""
-        names = [item.name.removeprefix(self.prefix) for item in self.target.list(self.prefix)]
-        stored = max((segment.last for segment in map(parse_name, names) if segment is not None), default=0)
-        files = [name.removeprefix(_ELECTION) for name in names if name.startswith(_ELECTION)]
+        """The active archiver and its progress."""
+        marks = _numbers_after(MARKS, (item.name for item in self.target.list(self.prefix + MARKS)))
+        stored = max(marks or [segment.last for segment in self.segments()], default=0)
+        files = [item.name.rpartition("/")[2] for item in self.target.list(self.prefix + _ELECTION)]
         number = max((int(name[:8]) for name in files if name[:8].isdecimal()), default=0)
         own = [name for name in files if name.startswith(f"{number:08}")]
         has_ended = not number or any(name.endswith(_ENDED) for name in own)
@@ -170,7 +196,8 @@ class ChangeStore:
 
     def take_turn(self, number: int, runner: str, at: str) -> bool:
         """Become the active archiver. Returns False if another archiver took this number."""
-        if not self.target.put_new(self._election_name(number), json.dumps({"runner": runner, "at": at}).encode()):
+        self._election_data = json.dumps({"runner": runner, "at": at}).encode()
+        if not self.target.put_new(self._election_name(number), self._election_data):
             return False
         self._own_election = number
         if number > _ELECTIONS_KEPT:
@@ -180,17 +207,34 @@ class ChangeStore:
                 )
         return True
 
+    def check_elected(self) -> None:
+        """Before a write of the active archiver. Raises ReplacedError."""
+        if not self._own_election:
+            return
+        name = self._election_name(self._own_election)
+        data = self.target.get(name)
+        if data is None:
+            # A lifecycle rule leaves the newer files. The mount point of an unmounted disk has none.
+            if not (self.target.list(self.prefix) or self.target.list(self._records)):
+                raise Problem("target-emptied", url=self.target.url)
+            turn = self.turn()
+            if turn.number > self._own_election or (turn.number < self._own_election and turn.runner):
+                raise ReplacedError
+            self.target.put_new(name, self._election_data)
+        elif data != self._election_data:
+            raise ReplacedError  # The numbers began again after all election files had expired.
+        if self.is_replaced():
+            raise ReplacedError
+
     def announce_start(self, revision: int) -> None:
         """Record the first revision that this archiver will store, for the standbys."""
         self.target.put_new(f"{self._election_name(self._own_election)}{_FROM}{revision}", b"")
 
-    def send_heartbeat(self, count: int, complete_ms: int = 0) -> bool:
-        """Replace the last heartbeat. Returns False if the target refuses to delete it.
-
-        `complete_ms` is when the cluster was last seen with no revision that the target lacks.
-        """
+    def send_heartbeat(self, count: int) -> bool:
+        """Replace the last heartbeat. Returns False if the target refuses to delete it. Raises ReplacedError."""
+        self.check_elected()
         name = f"{self._election_name(self._own_election)}{_HEARTBEAT}"
-        self.target.put_new(f"{name}{count}", json.dumps({"complete_ms": complete_ms}).encode())
+        self.target.put_new(f"{name}{count}", b"")
         try:
             self.target.delete([f"{name}{count - 1}"])
         except Problem:
@@ -198,7 +242,7 @@ class ChangeStore:
         return True
 
     def complete_ms(self) -> int:
-        """The newest time that a heartbeat reports as completely stored; 0 if no heartbeat has one."""
+        """The newest time that a heartbeat of a release without observations reports as completely stored, or 0."""
         times = [0]
         for item in self.target.list(self.prefix + _ELECTION):
             if _HEARTBEAT in item.name and item.size:

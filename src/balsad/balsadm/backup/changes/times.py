@@ -16,6 +16,8 @@ PATIENCE_MS: Final = 30_000
 OFFSET_ERROR_MS: Final = 2000
 TIME_TOLERANCE_MS: Final = 1000
 """A restore to a time may lack only writes that were acknowledged within this period before it."""
+CLOCK_TOLERANCE_MS: Final = 5000
+"""Two hosts that both follow the members' clocks may differ by this much."""
 
 
 class SteadyClock:
@@ -88,10 +90,13 @@ def reached_at(moments: Iterable[Moment], time_ms: int) -> Reached | None:
     A clock that was set back makes times repeat: the newer changes count.
     """
     reached: Reached | None = None
+    is_settled = False
     for moment in moments:
         if moment.time_ms <= time_ms:
-            reached = Reached(moment.revision, moment.time_ms)
-        elif reached is not None and moment.may_precede(time_ms):
+            reached, is_settled = Reached(moment.revision, moment.time_ms), False
+        elif not moment.may_precede(time_ms):
+            is_settled = True
+        elif reached is not None and not is_settled:
             reached = Reached(
                 reached.revision, reached.time_ms, moment.revision, reached.complete_ms or moment.since_ms
             )

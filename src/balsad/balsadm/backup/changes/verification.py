@@ -19,7 +19,7 @@ from balsad.balsadm.backup.archive import CHAIN_VERDICT, Archive, Backup, Failur
 from balsad.balsadm.backup.changes.chain import NO_LIMIT, Base, Chain, extend, gaps
 from balsad.balsadm.backup.changes.restore import OtherHistoryError, build
 from balsad.balsadm.backup.changes.segment import Segment, SegmentError, whole_changes
-from balsad.balsadm.backup.changes.store import ChangeStore, SegmentDamagedError, SegmentGoneError
+from balsad.balsadm.backup.changes.store import ChangeStore, SegmentDamagedError, SegmentGoneError, SegmentKeyError
 from balsad.balsadm.backup.drill import Drill
 from balsad.balsadm.backup.timelines.catalog import StoredTimeline
 from balsad.balsadm.backup.verify import verified_hash
@@ -48,6 +48,8 @@ def needs_verification(stored: StoredTimeline, backup: Backup) -> bool:
     before = base_before(stored, backup)
     if before is None or any(file.startswith(CHAIN_VERDICT) for file in backup.files):
         return False
+    if any(own.name == before.name and own.manifest.recipients != backup.manifest.recipients for own in stored.backups):
+        return False  # The previous secret key may be gone.
     revision = backup.manifest.revision
     return before.revision < revision and extend(before, stored.usable_segments).revision >= revision
 
@@ -118,8 +120,9 @@ def missing_segments(stored: StoredTimeline) -> Failures:
     return [("changes-gap", {"first": gap.first, "last": gap.last}) for gap in missing]
 
 
-def damaged_segments(store: ChangeStore, segments: Sequence[Segment]) -> Failures:
-    """Read all segments and return the damaged ones. Raises Problem if the target fails."""
+def damaged_segments(store: ChangeStore, segments: Sequence[Segment]) -> tuple[Failures, list[Segment]]:
+    """Read all segments. Returns the damage, and the segments for another key. Raises Problem if the target fails."""
+    unread = []
     failures: Failures = []
     pending, seen = list(segments), set(segments)
     while pending:
@@ -132,7 +135,9 @@ def damaged_segments(store: ChangeStore, segments: Sequence[Segment]) -> Failure
             merged = {other for other in store.segments() if other.first <= segment.last <= other.last} - seen
             pending += merged
             seen |= merged
+        except SegmentKeyError:
+            unread.append(segment)
         except (SegmentError, SegmentDamagedError) as error:
             problem = error if isinstance(error, SegmentDamagedError) else store.damaged(segment, error)
             failures.append((problem.id, problem.facts))
-    return failures
+    return failures, unread

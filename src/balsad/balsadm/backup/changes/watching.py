@@ -27,10 +27,13 @@ from balsad.balsadm.backup.changes.member import (
     open_overlap,
     read_events,
     read_position,
+    status_code,
 )
+from balsad.balsadm.backup.changes.observing import Observer
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.outbox import Outbox
 from balsad.balsadm.backup.timelines.anchor import Anchor, Break, check_events, check_position
+from balsad.balsadm.backup.timelines.observations import AuthState, Observation
 from balsad.balsadm.backup.timelines.timeline import Reason, Timeline
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem
@@ -58,14 +61,17 @@ class WatchHooks:
     on_dropped: Callable[[int], None]
     """The changes up to this revision were received, but could not be written to the outbox."""
     on_error: Callable[[Exception], None]
-    on_auth_revision: Callable[[int | None], None]
-    """None: the server has no AuthStatus."""
+    on_auth: Callable[[AuthState], None]
     check_backups: Callable[[Client, Anchor], Coroutine[Any, Any, Break | None]]
     """Compares a member with a full backup that is newer than the anchor."""
 
 
 class Watcher:
-    """Extends a timeline from `anchor` on. `is_new`: the anchor was read from the cluster a moment ago."""
+    """Extends a timeline from `anchor` on.
+
+    `anchor_ms`: when the anchor was stored. `complete_ms`: when the cluster last had no later revision.
+    `is_new`: the anchor needs no proof, as if it was read from the cluster a moment ago.
+    """
 
     def __init__(
         self,
@@ -77,9 +83,13 @@ class Watcher:
         *,
         anchor: Anchor,
         anchor_ms: int,
+        complete_ms: int,
         is_new: bool,
     ) -> None:
         self.lag = LagTracker(anchor_ms)
+        self.observer = Observer(hooks.now_ms, self._record, options.member_http, options.timings.request_s)
+        self._is_observing = False
+        self._stream: RpcStream | None = None
         self._client = client
         self._loop = client.loop
         self._timeline = timeline
@@ -90,7 +100,7 @@ class Watcher:
         self._anchor = anchor
         self._is_new = is_new
         self._term = anchor.term
-        self._builder = SegmentBuilder(anchor.revision + 1, anchor_ms)
+        self._builder = SegmentBuilder(anchor.revision + 1, complete_ms)
         self._leases = LeaseLookup(self._timings.request_s)
         self._endpoint = ""
         self._progress_s = self._loop.time()
@@ -119,7 +129,7 @@ class Watcher:
 
     async def _watch_one_member(self) -> Break | None:
         cluster_ids = self._timeline.cluster_id, self._options.expected_id()
-        is_reconnecting = bool(self._endpoint)
+        is_reconnecting, self._stream = bool(self._endpoint), None
         self._endpoint = await choose_endpoint(self._client, cluster_ids, avoid=self._endpoint)
         async with single_endpoint(self._client, self._endpoint) as member:
             position = await read_position(member, self._timings.request_s)
@@ -156,7 +166,7 @@ class Watcher:
         overlap = await open_overlap(member, anchor.first, anchor.revision)
         tasks = []
         try:
-            stream = overlap.stream
+            stream = self._stream = overlap.stream
             if stream is None:
                 return Break(Reason.COMPACTED)
             if overlap.cluster_id != self._timeline.cluster_id:
@@ -167,11 +177,12 @@ class Watcher:
             self._is_new = False
             self._progress_s = self._loop.time()
             self._builder.restart(cluster_revision, _complete(overlap.digests, overlap.compacted) | anchor.by_revision)
+            await self._observe(member)
             self._hooks.on_connected()
             for interval_s, work in (
                 (self._timings.segment_s, self._store_segment),
                 (self._timings.revision_poll_s, self._poll_revision),
-                (self._timings.users_poll_s, self._poll_users),
+                (self._timings.users_poll_s, self._observe),
             ):
                 tasks.append(self._loop.create_task(self._repeat(interval_s, work, member, stream)))
             await self._read(member, stream, overlap.rest)
@@ -223,12 +234,12 @@ class Watcher:
                     if self._hooks.should_stop():
                         raise StreamEndedError
                     file.write(response.blob)
-            return await self._add_snapshot(path)
+            return await self._add_snapshot(member, path)
         finally:
             with suppress(FileNotFoundError):
                 os.unlink(path)
 
-    async def _add_snapshot(self, path: str) -> Break | None:
+    async def _add_snapshot(self, member: Client, path: str) -> Break | None:
         anchor, builder = self._anchor, self._builder
         with open_view(path) as view:
             compacted = compacted_revision(view)
@@ -237,6 +248,7 @@ class Watcher:
             digests = snapshot_digests(view, anchor.first, anchor.revision)
             if timeline_break := check_events(anchor, digests, compacted):
                 return timeline_break
+            await self._observe(member)
             builder.restart(1 << 62, _complete(digests, compacted))
             for data in events_after(view, anchor.revision):
                 builder.add(data, self._hooks.now_ms())
@@ -258,6 +270,7 @@ class Watcher:
             while not self._hooks.should_stop():
                 await work(member)
                 await sleep(self._loop, interval_s)
+            await self._observe(member)
         except StreamEndedError:
             pass
         except (Problem, OSError) as error:
@@ -266,6 +279,8 @@ class Watcher:
 
     async def _store_segment(self, member: Client) -> None:
         """A segment carries the TTLs of its new leases, so that a restore to any of its revisions has them."""
+        if self._builder.size:
+            await self._observe(member)  # The target must show a change of users before the writes that follow it.
         self._is_cutting = True
         try:
             await self._leases.wait(member)
@@ -274,10 +289,13 @@ class Watcher:
         self._cut()
 
     def _cut(self) -> None:
+        delay = self._builder.delay
         done = self._builder.cut(self._leases.ttls, self._term)
         if done is not None:
             self._leases.ttls.clear()
             try:
+                if delay is not None:
+                    self._outbox.put_record(delay)
                 self._outbox.put(*done)
             except Problem as problem:
                 self._failure = problem
@@ -293,6 +311,8 @@ class Watcher:
             position = await read_position(member, self._timings.request_s)
             if f"{position.cluster_id:x}" != self._timeline.cluster_id or position.raft_term < self._term:
                 raise StreamEndedError
+            if not self._is_same_history():
+                return
             self._term = position.raft_term
             self.lag.observe(now_ms, position.revision)
             self._builder.lag.observe(now_ms, position.revision)
@@ -303,25 +323,33 @@ class Watcher:
             self._silence_s = min(2 * self._silence_s, 16 * self._timings.silence_s)
             raise StreamEndedError
 
-    async def _poll_users(self, member: Client) -> None:
-        """Changes of users and roles produce no events, so they need a full backup."""
+    async def _observe(self, member: Client) -> None:
+        while self._is_observing:
+            await sleep(self._loop, 0.005)
+        self._is_observing = True
         try:
-            self._hooks.on_auth_revision((await member.auth.status(timeout=self._timings.request_s)).authRevision)
-        except RequestError as error:
-            if _status_code(error) == Code.UNIMPLEMENTED:
-                self._hooks.on_auth_revision(None)
+            with suppress(RequestError):  # `_poll_revision` gives up a member that keeps failing.
+                if seen := await self.observer.observe(member, self._is_same_history):
+                    self._builder.lag.observe(seen.time_ms, seen.revision)
+        finally:
+            self._is_observing = False
+
+    def _is_same_history(self) -> bool:
+        """Requests reconnect by themselves, so only a watch that is still open shows that no restore came between."""
+        return self._stream is None or not self._stream.has_ended
+
+    def _record(self, observation: Observation) -> None:
+        self._outbox.put_record(observation)
+        if observation.auth is not None:
+            self._hooks.on_auth(observation.auth)
 
 
 def _complete(digests: dict[int, str], compacted: int) -> dict[int, str]:
     return {revision: digest for revision, digest in digests.items() if revision > compacted}
 
 
-def _status_code(error: RequestError) -> object:
-    return getattr(error, "status", error.code)
-
-
 def _is_transient(error: Exception) -> bool:
     """Whether a new stream may succeed."""
     if isinstance(error, RequestError):
-        return isinstance(error, NoLeaderError) or _status_code(error) in _TRANSIENT
+        return isinstance(error, NoLeaderError) or status_code(error) in _TRANSIENT
     return not isinstance(error, Problem) or error.id in ("no-voting-member", "followed-another")

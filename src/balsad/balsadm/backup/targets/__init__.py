@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final, Protocol
 
 from balsad.balsadm.base.problem import USAGE, Problem
@@ -28,6 +28,8 @@ class Item:
 
     name: str
     size: int
+    etag: str = field(default="", compare=False)
+    """Changes with the contents; empty if the target has no such value."""
 
 
 class Target(Protocol):

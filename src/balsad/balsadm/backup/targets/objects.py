@@ -283,7 +283,7 @@ class ObjectTarget:
         directory = prefix.rpartition("/")[0] or None  # obstore lists whole directories.
         try:
             pages = self._package.list(self._store, prefix=directory)
-            items = [Item(entry["path"], entry["size"]) for page in pages for entry in page]
+            items = [Item(entry["path"], entry["size"], entry["e_tag"] or "") for page in pages for entry in page]
         except self._errors.InvalidPathError as error:
             items = self._list_despite_odd_name(prefix, error)
         except (self._errors.BaseError, FileNotFoundError) as error:

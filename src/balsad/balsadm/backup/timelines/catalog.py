@@ -7,15 +7,17 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 from balsad.balsadm.backup.archive import Backup
-from balsad.balsadm.backup.changes.chain import NO_LIMIT, Base, Gap
+from balsad.balsadm.backup.changes.chain import NO_LIMIT, Base, Chain, Gap
 from balsad.balsadm.backup.changes.segment import Segment
+from balsad.balsadm.backup.changes.times import CLOCK_TOLERANCE_MS
 from balsad.balsadm.backup.manifest import Manifest
 from balsad.balsadm.backup.timelines.anchor import Anchor
+from balsad.balsadm.backup.timelines.observations import AuthState, Delay, Observation
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline, legacy_id
 from balsad.balsadm.base.problem import USAGE, Problem
 
 
-@dataclass(frozen=True, slots=True, order=True)
+@dataclass(frozen=True, slots=True)
 class BackupEntry:
     """The timeline's own record that a full backup was made. It reveals a manifest that is lost later."""
 
@@ -23,6 +25,12 @@ class BackupEntry:
     revision: int
     auth_revision: int
     name: str
+    recorded: Observation | None = None
+    """The contents of the file. They are read only if the manifest is lost."""
+
+    @property
+    def observation(self) -> Observation:
+        return self.recorded or Observation(0, self.revision, AuthState(self.auth_revision))
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +61,10 @@ class StoredTimeline:
     """By backup name: the revisions before it whose segments did not reproduce it."""
     is_directory_shared: bool = False
     """An earlier release stored several clusters with this ID: their segments cannot be told apart."""
+    is_record_missing: bool = False
+    observations: tuple[Observation, ...] = ()
+    """By those who had proved that the cluster continues this timeline."""
+    delays: tuple[Delay, ...] = ()
 
     @property
     def label(self) -> str:
@@ -65,9 +77,9 @@ class StoredTimeline:
 
     def base_of(self, backup: Backup) -> Base:
         manifest = backup.manifest
-        users = -1 if manifest.auth_revision is None else manifest.auth_revision
+        auth = manifest.observation.auth
         revisions = manifest.revision, manifest.compacted
-        return Base(backup.name, *revisions, manifest.time_ms, users, manifest.sequence, self._limit(manifest))
+        return Base(backup.name, *revisions, manifest.time_ms, auth, manifest.sequence, self._limit(manifest))
 
     @cached_property
     def _unproved_sequences(self) -> dict[int, int]:
@@ -96,8 +108,43 @@ class StoredTimeline:
 
     @property
     def is_directory_lost(self) -> bool:
-        """Segments were stored, but neither they nor a mark are left. Retention never removes the mark."""
-        return bool(self.changes_entry) and not self.segments_end
+        """Segments were stored, but no mark shows how far. Retention never removes the last mark."""
+        return bool(self.changes_entry) and not self.mark
+
+    @property
+    def is_partial_copy(self) -> bool:
+        """The newest backup is there, but neither of the two files in `timelines/` that were written for it."""
+        named = [backup.name for backup in self.backups if backup.manifest.timeline is not None]
+        return self.is_record_missing and bool(named) and all(entry.name != named[0] for entry in self.entries)
+
+    @cached_property
+    def _backup_observations(self) -> dict[str, Observation]:
+        """What each full backup saw, usable or not. Within a revision, their sequence overrules their clocks."""
+        manifests = [backup.manifest for backup in reversed(self.backups) if not backup.manifest.member.behind]
+        backups: list[Manifest | BackupEntry] = [*manifests, *self.lost_backups]
+        seen: dict[str, Observation] = {}
+        times_ms: dict[int, int] = {}
+        for backup in sorted(backups, key=lambda backup: backup.sequence):
+            times_ms[backup.revision] = max(times_ms.get(backup.revision, 0), backup.observation.time_ms)
+            seen[backup.name] = replace(backup.observation, time_ms=times_ms[backup.revision])
+        return seen
+
+    @cached_property
+    def all_observations(self) -> list[Observation]:
+        return [*self._backup_observations.values(), *self.observations]
+
+    def backup_after_changes(self, chain: Chain) -> str:
+        """A full backup that was taken after changes of a chain, but lacks them; empty if there is none.
+
+        The cluster was then restored, and a stalled archiver stored the discarded writes afterwards.
+        """
+        by_host_clock = {backup.name for backup in self.backups if not backup.manifest.taken_ms}
+        for name, seen in self._backup_observations.items():
+            if chain.base.revision <= seen.revision < chain.revision and name not in by_host_clock:
+                later = (segment for segment in chain.segments if segment.last > seen.revision)
+                if any(seen.time_ms - segment.time_ms > CLOCK_TOLERANCE_MS for segment in later):
+                    return name
+        return ""
 
     def lacks_changes_after(self, base: Base) -> bool:
         """Whether the lost segment directory may have had later revisions than a full backup."""
@@ -142,7 +189,7 @@ class StoredTimeline:
                 replace(backup, is_complete=False) if backup.name in damaged else backup for backup in self.backups
             ),
             segments=tuple(segment for segment in self.segments if segment not in broken),
-            mark=self.segments_end,
+            mark=0 if self.is_directory_lost else self.segments_end,
         )
 
 
@@ -258,6 +305,22 @@ class Catalog:
         if len(clusters) > 1:
             raise self._several_clusters()
         return clusters[0] if clusters else history
+
+    def with_former_names(
+        self, history: ClusterHistory, cluster: ClusterIdentity, in_use: Iterable[str]
+    ) -> ClusterHistory:
+        """Add the earlier timelines of a renamed cluster: they have its ID and address, and a name not `in_use`."""
+        timelines, taken = list(history.timelines), set(in_use)
+        for former in sorted(self.clusters(), key=lambda other: -other.timelines[-1].timeline.sequence):
+            names = {name for stored in former.timelines for name in stored.names}
+            first, last = timelines[0].timeline if timelines else None, former.timelines[-1].timeline
+            if not names or names & taken or (first is not None and first.sequence <= last.sequence):
+                continue
+            same = first or cluster
+            is_same = same.cluster_id == last.cluster_id and not set(same.addresses).isdisjoint(last.addresses)
+            if is_same or (first is not None and first.parent == last.id):
+                timelines[:0] = former.timelines
+        return replace(history, timelines=tuple(timelines))
 
     def _unnamed_backup(self, addresses: Iterable[str]) -> str:
         for history in reversed(self.clusters()):

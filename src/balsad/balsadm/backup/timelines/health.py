@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -9,14 +10,22 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.backup.archive import Archive, Backup
-from balsad.balsadm.backup.changes.chain import Span, followed
+from balsad.balsadm.backup.changes.chain import Span
 from balsad.balsadm.backup.retention import expired_backups
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.target_setup import is_target_full
+from balsad.balsadm.backup.timelines.by_revision import furthest
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.resolver import Refusal, Request, furthest, resolve, restorable_ranges
+from balsad.balsadm.backup.timelines.outcomes import (
+    EmptiedClusterError,
+    Refusal,
+    Request,
+    UnknownUsersError,
+)
+from balsad.balsadm.backup.timelines.ranges import restorable_ranges, restorable_times
+from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import load_history
-from balsad.balsadm.backup.timelines.timeline import Reason
+from balsad.balsadm.backup.timelines.users import users_periods
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import format_local_time
@@ -28,6 +37,8 @@ NEW_TIMELINE_S: Final = 86400.0
 """How long an unexpected new timeline is reported."""
 FIRST_BACKUP_S: Final = 900.0
 """How long a new timeline may be without a full backup before that is reported."""
+USERS_BACKUP_S: Final = 180.0
+"""The same after a change of users."""
 _RECHECK_S: Final = 1.0
 
 
@@ -45,6 +56,8 @@ class TimelineSummary:
     backups: int
     ranges: tuple[Span, ...]
     """The revisions that can be restored."""
+    times: tuple[Span, ...] = ()
+    """The periods in which any time can be restored."""
     reached: int
     """The highest revision that was ever stored."""
 
@@ -63,6 +76,8 @@ class BackupHealth:
     latest_revision: int = 0
     """The revision that `restore latest` yields; 0 if it refuses."""
     latest_refusal: Problem | None = None
+    other_key_backup: str = ""
+    """A backup that `restore latest` needs, but that is encrypted for another key."""
     is_continuous: bool = False
     """Whether the current timeline, or the one before it, has change segments."""
     continuous_range: Span | None = None
@@ -86,14 +101,15 @@ class BackupHealth:
 def backup_health(settings: BackupSettings, revision: int, archive: Archive | None = None) -> BackupHealth:
     """`revision` is the cluster's current revision, or 0 if that is unknown. Raises Problem if the target fails."""
     archive = archive or settings.archive(patient=False)
-    is_full = is_target_full(settings, archive)
+    is_full, keys = is_target_full(settings, archive), settings.readable_keys()
     history = load_history(settings, archive)
-    health = assess(history, revision, time.time(), is_target_full=is_full)
+    health = assess(history, revision, time.time(), is_target_full=is_full, keys=keys)
     if health.is_continuous and health.lag_s > LAG_WARNING_S:
         # After an idle period, the first write looks old until the archiver has stored it.
         time.sleep(max(_RECHECK_S, min(settings.max_lag_s(archive.target.url), 5.0)))
         history = load_history(settings, archive)
-        health = assess(history, revision, time.time(), is_target_full=is_full)
+        health = assess(history, revision, time.time(), is_target_full=is_full, keys=keys)
+    archive.metadata.save()
     expiring = expired_backups(history, settings.keep(), datetime.now(UTC))
     return replace(health, expiring=frozenset(backup.name for backup in expiring))
 
@@ -117,28 +133,43 @@ def summarize(history: ClusterHistory, stored: StoredTimeline) -> TimelineSummar
         is_current=stored is history.current,
         backups=len(stored.backups),
         ranges=tuple(restorable_ranges(stored)),
+        times=tuple(restorable_times(history, stored)),
         reached=stored.reached,
     )
 
 
-def assess(history: ClusterHistory, revision: int, now: float, *, is_target_full: bool = False) -> BackupHealth:
-    """The health of a cluster's backups at the time `now`. It performs no I/O."""
+def assess(
+    history: ClusterHistory,
+    revision: int,
+    now: float,
+    *,
+    is_target_full: bool = False,
+    keys: frozenset[str] = frozenset(),
+) -> BackupHealth:
+    """The health of a cluster's backups at the time `now`. It performs no I/O.
+
+    `keys` are the public keys that can be decrypted, if they are known. Backups for others promise nothing.
+    """
     health = BackupHealth(cluster=history.name, target=history.url, revision=revision, is_target_full=is_target_full)
     current = history.current
     if current is None:
         return replace(health, findings=tuple(_findings(history, health, now)))
+    unreadable = {backup.name for backup in history.backups if _is_for_other_key(backup, keys)}
+    readable = replace(history, timelines=tuple(stored.without(unreadable, ()) for stored in history.timelines))
+    other_key = ""
     try:
-        latest_revision, refusal = resolve(history, Request()).revision, None
+        latest = resolve(history, Request())
+        latest_revision, refusal = latest.revision, None
+        other_key = min(unreadable & {latest.chain.base.name, latest.chain.users_base.name}, default="")
     except Refusal as error:
         latest_revision, refusal = 0, error
-    summaries = tuple(summarize(history, stored) for stored in history.timelines)
-    recent = [stored for stored in history.timelines if now - stored.timeline.started_ms / 1000 < NEW_TIMELINE_S]
-    diverged = [summarize(history, stored) for stored in recent if stored.timeline.has_diverged]
+    summaries = tuple(summarize(readable, stored) for stored in readable.timelines)
+    unexpected = {own.label for own in history.timelines if own.timeline.has_diverged and not own.timeline.is_restored}
+    diverged = [new for new in summaries if new.label in unexpected and now - new.started_ms / 1000 < NEW_TIMELINE_S]
     point = furthest(current)
     stored_ms = point.time_ms if point else current.timeline.started_ms
     lag_revisions = max(0, revision - (point.revision if point else current.timeline.start_revision))
-    is_reset = current.timeline.reason == Reason.RESET and revision < current.timeline.parent_revision
-    segments = current.usable_segments
+    is_reset = current.timeline.is_emptied and revision < current.timeline.parent_revision
     health = replace(
         health,
         backups=tuple(history.backups),
@@ -149,7 +180,8 @@ def assess(history: ClusterHistory, revision: int, now: float, *, is_target_full
         latest_revision=latest_revision,
         latest_refusal=refusal,
         is_continuous=any(stored.segments for stored in history.timelines[-2:]),
-        continuous_range=followed(current.bases, segments) if segments else None,
+        continuous_range=_continuous_range(current, summaries[-1]),
+        other_key_backup=other_key,
         lag_revisions=lag_revisions,
         lag_s=max(0.0, now - stored_ms / 1000) if lag_revisions else 0.0,
         stored_ms=stored_ms,
@@ -158,6 +190,22 @@ def assess(history: ClusterHistory, revision: int, now: float, *, is_target_full
         is_cluster_behind=revision > 0 and (is_reset or revision < _settled_revision(current, now)),
     )
     return replace(health, findings=tuple(_findings(history, health, now)))
+
+
+def _is_for_other_key(backup: Backup, keys: frozenset[str]) -> bool:
+    return bool(keys and backup.manifest.recipients) and keys.isdisjoint(backup.manifest.recipients)
+
+
+def _continuous_range(stored: StoredTimeline, summary: TimelineSummary) -> Span | None:
+    end = stored.segments_end if stored.usable_segments else -1
+    return next((span for span in reversed(summary.times) if span.first <= end), None)
+
+
+def _awaits_backup(stored: StoredTimeline, refusal: Problem, now: float) -> bool:
+    """Whether an archiver is about to take the full backup that ends a refusal."""
+    if isinstance(refusal, UnknownUsersError):
+        return bool(stored.observations) and now - users_periods(stored)[-1].span.first_ms / 1000 < USERS_BACKUP_S
+    return not stored.backups and now - stored.timeline.started_ms / 1000 < FIRST_BACKUP_S
 
 
 def _settled_revision(stored: StoredTimeline, now: float) -> int:
@@ -186,13 +234,22 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
         return
     if health.is_cluster_behind:
         remedy, saved = "balsadm restore latest", current.reached
-        if current.timeline.reason == Reason.RESET and health.revision >= saved and len(history.timelines) > 1:
+        if current.timeline.is_emptied and health.revision >= saved and len(history.timelines) > 1:
             remedy, saved = f"{remedy} --timeline {history.timelines[-2].label}", current.timeline.parent_revision
         yield finding("data-lost", "error", remedy, revision=health.revision, saved=saved)
     refusal = health.latest_refusal
-    is_starting = now - current.timeline.started_ms / 1000 < FIRST_BACKUP_S
-    if refusal is not None and not (refusal.id == "timeline-without-backup" and is_starting):
-        severity, remedy = ("warning", "list") if refusal.id == "timeline-reset" else ("error", "run")
+    if health.other_key_backup:
+        yield finding(
+            "latest-not-restorable",
+            "error",
+            "balsadm backup run",
+            cause="other-key",
+            state="other-key",
+            name=health.other_key_backup,
+            last=current.reached,
+        )
+    if refusal is not None and not _awaits_backup(current, refusal, now):
+        severity, remedy = ("warning", "list") if isinstance(refusal, EmptiedClusterError) else ("error", "run")
         fields = {"cause": refusal.id, "last": current.reached}
         yield finding("latest-not-restorable", severity, f"balsadm backup {remedy}", **fields)
     for name in health.failed_verifications[:1]:
@@ -205,12 +262,18 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
         yield finding("timeline-started", "info", "balsadm backup list", **fields)
 
 
+def whole_seconds(span: Span) -> dict[str, str]:
+    """The first and the last time of a period, rounded so that both can be restored."""
+    first_s = math.ceil(span.first_ms / 1000)
+    return {"first": format_local_time(first_s), "last": format_local_time(max(first_s, span.last_ms // 1000))}
+
+
 def range_note(health: BackupHealth) -> Note | None:
     """The sentence that says which times can be restored; None without continuous backup."""
     span = health.continuous_range
     if span is None:
         return None
-    fields = {"first": format_local_time(span.first_ms / 1000), "last": format_local_time(span.last_ms / 1000)}
+    fields = whole_seconds(span)
     is_current = health.revision and not health.is_cluster_behind and span.last == health.latest_revision
     if not is_current or health.lag_s > LAG_WARNING_S:
         return Note("changes.span", fields)
@@ -223,8 +286,8 @@ def range_fields(health: BackupHealth) -> dict[str, object] | None:
     """An element of `changes` in the JSON output of `status` and `backup list`; None without continuous backup."""
     if health.continuous_range is None:
         return None
-    span = health.timelines[-1].ranges[-1]
-    fields: dict[str, object] = {"cluster": health.cluster, "first": span.first, "last": span.last}
+    span, revisions = health.continuous_range, health.timelines[-1].ranges[-1]
+    fields: dict[str, object] = {"cluster": health.cluster, "first": revisions.first, "last": revisions.last}
     for name, time_ms in (("from", span.first_ms), ("to", span.last_ms)):
         fields[name] = datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds")[:-6] + "Z"
     return {**fields, "behind_s": round(health.lag_s, 1)} if health.revision else fields

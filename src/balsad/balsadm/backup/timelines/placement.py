@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from balsad.balsadm.backup.archive import Archive
@@ -21,7 +22,8 @@ from balsad.balsadm.backup.timelines.anchor import (
     overlap_start,
 )
 from balsad.balsadm.backup.timelines.catalog import StoredTimeline
-from balsad.balsadm.backup.timelines.timeline import DIVERGED, ClusterIdentity, Reason
+from balsad.balsadm.backup.timelines.emptied import NewHistory, classify_break
+from balsad.balsadm.backup.timelines.timeline import DIVERGED, ClusterIdentity, Reason, Timeline
 from balsad.balsadm.base.problem import Problem
 from balsad.client.messages import ResponseHeader
 
@@ -71,7 +73,9 @@ class Placement:
             draft = replace(draft, replaces_changes=current.is_directory_lost)
             return replace(draft, timeline=current.timeline, is_continuous=why is None, member=member)
         assert why is not None
-        planned = timelines.plan_timeline(self.history, self._cluster, why, anchor, draft.compacted, draft.time_ms)
+        new = NewHistory(draft.revision, bool(draft.compacted), partial(_digests, snapshot))
+        why = classify_break(why, new, self.history, self._archive.target, self._identities)
+        planned = timelines.plan_timeline(self.history, self._cluster, why, anchor, draft.time_ms)
         return replace(draft, timeline=planned, is_continuous=True)
 
     def _compare(
@@ -82,6 +86,8 @@ class Placement:
             return Break(Reason.CLUSTER_ID)
         if position is not None and (timeline_break := check_position(anchor, position.revision, position.raft_term)):
             return timeline_break
+        if current.timeline.is_restored and draft.revision == anchor.revision == current.timeline.start_revision:
+            return None
         if draft.revision < anchor.revision:
             return Break(Reason.UNVERIFIED)  # The member is behind.
         return check_events(anchor, _digests(snapshot, anchor.first, anchor.revision), draft.compacted)
@@ -99,7 +105,7 @@ class Placement:
             if planned.directory:
                 own = next((stored for stored in self._catalog.timelines if stored.timeline.id == planned.id), None)
                 return replace(draft, sequence=own.next_backup_sequence if own else 1)
-            if current is not None and is_suspect and planned.reason == Reason.EVENTS:
+            if current is not None and is_suspect and _differs_only_in_events(planned, current):
                 return _joined(draft, current, is_continuous=False)
             if current is not None and current.timeline.id != planned.parent:
                 return self._join(draft, current, snapshot)
@@ -115,6 +121,11 @@ class Placement:
         if current.timeline.cluster_id != draft.cluster_id or (why is not None and why.reason in DIVERGED):
             raise Problem("timeline-changed", timeline=current.label)
         return _joined(draft, current, is_continuous=why is None)
+
+
+def _differs_only_in_events(planned: Timeline, current: StoredTimeline) -> bool:
+    is_ahead = planned.cluster_id == current.timeline.cluster_id and planned.start_revision >= planned.parent_revision
+    return planned.reason == Reason.EVENTS or (planned.reason == Reason.RESET and is_ahead)
 
 
 def _joined(draft: Manifest, stored: StoredTimeline, *, is_continuous: bool) -> Manifest:

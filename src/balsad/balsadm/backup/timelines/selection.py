@@ -17,18 +17,20 @@ def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory
     connection = settings.session.connection
     cluster = ClusterIdentity(connection.name, settings.session.noted_id, addresses_of(connection.endpoints))
     clusters = catalog.clusters()
-    if label := settings.timeline:
-        # A timeline number is unique in the target, so it identifies a cluster that has no name here.
-        owners = [
-            history for history in clusters if any(label in (own.label, own.timeline.id) for own in history.timelines)
-        ]
-        if owners and not cluster.name:
-            return owners[0]
     if cluster.name:
-        is_settled = bool(cluster.cluster_id) or all(stored.names for stored in catalog.timelines)
+        in_use = set(settings.session.cluster_file.clusters)
+        is_settled = bool(cluster.cluster_id) or all(stored.names & in_use for stored in catalog.timelines)
     else:
-        is_settled = len(clusters) <= 1
-    return catalog.select(cluster if is_settled else _as_reported(settings, cluster))
+        in_use, is_settled = set(), len(clusters) <= 1
+    # A timeline number is unique in the target, so it identifies a cluster that has no name in the cluster file.
+    for history in clusters:
+        is_owner = any(settings.timeline in (own.label, own.timeline.id) for own in history.timelines)
+        if is_owner and history.name not in in_use:
+            return history
+    if not is_settled:
+        cluster = _as_reported(settings, cluster)
+    history = catalog.select(cluster)
+    return catalog.with_former_names(history, cluster, in_use) if cluster.name else history
 
 
 def _as_reported(settings: BackupSettings, cluster: ClusterIdentity) -> ClusterIdentity:

@@ -1,7 +1,8 @@
 """The catalog in a target. All functions raise Problem if the target fails.
 
 timelines/00000003.json                  the record of timeline 3; the conditional write allocates the number
-timelines/ID/SEQUENCE-REVISION-AUTH-NAME an empty file for each full backup of the timeline with this ID
+timelines/ID/SEQUENCE-REVISION-AUTH-NAME a file for each full backup of the timeline with this ID, with its observation
+timelines/ID/seen-..., late-...          see observations.py
 timelines/ID/changes-SEQUENCE            an empty file: segments were stored, by an archiver started before that backup
 timelines/ID/name-HEX                    an empty file: an archiver continued an unnamed timeline under this name
 """
@@ -11,6 +12,7 @@ from __future__ import annotations
 import json
 import os
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -19,13 +21,19 @@ from typing import Any, Final
 from balsad.balsadm.backup.ahead import in_order
 from balsad.balsadm.backup.archive import CHAIN_VERDICT, MANIFESTS_AT_ONCE, Archive, Backup
 from balsad.balsadm.backup.changes.chain import Gap, gaps
-from balsad.balsadm.backup.changes.segment import FOLDER, Segment, SegmentError, parse_name
-from balsad.balsadm.backup.changes.store import MARKS, ChangeStore
+from balsad.balsadm.backup.changes.segment import FOLDER, Segment, parse_name
+from balsad.balsadm.backup.changes.store import MARKS, UNREADABLE, ChangeStore
 from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
 from balsad.balsadm.backup.claims import put_exclusive
 from balsad.balsadm.backup.manifest import Manifest
 from balsad.balsadm.backup.targets import Item, Target
-from balsad.balsadm.backup.timelines.anchor import Anchor, Break, digest_revisions, make_anchor, overlap_start
+from balsad.balsadm.backup.timelines.anchor import (
+    Anchor,
+    Break,
+    digest_revisions,
+    make_anchor,
+    overlap_start,
+)
 from balsad.balsadm.backup.timelines.catalog import (
     BackupEntry,
     Catalog,
@@ -34,9 +42,9 @@ from balsad.balsadm.backup.timelines.catalog import (
     StoredTimeline,
     assign_backups,
 )
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline
+from balsad.balsadm.backup.timelines.observations import Delay, Observation, Record, parse_record
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Timeline
 from balsad.balsadm.base.plain import of_plain
-from balsad.balsadm.base.problem import ignored
 
 TIMELINES: Final = "timelines/"
 FORMAT: Final = 1
@@ -46,20 +54,22 @@ _CHANGES_ENTRY: Final = re.compile(r"timelines/([^/]+)/changes-(\d{8})", re.ASCI
 _NAME_ENTRY: Final = re.compile(r"timelines/([^/]+)/name-((?:[0-9a-f]{2})+)", re.ASCII)
 _MARK: Final = re.compile(MARKS + r"(\d{19})", re.ASCII)
 _RELISTINGS: Final = 2
+_NEW_BACKUPS_MAX: Final = 2
+"""How many backups of a timeline may be completed during one listing."""
 
 
 def load_catalog(archive: Archive) -> Catalog:
-    """Read the catalog: one listing, and one request for each manifest and timeline."""
+    """Read the catalog: one listing, and one request for each small file that is not cached."""
     target = archive.target
-    items = target.list()
+    items = archive.list_all()
     entries = _entries(items)
     backups = archive.read_backups(items)
     # A listing is not atomic: it may show the entry of a new backup and miss its directory.
     listed = {backup.name for backup in backups} | set(archive.damaged)
-    for name in {entry.name for own in entries.values() for entry in own} - listed:
+    for name in {entry.name for own in entries.values() for entry in own[-_NEW_BACKUPS_MAX:]} - listed:
         backups += [backup for backup in archive.read_backups(target.list(f"{name}/")) if backup.name == name]
     numbers = [int(match[1]) for item in items if (match := _RECORD.fullmatch(item.name))]
-    read = in_order(lambda number: _read_record(target, number), numbers, MANIFESTS_AT_ONCE)
+    read = in_order(lambda number: _read_record(archive, number), numbers, MANIFESTS_AT_ONCE)
     records = [record for record in read if record is not None]
     anchors = {timeline.id: anchor for timeline, anchor in records}
     changes_entries = dict(
@@ -68,15 +78,22 @@ def load_catalog(archive: Archive) -> Catalog:
     adopted = {match[1]: bytes.fromhex(match[2]) for item in items if (match := _NAME_ENTRY.fullmatch(item.name))}
     listed_directories = _directories(items)
     for timeline, _ in records:
-        # The first segment may be new, too.
-        if timeline.id in changes_entries and timeline.directory not in listed_directories:
+        # The first mark may be new, too.
+        if timeline.id in changes_entries and not listed_directories.get(timeline.directory, SegmentDirectory()).mark:
             listed_directories |= _directories(target.list(f"{FOLDER}{timeline.directory}/"))
     directories = {name: _settled(target, name, directory) for name, directory in listed_directories.items()}
-    distrusted = _distrusted(target, backups)
+    distrusted = _distrusted(archive, backups)
+    recorded, names = _records(items), {backup.name for backup in backups}
     timelines = tuple(
         replace(
             stored,
-            entries=tuple(entries.get(stored.timeline.id, ())),
+            entries=tuple(
+                entry if entry.name in names else _read_entry(archive, stored.timeline.id, entry)
+                for entry in entries.get(stored.timeline.id, ())
+            ),
+            is_record_missing=stored.timeline.sequence not in (0, *numbers),
+            observations=tuple(seen for seen in recorded[stored.timeline.id] if isinstance(seen, Observation)),
+            delays=tuple(delay for delay in recorded[stored.timeline.id] if isinstance(delay, Delay)),
             changes_entry=changes_entries.get(stored.timeline.id, 0),
             adopted_name=adopted.get(stored.timeline.id, b"").decode(errors="replace"),
             start_anchor=anchors.get(stored.timeline.id),
@@ -100,9 +117,9 @@ def _record_name(sequence: int) -> str:
     return f"{TIMELINES}{sequence:08}.json"
 
 
-def _read_record(target: Target, sequence: int) -> tuple[Timeline, Anchor] | None:
+def _read_record(archive: Archive, sequence: int) -> tuple[Timeline, Anchor] | None:
     try:
-        fields = decode_checksummed(target.get(_record_name(sequence)) or b"", FORMAT)
+        fields = decode_checksummed(archive.metadata.get(_record_name(sequence)) or b"", FORMAT)
         return of_plain(Timeline, fields), of_plain(Anchor, fields.get("anchor"))
     except ValueError:
         return None
@@ -114,6 +131,26 @@ def _entries(items: Iterable[Item]) -> dict[str, list[BackupEntry]]:
         if match := _ENTRY.fullmatch(item.name):
             entries.setdefault(match[1], []).append(BackupEntry(int(match[2]), int(match[3]), int(match[4]), match[5]))
     return entries
+
+
+def _read_entry(archive: Archive, timeline_id: str, entry: BackupEntry) -> BackupEntry:
+    data = archive.metadata.get(_entry_name(timeline_id, entry)) or b""
+    record = parse_record(data.decode(errors="replace"))
+    return (
+        replace(entry, recorded=record)
+        if isinstance(record, Observation) and record.revision == entry.revision
+        else entry
+    )
+
+
+def _records(items: Iterable[Item]) -> defaultdict[str, list[Record]]:
+    """By timeline ID."""
+    records: defaultdict[str, list[Record]] = defaultdict(list)
+    for item in items:
+        timeline_id, _, name = item.name.removeprefix(TIMELINES).partition("/")
+        if item.name.startswith(TIMELINES) and (record := parse_record(name)):
+            records[timeline_id].append(record)
+    return records
 
 
 def _directories(items: Iterable[Item]) -> dict[str, SegmentDirectory]:
@@ -143,7 +180,7 @@ def _settled(target: Target, name: str, directory: SegmentDirectory) -> SegmentD
     return directory
 
 
-def _distrusted(target: Target, backups: Sequence[Backup]) -> dict[str, Gap]:
+def _distrusted(archive: Archive, backups: Sequence[Backup]) -> dict[str, Gap]:
     """The revisions whose segments were compared with the next full backup and did not match it."""
 
     def read(backup: Backup) -> tuple[str, Gap] | None:
@@ -151,7 +188,7 @@ def _distrusted(target: Target, backups: Sequence[Backup]) -> dict[str, Gap]:
         if not verdicts or not backup.is_usable:
             return None
         with suppress(ValueError, KeyError, TypeError):
-            verdict = json.loads(target.get(f"{backup.name}/{verdicts[-1]}") or b"")
+            verdict = json.loads(archive.metadata.get(f"{backup.name}/{verdicts[-1]}") or b"")
             if verdict["equal"] is False:
                 return backup.name, Gap(int(verdict["first"]), int(verdict["last"]))
         return None
@@ -171,7 +208,7 @@ def segment_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor | None:
     anchor = store.read_mark(end)
     if anchor is None and last is not None and last.last == end:
         # An earlier release wrote the segment, or the archiver was killed before it wrote the mark.
-        with ignored("changes-encrypted", "segment-broken", "segment-gone"), suppress(SegmentError):
+        with suppress(*UNREADABLE):
             anchor = make_anchor(end, digest_revisions([store.read(last)], overlap_start(end), end))
     return anchor or make_anchor(end, {})
 
@@ -194,20 +231,17 @@ def newest_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor:
 
 
 def plan_timeline(
-    history: ClusterHistory, cluster: ClusterIdentity, why: Break, anchor: Anchor, compacted: int, now_ms: int
+    history: ClusterHistory, cluster: ClusterIdentity, why: Break, anchor: Anchor, now_ms: int
 ) -> Timeline:
     """The next timeline of a cluster, without its sequence number and directory."""
-    parent, reason = history.current, why.reason
-    oldest = min((backup.manifest.revision for backup in history.backups), default=0)
-    if reason in (Reason.REVISION, Reason.CLUSTER_ID) and anchor.revision < oldest and not compacted:
-        reason = Reason.RESET
+    parent = history.current
     return Timeline(
         id=os.urandom(8).hex(),
         cluster=cluster.name,
         cluster_id=cluster.cluster_id,
         directory="",
         addresses=cluster.addresses,
-        reason=reason,
+        reason=why.reason,
         parent=parent.timeline.id if parent else "",
         parent_revision=parent.reached if parent else 0,
         fork_revision=why.fork_revision,
@@ -223,14 +257,20 @@ def create_timeline(target: Target, catalog: Catalog, planned: Timeline, anchor:
     if directory in catalog.directories:
         directory = f"{directory}-{planned.id}"
     timeline = replace(planned, sequence=catalog.next_sequence, directory=directory)
+    return timeline if write_record(target, timeline, anchor) else None
+
+
+def write_record(target: Target, timeline: Timeline, anchor: Anchor) -> bool:
+    """Returns False if the timeline's sequence number has a record."""
     data = encode_checksummed({**asdict(timeline), "anchor": asdict(anchor)}, FORMAT)
-    return timeline if put_exclusive(target, _record_name(timeline.sequence), data) else None
+    return put_exclusive(target, _record_name(timeline.sequence), data)
 
 
 def open_for_writing(target: Target, stored: StoredTimeline, identities: Sequence[Any] = ()) -> ChangeStore:
     """The segment directory of a timeline, for an archiver."""
-    entry = f"{TIMELINES}{stored.timeline.id}/changes-{stored.next_backup_sequence:08}"
-    return ChangeStore(target, stored.timeline.directory, identities, entry=entry)
+    records = f"{TIMELINES}{stored.timeline.id}/"
+    entry = f"{records}changes-{stored.next_backup_sequence:08}"
+    return ChangeStore(target, stored.timeline.directory, identities, entry=entry, records=records)
 
 
 def record_name(target: Target, stored: StoredTimeline, name: str) -> None:
@@ -244,19 +284,23 @@ def has_newer_timeline(target: Target, catalog: Catalog) -> bool:
     return target.get(_record_name(catalog.next_sequence)) is not None
 
 
-def _entry_name(manifest: Manifest) -> str:
+def _entry_name(timeline_id: str, entry: BackupEntry) -> str:
+    return f"{TIMELINES}{timeline_id}/{entry.sequence:08}-{entry.revision}-{entry.auth_revision}-{entry.name}"
+
+
+def _entry_of(manifest: Manifest) -> str:
     assert manifest.timeline is not None
-    numbers = f"{manifest.sequence:08}-{manifest.revision}-{manifest.auth_revision or 0}"
-    return f"{TIMELINES}{manifest.timeline.id}/{numbers}-{manifest.name}"
+    entry = BackupEntry(manifest.sequence, manifest.revision, manifest.auth_revision or 0, manifest.name)
+    return _entry_name(manifest.timeline.id, entry)
 
 
 def record_backup(target: Target, manifest: Manifest) -> None:
     """Add a full backup to its timeline's entries, after its manifest was written."""
-    target.put_new(_entry_name(manifest), b"")
+    target.put_new(_entry_of(manifest), manifest.observation.name.encode())
 
 
 def remove_backups(archive: Archive, backups: Sequence[Backup]) -> None:
     """Remove full backups. The entries go first, so that an interrupted removal does not look like a loss."""
-    if entries := [_entry_name(backup.manifest) for backup in backups if backup.manifest.timeline is not None]:
+    if entries := [_entry_of(backup.manifest) for backup in backups if backup.manifest.timeline is not None]:
         archive.target.delete(entries)
     archive.remove(backups)

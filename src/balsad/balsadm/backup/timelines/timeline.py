@@ -28,7 +28,7 @@ class Reason(StrEnum):
     EVENTS = "events"
     """The cluster has different events under stored revision numbers."""
     RESET = "reset"
-    """The cluster is behind every stored backup and was never compacted: it probably lost its data."""
+    """The cluster has nothing in common with the stored history: it probably lost its data."""
 
 
 DIVERGED: Final = frozenset({Reason.CLUSTER_ID, Reason.REVISION, Reason.TERM, Reason.EVENTS, Reason.RESET})
@@ -59,6 +59,13 @@ class Timeline:
     """The last revision that is proved to be shared with the parent; 0 if unknown."""
     start_revision: int = 0
     started_ms: int = 0
+    is_restored: bool = False
+    """Whether balsadm recorded it, for a cluster ID that it had just created."""
+    is_recovered: bool = False
+    """Whether that cluster was made of a member's data, and so continues the parent's history."""
+    restored_backup: str = ""
+    """With `restored_revision`, the point that was restored; empty if the source was no backup."""
+    restored_revision: int = 0
 
     @property
     def label(self) -> str:
@@ -68,6 +75,10 @@ class Timeline:
     @property
     def has_diverged(self) -> bool:
         return self.reason in DIVERGED
+
+    @property
+    def is_emptied(self) -> bool:
+        return self.reason == Reason.RESET or (self.has_diverged and self.start_revision == 1)
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -34,6 +35,7 @@ from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_data import write_archives
+from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import choose, db_of, survey
 from balsad.balsadm.texts import Note
 from balsad.errors import RequestError
@@ -62,6 +64,9 @@ class ClusterPlan:
     """The members as they were, with the addresses at which they served."""
     gone: tuple[KnownMember, ...] = ()
     """Those whose hosts are lost, and so are not stopped."""
+    origin: RestoreOrigin | None = None
+    reached: int = 0
+    """The highest revision that the old cluster is known to have had."""
     revision: int = 0
     made_id: str = ""
     """The id of the new cluster, once its data is made."""
@@ -83,7 +88,7 @@ def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str) -> Cl
     # A survivor's data was within reach of the quota before; a full cluster is better than none.
     with prepared_source(snapshot, name, 0 if plan.source else quota_bytes) as source:
         on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
-        restored = write_archives(source, hosts, directory, plan.token)
+        restored = write_archives(source, hosts, directory, plan.token, plan.reached)
     return replace(plan, revision=restored.revision, made_id=f"{restored.cluster_id:x}")
 
 
@@ -194,6 +199,8 @@ class NewCluster(Operation[ClusterPlan]):
 
     def _place(self) -> None:
         require_silent(self.cluster, self.plan.gone)  # the last moment at which there is only one cluster
+        if (plan := self.plan).origin is not None:  # before an archiver can meet the new cluster
+            start_timeline(self.runtime.session, self.runtime.output, plan.origin, plan.made_id, plan.revision)
         if others := [host for host in self._all if host not in self._hosts]:
             on_all(others, lambda host: host.retire())
         # All at once: a service that counts as started only when it serves waits for the others.

@@ -23,6 +23,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, membe
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.server.env.real import UnsyncedDisk
+from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import Restored, RestoreOptions, snapshot_restore
@@ -69,17 +70,27 @@ def restore_options(snapshot: str, name: str, members: Mapping[str, Sequence[str
     )
 
 
-def write_archives(snapshot: str, hosts: Sequence[MemberHost], directory: str, token: str) -> Restored:
-    """Write an archive for each host into `directory`; returns what the new cluster is. Raises Problem."""
+def revision_bump(revision: int, reached: int) -> int:
+    """Whole billions that take a source's revision far above `reached`, which may have been exceeded unnoticed."""
+    return REVISIONS_AHEAD * max(1, (reached - revision + REVISIONS_AHEAD // 2) // REVISIONS_AHEAD + 1)
+
+
+def write_archives(
+    snapshot: str, hosts: Sequence[MemberHost], directory: str, token: str, reached: int = 0
+) -> Restored:
+    """Write an archive for each host into `directory`; returns what the new cluster is. Raises Problem.
+
+    `reached` is the highest revision that the old cluster is known to have had.
+    """
     members = {host.name: host.peer_urls for host in hosts}
     require_space(directory, (len(hosts) + 1) * os.path.getsize(snapshot))
     try:
+        with open_view(snapshot) as view:
+            bump = revision_bump(last_revision(view), reached)
         for name in members:
             with packed(os.path.join(directory, archive_name(name))) as data_dir:
                 options = restore_options(snapshot, name, members, data_dir)
-                options = replace(
-                    options, initial_cluster_token=token, bump_revision=REVISIONS_AHEAD, mark_compacted=True
-                )
+                options = replace(options, initial_cluster_token=token, bump_revision=bump, mark_compacted=True)
                 done = snapshot_restore(options, disk=UnsyncedDisk())
     except OSError as error:
         raise Problem("system", path=error.filename or directory, reason=reason(error)) from error

@@ -8,9 +8,10 @@ source    the newest log whose data is complete, a snapshot, or salvaged data
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
+from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.members import MemberStatus
@@ -28,6 +29,7 @@ from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data
 from balsad.balsadm.operations.recover.search import HostSearch, is_outdated, newest_log, with_strays
 from balsad.balsadm.operations.recover.source_choice import show_logs, verified_survivor
+from balsad.balsadm.operations.recover.succession import reached_revision
 from balsad.balsadm.output.printer import Output
 from balsad.client.messages import Member
 
@@ -39,6 +41,7 @@ class RebuildRequest:
     only: Sequence[str]
     gone: Sequence[str]
     source: str
+    origin: RestoreOrigin = field(default_factory=RestoreOrigin)
     needs_outage: bool
     """Whether the command is refused while the cluster has a quorum."""
 
@@ -197,6 +200,8 @@ class RebuildPlanner:
             token=f"recovered-{stamp}",
             cluster_id=self.session.noted_id,
             known=known.members,
+            origin=request.origin,
+            reached=reached_revision(self.session, self.output, self.cluster, request.origin),
             gone=tuple(member if member.client_urls else recorded.get(member.name, member) for member in gone),
         )
 

@@ -19,8 +19,6 @@ TEXTS: Final[dict[str, str]] = {
     "rollback.undo": "To undo this: {command}",
     "past.no-leases": "User {user} may not read the Kubernetes leases that map times to revisions. To allow it: {etcdctl_as_root} role grant-permission ROLE read {prefix} --prefix",
     "past.moment": "{time} was revision {revision}.",
-    "past.moment-sample": "{time} is between revision {revision} ({taken}) and revision {upper} ({until}). Reading the earlier one, which a backup recorded.",
-    "past.moment-backup": "Reading the newest backup before {time}: {name}, taken {taken}.",
     "past.log-applied": "The member did not shut down cleanly. Changes that were only in its WAL ({count}) are included, even if they were never acknowledged.",
     "past.log-ahead": "The WAL of {path} could not be applied, so only its database is read. The latest writes may be missing.",
     "past.log-left-out": "This database file lacks changes that are only in the WAL beside it ({count}). To include them, pass the directory {path} instead.",

@@ -168,7 +168,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.lost-log-end": "The end of the WAL of {about} is damaged or missing. Any write after revision {revision} that was recorded there is lost.",
     "finding.lost-revisions": "These revisions of {about} were on broken database pages: {ranges}. Keys last changed in them may be missing or outdated, and deleted keys may reappear. Rows recovered from unreferenced pages: {count}.",
     "finding.lost-buckets": "These database buckets of {about} are incomplete: {buckets}. After the repair, check authentication, users, roles and leases.",
-    "finding.unapplied-entries": "Readable writes that follow a lost entry are not applied, because they may depend on it: {count}. The repair keeps them, with their values, in {path}",
+    "finding.unapplied-entries": "Readable writes that cannot be applied in order, because they follow a lost entry or were on a lost page: {count}. The repair keeps them, with their values, in {path}",
     "column.entry": "entry",
     "column.operation": "operation",
     "problem.salvage-loss": "Some data of {member} cannot be saved; nothing was changed. If you have a recent backup, prefer `balsadm restore latest`. To accept the loss: {command}",
@@ -193,4 +193,5 @@ TEXTS: Final[dict[str, str]] = {
     "example.recover member": "balsadm recover member etcd03",
     "example.recover quorum": "balsadm recover quorum --gone etcd02,etcd03",
     "example.recover reset": "balsadm recover reset --from etcd01",
+    "salvage.unchecked": "No loss was found. The WAL does not reproduce the cluster's whole history, so the database could be checked against it only in part. After the repair, compare it with a backup: balsadm diff --from backup:latest",
 }

@@ -19,8 +19,6 @@ TEXTS: Final[dict[str, str]] = {
     "rollback.undo": "如需撤销：{command}",
     "past.no-leases": "用户 {user} 无权读取用于把时间换算为修订版本的 Kubernetes Lease。授权命令：{etcdctl_as_root} role grant-permission ROLE read {prefix} --prefix",
     "past.moment": "{time} 对应修订版本 {revision}。",
-    "past.moment-sample": "{time} 介于修订版本 {revision}（{taken}）和 {upper}（{until}）之间。读取备份所记录的较早版本。",
-    "past.moment-backup": "读取 {time} 之前最新的备份：{name}，创建于 {taken}。",
     "past.log-applied": "该成员没有正常关闭。仅存在于 WAL 中的更改（{count} 条）已包含在内，其中可能有未确认的写入。",
     "past.log-ahead": "{path} 的 WAL 无法应用，因此只读取其数据库。最新的写入可能缺失。",
     "past.log-left-out": "此数据库文件缺少仅存在于同目录 WAL 中的更改（{count} 条）。如需包含，请改为指定目录 {path}。",

@@ -168,7 +168,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.lost-log-end": "{about} 的 WAL 末尾已损坏或缺失。其中记录的、修订版本 {revision} 之后的写入均已丢失。",
     "finding.lost-revisions": "{about} 的以下修订版本位于损坏的数据库页上：{ranges}。最后一次在这些版本中修改的键可能缺失或是旧值，已删除的键可能重新出现。从未被引用的页中找回的记录：{count}。",
     "finding.lost-buckets": "{about} 的以下数据库 bucket 不完整：{buckets}。修复后请检查认证、用户、角色和租约。",
-    "finding.unapplied-entries": "丢失条目之后的可读写入可能依赖该条目，因此不会应用：{count} 条。执行修复时会连同值一起保存到 {path}",
+    "finding.unapplied-entries": "位于丢失条目之后或丢失页面上的可读写入无法按顺序应用：{count} 条。执行修复时会连同值一起保存到 {path}",
     "column.entry": "条目",
     "column.operation": "操作",
     "problem.salvage-loss": "{member} 的部分数据无法挽回，未做任何更改。如有较新的备份，建议使用 `balsadm restore latest`。接受损失并继续：{command}",
@@ -193,4 +193,5 @@ TEXTS: Final[dict[str, str]] = {
     "example.recover member": "balsadm recover member etcd03",
     "example.recover quorum": "balsadm recover quorum --gone etcd02,etcd03",
     "example.recover reset": "balsadm recover reset --from etcd01",
+    "salvage.unchecked": "未发现数据丢失。WAL 无法重现集群的完整历史，因此只能用它检查数据库的一部分。修复后请与备份比对：balsadm diff --from backup:latest",
 }

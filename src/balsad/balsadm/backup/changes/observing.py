@@ -1,0 +1,139 @@
+"""An archiver's observations of the cluster. Neither an idle period nor a change of users produces a watch event."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from balsad.balsadm.backup.changes.member import read_position, status_code
+from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.member_http import MemberHttp
+from balsad.balsadm.backup.timelines.observations import AuthState, Observation
+from balsad.balsadm.base.problem import Problem
+from balsad.client.client import Client
+from balsad.errors import (
+    AuthFailedError,
+    AuthNotEnabledError,
+    Code,
+    PermissionDeniedError,
+    RequestError,
+    UserEmptyError,
+)
+
+
+async def read_auth(
+    member: Client, http: Callable[[], MemberHttp] | None, previous: AuthState | None, timeout_s: float
+) -> AuthState | None:
+    """None if this user cannot find out. Raises RequestError."""
+    try:
+        status = await member.auth.status(timeout=timeout_s)
+    except (UserEmptyError, PermissionDeniedError):
+        return AuthState(previous.revision, is_enabled=True) if previous and not previous.is_enabled else None
+    except RequestError as error:
+        if status_code(error) != Code.UNIMPLEMENTED:
+            raise
+    else:
+        return AuthState(status.authRevision, status.enabled)
+    # etcd 3.4 has no AuthStatus.
+    revision = http().only(member.endpoints).auth_revision() if http else None
+    if revision is None:
+        return None
+    if previous == AuthState(revision, is_enabled=True):
+        return previous  # `auth disable` raises the revision, and etcd logs each failed login.
+    try:
+        with suppress(AuthFailedError):
+            await member.auth.authenticate("", "", timeout=timeout_s)
+    except AuthNotEnabledError:
+        return AuthState(revision, is_enabled=False)
+    return AuthState(revision, is_enabled=True)
+
+
+class Observer:
+    """Passes to `record` the first observation, and those on both sides of each change of users."""
+
+    def __init__(
+        self,
+        now_ms: Callable[[], int],
+        record: Callable[[Observation], None],
+        http: Callable[[], MemberHttp] | None,
+        timeout_s: float,
+    ) -> None:
+        self.last: Observation | None = None
+        self._last_with_auth: Observation | None = None
+        self._now_ms = now_ms
+        self._record = record
+        self._http = http
+        self._timeout_s = timeout_s
+
+    async def observe(self, member: Client, is_same_history: Callable[[], bool]) -> Observation | None:
+        """None if the responses may have come from a restored cluster. Raises RequestError, Problem."""
+        before = self._last_with_auth
+        previous = before.auth if before else None
+        time_ms, revision = await self._read_revision(member)
+        auth = await read_auth(member, self._http, previous, self._timeout_s)
+        has_changed = auth is not None and auth != previous
+        if has_changed:
+            # The new users are known to exist only from now on.
+            time_ms, revision = await self._read_revision(member)
+        if not is_same_history():
+            return None
+        if has_changed:
+            if before is not None:
+                self._record(before)
+            self._record(Observation(time_ms, revision, auth))
+        self.last = Observation(time_ms, revision, auth)
+        if auth is not None:
+            self._last_with_auth = self.last
+        return self.last
+
+    async def _read_revision(self, member: Client) -> tuple[int, int]:
+        time_ms = self._now_ms()
+        try:
+            return time_ms, (await read_position(member, self._timeout_s)).revision
+        except (UserEmptyError, PermissionDeniedError):
+            before = self._last_with_auth
+            if before is not None and before.auth is not None and not before.auth.is_enabled:
+                # `auth enable` has locked this archiver out, but its open watch still delivers changes.
+                self._last_with_auth = Observation(
+                    before.time_ms, before.revision, AuthState(before.auth.revision, True)
+                )
+                self._record(before)
+                self._record(self._last_with_auth)
+            raise
+
+
+class Heartbeats:
+    """Shows the standbys that an archiver runs, and keeps a recent observation in the target.
+
+    That observation lets an idle period be restored after the cluster is lost.
+    """
+
+    def __init__(self, store: ChangeStore, interval_s: float) -> None:
+        self._store = store
+        self._interval_s = interval_s
+        self._due_s = 0.0
+        self._count = 0
+        self._is_repeatable = True
+        self._polled: Observation | None = None
+        self._written: list[Observation] = []
+
+    def poll(self, now_s: float, observation: Observation | None, stored_revision: int) -> None:
+        """`observation` is the archiver's latest. Raises Problem, ReplacedError."""
+        has_lost_cluster, self._polled = observation == self._polled, observation
+        is_due = now_s >= self._due_s
+        if observation is not None and observation not in self._written and (is_due or has_lost_cluster):
+            self._write(observation, stored_revision)
+        if is_due and self._is_repeatable:
+            self._is_repeatable = self._store.send_heartbeat(self._count + 1)
+            self._count += 1
+        if is_due:
+            self._due_s = now_s + self._interval_s
+
+    def _write(self, observation: Observation, stored_revision: int) -> None:
+        self._store.put_record(observation)
+        # The first and the last observation of a state of users delimit its period.
+        same = [old for old in self._written if old.auth == observation.auth]
+        outdated = [old for old in same[1:] if old.revision == observation.revision or old.revision < stored_revision]
+        self._written = [*(old for old in same if old not in outdated), observation]
+        with suppress(Problem):  # Some targets refuse all deletes.
+            self._store.remove_records(outdated)

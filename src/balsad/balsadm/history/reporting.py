@@ -1,0 +1,100 @@
+"""What a command says about a restore point: what was requested, what is delivered, and what comes after it."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import Any
+
+from balsad.balsadm.backup.timelines.by_revision import furthest, last_stored
+from balsad.balsadm.backup.timelines.catalog import ClusterHistory
+from balsad.balsadm.backup.timelines.outcomes import (
+    Evidence,
+    ExactPoint,
+    Request,
+)
+from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.output.printer import Output
+
+
+def time_text(time_ms: int, *, exact: bool = False) -> str:
+    """In the local time zone, to the second; with `exact` in RFC 3339 with milliseconds. Empty for an unknown time."""
+    if exact:
+        return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return format_local_time(time_ms / 1000) if time_ms else ""
+
+
+def record_request(output: Output, request: Request) -> None:
+    """Add the requested point to the JSON output, which then has it after a refusal too."""
+    time = "" if request.time_ms is None else time_text(request.time_ms, exact=True)
+    fields = {"backup": request.backup, "revision": request.revision, "time": time}
+    fields |= {"latest": not any(fields.values()), "timeline": request.timeline}
+    output.result["requested"] = {name: value for name, value in fields.items() if value}
+
+
+def record_delivery(output: Output, point: ExactPoint) -> None:
+    fields = {"timeline": point.stored.label, "revision": point.revision, "backup": point.chain.users_base.name}
+    if point.time_ms:
+        fields["time"] = time_text(point.time_ms, exact=True)
+    output.result["delivered"] = {**fields, "evidence": str(point.evidence)}
+
+
+def describe_source(output: Output) -> str:
+    """The source that `snapshot_file` has opened, for the plan of a restore."""
+    result: dict[str, Any] = output.result
+    delivered = result.get("delivered")
+    if delivered is None:
+        return str(output.result["backup"])
+    requested = result["requested"]
+    if "time" in requested:
+        request = format_local_time(datetime.fromisoformat(requested["time"]).timestamp())
+    else:
+        request = requested.get("revision") or requested.get("backup") or "latest"
+    return output.text(
+        "restore.source", request=request, revision=delivered["revision"], timeline=delivered["timeline"]
+    )
+
+
+def report_point(output: Output, history: ClusterHistory, request: Request, point: ExactPoint) -> None:
+    """Say what will be restored, and which stored changes come after it."""
+    record_delivery(output, point)
+    if len(history.timelines) > 1:
+        is_current = point.stored is history.current
+        output.note(
+            "restore.timeline-current" if is_current else "restore.timeline-earlier", timeline=point.stored.label
+        )
+    if request.time_ms is not None:
+        output.note(f"restore.evidence-{point.evidence}", time=time_text(request.time_ms), revision=point.revision)
+    elif point.time_ms:
+        output.note("restore.moment", revision=point.revision, time=time_text(point.time_ms))
+    else:
+        output.note("restore.moment-timeless", revision=point.revision)
+    report_choice(output, history, request, point)
+    end = furthest(point.stored)
+    if end is not None and point.revision < end.revision:
+        output.note("restore.moment-after", first=point.revision + 1, last=end.revision, time=time_text(end.time_ms))
+        if request.backup and not request.revision and request.time_ms is None:
+            output.note("restore.moment-named")
+    elif point.revision < point.stored.reached:
+        output.note("restore.loss-accepted", first=point.revision + 1, last=point.stored.reached)
+    elif point.evidence is Evidence.END:
+        output.note("restore.moment-newest")
+
+
+def report_choice(output: Output, history: ClusterHistory, request: Request, point: ExactPoint) -> None:
+    """Explain a backup or a timeline that the user may not expect."""
+    stored, base, current = point.stored, point.chain.base, history.timelines[-1]
+    if any(backup.name == base.name and backup.state == "failed" for backup in stored.backups):
+        output.note("restore.backup-failed-verification", name=base.name)
+    if point.evidence is not Evidence.END or request.timeline:
+        return
+    if stored is not current:
+        is_restored = current.timeline.is_restored
+        output.note(
+            "restore.timeline-restored" if is_restored else "restore.empty-timeline-skipped", timeline=current.label
+        )
+    elif not stored.backups[0].is_usable:
+        output.note("restore.other-base", name=stored.backups[0].name, other=base.name)
+    previous = last_stored(history.timelines[: history.timelines.index(stored)])
+    if previous is not None and point.revision < previous.revision:
+        fields = {"previous": previous.stored.label, "previous_revision": previous.revision}
+        output.note("restore.earlier-timeline-longer", timeline=stored.label, **fields)
