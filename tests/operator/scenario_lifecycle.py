@@ -116,6 +116,8 @@ def broken_edit_is_refused(cluster: TlsCluster) -> None:
     """Needs the layout "guide"."""
     host, pids = cluster.hosts[1], cluster.pids()
     host.write(UNIT, host.run(f"cat {UNIT}").rstrip() + " --snapshot-cuont=5\n")
+    assert "unit-not-reloaded" in finding_ids(cluster.balsadm("restart", "--yes", code=3))
+    host.run("systemctl daemon-reload")
     assert "restart-settings-invalid" in finding_ids(cluster.balsadm("restart", "--yes", code=3))
     assert cluster.pids() == pids
     cluster.balsadm("restart", "etcd02", "--unset=snapshot-cuont", "--yes")

@@ -148,6 +148,8 @@ def removal_that_costs_the_quorum_is_refused(cluster: TlsCluster) -> None:
 
 
 def kubeadm_prints_join_steps(cluster: TlsCluster) -> None:
+    for host in cluster.hosts:
+        host.write("/etc/kubernetes/manifests/kube-apiserver.yaml", "")
     output = cluster.balsadm("member", "add", "etcd04", "--host", cluster.hosts[0].address, "--yes", code=3)
     assert "kubeadm join" in output["result"]["plan"][-1]
 
@@ -225,6 +227,7 @@ def move_of_member_that_cannot_start(cluster: TlsCluster) -> None:
     has_moved = f"grep -qs {new} /etc/systemd/system/etcd.service.d/zz-*"
     host.write("/crash.sh", f"if {has_moved}; then sleep 2; systemctl kill -s KILL etcd; fi\n")
     host.write(drop_in, "[Unit]\nStartLimitIntervalSec=0\n[Service]\nExecStartPre=/usr/bin/systemd-run sh /crash.sh\n")
+    host.run("systemctl daemon-reload")
     output = cluster.balsadm("member", "move", "etcd02", "--to", new, "--timeout=20s", "--yes", code=1)
     assert "peer-url-unreachable" in finding_ids(output)
     cluster.wait_until_serving()

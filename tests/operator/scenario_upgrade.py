@@ -339,7 +339,7 @@ def other_installations(cluster: TlsCluster) -> None:
     second.run(f"chmod +x /usr/local/bin/etcd; sed -i 's|{program}|/usr/local/bin/etcd|' {UNIT}")
     reconfigure(cluster, second)
 
-    expected = {("upgrade-by-installer", "etcd01"), ("upgrade-unchecked", "etcd02")}
+    expected = {("upgrade-by-installer", "etcd01"), ("upgrade-feature-removed", "etcd02")}
     assert findings(cluster.balsadm("upgrade", "--check", "--to", "3.6", code=1)) == expected
     assert findings(upgrade(cluster, "--to", release(cluster, "3.6"), code=3)) == expected | {("installer-owns", "")}
 

@@ -148,6 +148,7 @@ def test_the_cluster_file_or_the_process_supplies_what_a_script_hides() -> None:
     sh("systemctl start etcd")
     assert inspect().require_control(Task.RESTART).data_dir == "/srv/own"
     assert inspect(data_dir="/srv/other").problem.id == "data-dir-differs"
+    assert inspect("http://10.0.0.31:1", data_dir="/srv/other").problem.id == "no-service"  # another member's unit
 
 
 @pytest.mark.parametrize(("name", "path"), [("debian", ENV), ("config-file", "/etc/etcd/conf")])

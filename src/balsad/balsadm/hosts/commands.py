@@ -14,12 +14,10 @@ from balsad.balsadm.hosts.settings import MemberSettings
 from balsad.balsadm.hosts.supervisor import ShellSupervisor
 
 _ENVIRONMENT_FILES: Final = ("/etc/default/etcd", "/etc/etcd/etcd.conf", "/etc/etcd.env")
-PROBE: Final = f"""if [ ! -d /run/systemd/system ]; then
-    show {" ".join(_ENVIRONMENT_FILES)}
-    if command -v rc-service > /dev/null; then
-        section openrc
-        if [ -e "/etc/init.d/${{service%.service}}" ]; then rc-service "${{service%.service}}" status 2>&1; fi
-    fi
+PROBE: Final = f"""show {" ".join(_ENVIRONMENT_FILES)}
+if [ ! -d /run/systemd/system ] && command -v rc-service > /dev/null; then
+    section openrc
+    if [ -e "/etc/init.d/${{service%.service}}" ]; then rc-service "${{service%.service}}" status 2>&1; fi
 fi"""
 # Not in the script's directory: it is removed, and an etcd that was started in it would have no working directory.
 _STOP: Final = """stop_etcd() {{
@@ -38,7 +36,7 @@ _START: Final = "start_etcd() (\ncd /\n{command}\n)"
 
 
 def read_services(probe: Probe, service: str) -> list[EtcdServer]:
-    """The server of a host without systemd. An init script cannot be asked for its settings, so they are incomplete."""
+    """The server of a host without a unit. An init script cannot be asked for its settings, so they are incomplete."""
     files = probe.sections["file"]
     paths = [path for path in _ENVIRONMENT_FILES if re.search(r"(?m)^\s*(export\s+)?ETCD_", files.get(path, ""))][:1]
     texts = {path: re.sub(r"(?m)^\s*export\s+", "", files[path]) for path in paths}

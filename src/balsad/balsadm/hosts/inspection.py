@@ -219,26 +219,30 @@ class _Inspection:
         return next(iter(servers), None)
 
     def _next_start(self, running: EtcdServer | None, matches: Sequence[EtcdServer]) -> EtcdServer | None:
-        host, stored = self.configured, [server for server in self.survey.servers if not server.pid]
-        names = (host.service, f"{host.service}.service")
-        unit = next((server for server in stored if server.unit in names), None)
+        host, candidates = self.configured, [server for server in matches if not server.pid]
         if running is not None:
-            if origin := next((server for server in stored if server.is_origin_of(running)), None):
+            if origin := next((server for server in self.survey.servers if server.is_origin_of(running)), None):
                 return origin
-            if self.has_commands:
-                return None
-        if "service" in self.settings and unit is not None and (unit in matches or host.data_dir or running):
-            return unit
-        candidates = [server for server in matches if not server.pid]
-        if running is not None:  # a manifest may have been edited since the pod started
-            candidates = [server for server in candidates if server.manifest]
+            candidates = [server for server in candidates if server.manifest]  # edited since the pod started
+        if self.has_commands:  # they may have nothing to do with the host's units
+            return self._best([server for server in candidates if host.data_dir in ("", server.data_dir)])
+        unit = self._configured_unit()
+        if unit is not None and (unit in matches or host.data_dir or running):
+            hides_settings = not unit.data_dir or bool(unit.start)
+            if "service" in self.settings or (hides_settings and not candidates):
+                return unit
+        return self._best(candidates)
+
+    def _configured_unit(self) -> EtcdServer | None:
+        """The unit that the cluster file names, or else the default one, unless it runs another member."""
+        names = (self.configured.service, f"{self.configured.service}.service")
+        servers = [server for server in self.survey.servers if server.unit in names]
+        return None if any(server.pid for server in servers) else next(iter(servers), None)
+
+    def _best(self, candidates: list[EtcdServer]) -> EtcdServer | None:
         candidates = [server for server in candidates if server.data_dir] or candidates
         if len(candidates) > 1:
             candidates = [server for server in self._by_wal() if server in candidates] or candidates
-        # A unit that hides its settings may be the member's, if its data dir is known in another way.
-        is_opaque = unit is not None and (not unit.data_dir or bool(unit.start))
-        if not candidates and is_opaque and (host.data_dir or running) and not self.has_commands:
-            return unit
         return self._single(candidates)
 
     def _refuse_unmatched(self) -> None:

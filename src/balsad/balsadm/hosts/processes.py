@@ -29,6 +29,8 @@ for process in $(cd "$proc" && grep -l -e etcd -e balsad [0-9]*/cmdline); do
         printf '%s\n' "$line"
         case $line in *.service) units="$units ${line##*/}" ;; esac
     done < "$process/cgroup"
+    line=; read -r line < "$process/cmdline"
+    if [ -z "$line" ]; then section ended "$pid"; fi
 done"""
 """Reads the directory `$proc`, and sets `$units` to the units in which the processes run."""
 # The systemd of a user or of a container has units too, which the host's does not know.
@@ -61,10 +63,11 @@ class Process:
 
 
 def read_processes(probe: Probe) -> Iterator[Process]:
-    for pid in sorted(probe.sections["cmdline"], key=int):
+    """A process that ended while it was read, as in a crash loop, would seem to have the default settings."""
+    for pid in sorted(probe.sections["cmdline"].keys() - probe.sections["ended"].keys(), key=int):
         # balsad shows etcd's command line in place of its own, which was longer.
         arguments = tuple(probe.sections["cmdline"][pid].rstrip("\0").split("\0"))
-        if server_arguments(arguments) is None:
+        if server_arguments(arguments) is None or "--version" in arguments:
             continue
         lines = probe.sections["environ"][pid].split("\n")
         settings = MemberSettings(

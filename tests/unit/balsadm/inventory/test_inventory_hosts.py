@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost, noted_host
 from balsad.balsadm.hosts.inspection import find_any_data, find_host, start_of
@@ -185,3 +186,20 @@ def test_the_kubelet_of_a_host_with_openrc_is_started_by_it() -> None:
         host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
 
     assert host.start_command == "ssh alpine rc-service kubelet start"
+
+
+def test_a_host_in_a_journal_keeps_its_dependents_sudo_and_program_directory() -> None:
+    sample = (
+        '{"name": "m1", "ssh": "a@m1", "dependents": ["patroni.service"], "uses_sudo": true, "program_dir": "/srv"}'
+    )
+
+    host = of_plain(MemberHost, json.loads(sample))
+
+    assert (host.dependents, host.uses_sudo, host.program_dir) == (("patroni.service",), True, "/srv")
+
+
+def test_the_search_for_data_ignores_the_servers_of_other_clusters() -> None:
+    own = EtcdServer(name="a", endpoints=("http://db1:2379",), data_dir="/own")
+    other = EtcdServer(name="b", endpoints=("http://db1:2479",), data_dir="/other")
+    with use_platform(DescribedPlatform(own, other)):
+        assert [host.data_dir for host in find_any_data("", ["http://alias:2379"], {"ssh": ""})] == ["/own"]
