@@ -20,7 +20,7 @@ _VALUE_NAMES: Final = {
     name: value_name
     for value_name, names in {
         "FILE": "ca-key cacert cert key identity metrics-file ui-cert ui-key log etcd",
-        "DIR": "to-dir root print csr",
+        "DIR": "to-dir program-dir root print csr",
         "DURATION": "every once-per max-age max-lag keep-within keep-changes observe older-than timeout within",
         "TIME": "since until",
         "POINT": "at diff.from diff.to rollback.to",

@@ -12,13 +12,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
-from balsad.balsadm.base.problem import FAILED, REFUSED, Problem, ignored
+from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import log_in
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Installer, Task
+from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable
 from balsad.balsadm.hosts.static_pods import is_stacked
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -182,7 +183,7 @@ class AddMember(MembershipChange[AddPlan]):
         try:
             install(self.plan.installation, self.journal)
         except Problem as problem:
-            if problem.id == "host-unreachable":
+            if isinstance(problem, HostUnreachable):
                 raise
             self.runtime.output.note("membership.install-failed")
             raise self.fail(problem) from None
@@ -273,7 +274,7 @@ class AddMember(MembershipChange[AddPlan]):
                 raise  # the promotion succeeded after all; resuming verifies it
             if member is not None:
                 self.remove_member(member.ID)
-            with ignored("host-unreachable", "host-failed"):  # it can no longer join, and the failure is reported
+            with suppress(HostUnreachable, HostFailed):  # it can no longer join, and the failure is reported
                 decommission(self.plan.installation.host, self.journal.stamp)
             self.runtime.output.note("membership.learner-removed", member=self.plan.installation.host.name)
             raise self.fail(problem) from None

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
@@ -14,9 +15,9 @@ from typing import Final
 
 from cryptography import x509
 
-from balsad.balsadm.base.problem import REFUSED, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.files import write_file
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.machine import HostFailed, Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import require_replaceable
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, read_certificates
@@ -83,7 +84,7 @@ def _with_common_name(subject: x509.Name, name: str) -> x509.Name:
 def existing_chain(machine: Machine, path: str) -> tuple[x509.Certificate, ...]:
     """The certificates in a file; none if it is missing or damaged."""
     try:
-        with ignored("host-failed"):
+        with suppress(HostFailed):
             return read_certificates(machine, path)
     except ValueError:
         return ()

@@ -22,7 +22,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.host import MemberHost, noted_host
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.machine import on_all, ssh_to
+from balsad.balsadm.hosts.machine import HostUnreachable, on_all, ssh_to
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -215,7 +215,7 @@ class MoveMember(MembershipChange[MovePlan]):
             self._reconfigure(plan.change)
             self._await_reachable()
         except Problem as problem:
-            if problem.id == "host-unreachable":
+            if isinstance(problem, HostUnreachable):
                 raise
             self._recover_from(plan.change)
             raise self.fail(problem) from None

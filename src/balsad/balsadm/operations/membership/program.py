@@ -11,13 +11,14 @@ import re
 import shlex
 import tarfile
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.files import create_private
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.machine import HostFailed, Machine
 from balsad.balsadm.operations.engine.journal import Journal
 
 ARCHIVE: Final = "program.tar"
@@ -68,7 +69,7 @@ def require_installable(host: MemberHost, archive: str) -> None:
 
 def pack_from_host(machine: Machine, program: str, journal: Journal) -> bool:
     """Pack a host's program. Returns False if it is neither a single executable nor the balsad archive."""
-    with tempfile.TemporaryDirectory(dir=journal.folder) as scratch, ignored("host-failed"):
+    with tempfile.TemporaryDirectory(dir=journal.folder) as scratch, suppress(HostFailed):
         machine.fetch(_PACK.format(program=f'"$(command -v {shlex.quote(program)})"'), scratch)
         _pack(Path(scratch), journal)
         return True
@@ -84,7 +85,7 @@ def pack_release(path: str, journal: Journal) -> None:
             raise Problem("not-a-release", code=USAGE, path=path)
         return
     with tempfile.TemporaryDirectory(dir=journal.folder) as scratch:
-        with ignored("host-failed"):
+        with suppress(HostFailed):
             here.fetch(f"gzip -dc {shlex.quote(path)}", scratch)
             programs = [
                 file for pattern in ("etcd", "*/etcd") for file in Path(scratch).glob(pattern) if file.is_file()

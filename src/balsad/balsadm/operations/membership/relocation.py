@@ -24,7 +24,7 @@ from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.host import MemberHost, noted_host
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -98,9 +98,7 @@ def _check_running(host: MemberHost, hosts: Sequence[MemberHost]) -> Finding | N
             return None
         # Behind address translation, a host may not reach itself at its public address.
         return None if any(other.machine.can_connect(url) for other in hosts) else finding
-    except Problem as problem:
-        if problem.id not in ("host-unreachable", "host-failed"):
-            raise
+    except (HostUnreachable, HostFailed) as problem:
         return replace(finding, id="address-unconfirmed", facts={"url": url, "reason": problem.facts["reason"]})
 
 

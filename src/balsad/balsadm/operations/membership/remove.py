@@ -17,6 +17,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.installers import Installer, Task
+from balsad.balsadm.hosts.machine import HostUnreachable
 from balsad.balsadm.hosts.static_pods import is_stacked
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.gate import Disruption
@@ -72,7 +73,7 @@ def _find_host(
         session,
         KnownMember(name=member.name, id=f"{member.member.ID:x}", peer_urls=tuple(member.member.peerURLs)),
     )
-    if inspected.problem is not None and inspected.problem.id == "host-unreachable" and not member.is_alive:
+    if isinstance(inspected.problem, HostUnreachable) and not member.is_alive:
         raise Problem("remove-unreachable", code=REFUSED, **inspected.problem.facts)
     host = inspected.require_control(Task.REMOVE_MEMBER)
     refuse_host_of_another(host, member, others)

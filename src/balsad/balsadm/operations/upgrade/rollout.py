@@ -9,6 +9,7 @@ from typing import Final
 
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.machine import HostUnreachable
 from balsad.balsadm.hosts.release import series_name, series_of
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.journal import END
@@ -153,7 +154,7 @@ class Rollout(RollingOperation[UpgradePlan]):
         try:
             yield
         except Problem as problem:
-            if problem.id == "host-unreachable":
+            if isinstance(problem, HostUnreachable):
                 raise
             raise self.fail(problem) from None
 

@@ -110,9 +110,9 @@ TEXTS: Final[dict[str, str]] = {
     "finding.client-network-unknown": "{model} serves clients at {model_urls}, apart from its peer address, but no address in that network was found for {about}. It will advertise {urls}. If clients cannot reach that, assign such an address first.",
     "kubeadm.step-config": "On {new}, set up the kubelet as on {existing}. Write kubeadmcfg.yaml like that of {existing}, with the name {name}, the address {address}, `initial-cluster-state: existing`, and {name}={url} added to `initial-cluster`",
     "kubeadm.step-copy": "Copy ca.crt and ca.key to /etc/kubernetes/pki/etcd on {new}. There, run `kubeadm init phase certs NAME --config kubeadmcfg.yaml` for etcd-server, etcd-peer and etcd-healthcheck-client, then delete that copy of ca.key",
-    "kubeadm.step-add": "Add the member as a learner: etcdctl member add {name} --learner --peer-urls {url}",
+    "kubeadm.step-add": "Add the member as a learner: {etcdctl} member add {name} --learner --peer-urls {url}",
     "kubeadm.step-manifest": "On {new}, start it: kubeadm init phase etcd local --config kubeadmcfg.yaml",
-    "kubeadm.step-promote": "When it has caught up, run `etcdctl member promote ID`, and add it to --etcd-servers of each kube-apiserver",
+    "kubeadm.step-promote": "When it has caught up, run `{etcdctl} member promote ID`, and add it to --etcd-servers of each kube-apiserver",
     "finding.dependents-stay-stopped": "On {host}, {units} will stop together with {about} and stay stopped. If they are still needed, remove their dependency on its unit first.",
     "problem.name-outdated": "{source} would start {member} under the name {old}, and balsadm cannot edit it. Nothing was changed. Change the name there, or use {old} in --members.",
 }

@@ -110,9 +110,9 @@ TEXTS: Final[dict[str, str]] = {
     "finding.client-network-unknown": "{model} 在 peer 地址之外的 {model_urls} 上为客户端提供服务，但未找到 {about} 在该网络中的地址。它将通告 {urls}。如果客户端无法访问该地址，请先为其分配该网络的地址。",
     "kubeadm.step-config": "在 {new} 上参照 {existing} 配置 kubelet，并参照 {existing} 编写 kubeadmcfg.yaml：名称为 {name}，地址为 {address}，设置 `initial-cluster-state: existing`，并在 `initial-cluster` 中加入 {name}={url}",
     "kubeadm.step-copy": "把 ca.crt 和 ca.key 复制到 {new} 的 /etc/kubernetes/pki/etcd，分别为 etcd-server、etcd-peer 和 etcd-healthcheck-client 运行 `kubeadm init phase certs NAME --config kubeadmcfg.yaml`，然后删除该 ca.key 副本",
-    "kubeadm.step-add": "以 learner 身份添加成员：etcdctl member add {name} --learner --peer-urls {url}",
+    "kubeadm.step-add": "以 learner 身份添加成员：{etcdctl} member add {name} --learner --peer-urls {url}",
     "kubeadm.step-manifest": "在 {new} 上启动：kubeadm init phase etcd local --config kubeadmcfg.yaml",
-    "kubeadm.step-promote": "追上进度后运行 `etcdctl member promote ID`，并把它加入每个 kube-apiserver 的 --etcd-servers",
+    "kubeadm.step-promote": "追上进度后运行 `{etcdctl} member promote ID`，并把它加入每个 kube-apiserver 的 --etcd-servers",
     "finding.dependents-stay-stopped": "{host} 上的 {units} 会随 {about} 一起停止并保持停止状态。如果仍需要它们，请先解除它们对该单元的依赖。",
     "problem.name-outdated": "{source} 会以名称 {old} 启动 {member}，而 balsadm 无法修改它。未做任何更改。请在该处修改名称，或在 --members 中使用 {old}。",
 }
