@@ -15,6 +15,9 @@ def memory_limit(root: Path = Path("/")) -> int:
     limits = []
     for path in _limit_files(root):
         text = _read(path).strip()
+        if path.name == "memory.stat":
+            # A container does not see its ancestors' directories, only the lowest of their limits.
+            text = text.partition("hierarchical_memory_limit ")[2].partition("\n")[0]
         if text.isdigit() and 0 < int(text) < _UNLIMITED_MIN:
             limits.append(int(text))
     return min(limits, default=0)
@@ -32,6 +35,7 @@ def _limit_files(root: Path) -> Iterator[Path]:
                 yield mount / directory / "memory.high"
             elif "memory" in controllers.split(","):
                 yield mount / "memory" / directory / "memory.limit_in_bytes"
+                yield mount / "memory" / directory / "memory.stat"
 
 
 def _read(path: Path) -> str:

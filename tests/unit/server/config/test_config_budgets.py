@@ -44,6 +44,8 @@ def test_budgets_follow_the_limit_unless_they_are_set(flags: list[str], expected
         ("0::/", {"memory.max": "max"}, 0),
         ("4:memory:/docker/abc\n0::/", {"memory/memory.limit_in_bytes": "4000"}, 4000),
         ("4:memory:/", {"memory/memory.limit_in_bytes": "9223372036854771712"}, 0),
+        ("4:memory:/task/abc", {"memory/memory.stat": "cache 1\nhierarchical_memory_limit 5000\nrss 2"}, 5000),
+        ("4:memory:/", {"memory/memory.stat": "hierarchical_memory_limit 9223372036854771712"}, 0),
         ("", {}, 0),
     ],
 )
