@@ -355,7 +355,7 @@ class Client:
             del self._shared[session.ttl_s]
             session.abandon()
 
-    def lock(self, session: Session | Key, name: Key | None = None, *, ttl: int = 60) -> Lock:
+    def lock(self, session: Session | Key | None = None, name: Key | None = None, *, ttl: int = 60) -> Lock:
         """A distributed lock: `client.lock("report", ttl=30)`.
 
         If this process exits or loses its connection, others get the lock after `ttl` seconds.
@@ -364,9 +364,11 @@ class Client:
         """
         from balsad.client.lock import Lock, OwnLock
 
-        if name is not None:
+        if session is not None and name is not None:
             return Lock(cast("Session", session), name)
-        return OwnLock(self, cast("Key", session), ttl)
+        if session is None and name is None:
+            raise TypeError("lock() needs a name")
+        return OwnLock(self, cast("Key", session if name is None else name), ttl)
 
     def election(self, session: Session, name: Key) -> Election:
         """An election in which a session can campaign."""

@@ -396,7 +396,7 @@ class Client(Part[_client.Client]):
     session = making(Session, _client.Client.session)
 
     @documented_as(_client.Client.lock)
-    def lock(self, session: Session | Key, name: Key | None = None, *, ttl: int = 60) -> Lock:
+    def lock(self, session: Session | Key | None = None, name: Key | None = None, *, ttl: int = 60) -> Lock:
         inner = session._inner if isinstance(session, Session) else session
         return Lock(self._runner, self._runner.call(self._inner.lock, inner, name, ttl=ttl))
 

@@ -150,6 +150,13 @@ def test_a_lock_needs_no_session(client: sync.Client) -> None:
     assert seen == [(1, True)] * 5
 
 
+def test_the_name_of_a_lock_may_be_a_keyword(client: sync.Client) -> None:
+    with client.lock(name="keyword", ttl=30):
+        assert not client.lock("keyword").acquire(blocking=False)
+    with pytest.raises(TypeError, match="needs a name"):
+        client.lock()
+
+
 def test_closing_a_client_releases_its_locks(member: Member, client: sync.Client) -> None:
     with sync.Client([member.endpoint], timeout=30) as other:
         assert other.lock("left", ttl=1000).acquire()
