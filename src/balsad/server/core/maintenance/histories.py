@@ -34,6 +34,8 @@ log = logging.getLogger(__name__)
 CHECK_S: Final = 1.0
 _LARGE_BYTES: Final = 64 << 20
 _TRIES: Final = 5
+"""After this many tries a leader must have the revision, and further tries become less frequent."""
+_SKIPPED_CHECKS_MAX: Final = 600
 _MESSAGE: Final = "%s has another history than this member"
 _REMEDY: Final = "one of them was restored from another backup, or missed a restore: balsadm explain foreign-history"
 
@@ -49,12 +51,18 @@ class HistoryCheck:
         self._compared: set[int] = set()
         self._reported: set[int] = set()
         self._tries = 0
+        self._checks_to_skip = 0
         self._asked = 0
+        self._matched: set[int] = set()
+        self._leader_behind_tries = 0
         self._own: HashResult | None = None
         self._is_restored = _is_restored(booted, store)
 
     def is_due(self) -> bool:
         leader = self._driver.leader
+        if leader == self._asked and self._checks_to_skip:
+            self._checks_to_skip -= 1
+            return False
         return bool(leader) and leader not in self._compared and self._store.current_revision > 1
 
     async def compare(self) -> None:
@@ -70,36 +78,44 @@ class HistoryCheck:
             for member in self._booted.cluster.members()
             if member.id != own_id and not member.is_learner and (leader in (own_id, member.id))
         ]
-        if self._asked != leader or self._own is None:
-            # Kept for further tries: the other members may be behind for a moment.
-            self._asked, self._own, self._tries = leader, await hash_in_slices(self._store), 0
-        own = self._own
-        is_clear = is_same = True
+        if self._asked != leader:
+            self._asked, self._own, self._matched = leader, None, set()
+            self._tries = self._leader_behind_tries = self._checks_to_skip = 0
+        # Kept for further tries, as others may be behind for a moment. After a compaction no member can reproduce it.
+        if self._own is None or self._own.compact_revision != self._store.compact_revision:
+            self._own = await hash_in_slices(self._store)
         for peer in peers:
-            try:
-                peer_hash = await self._ask(peer, own.revision)
-            except FutureRevError:
-                # A follower may be behind. A leader soon has applied all that this member has.
-                is_clear = False
-                if leader == peer.id and self._tries + 1 >= _TRIES:
-                    self._report(peer, own.revision)
-                continue
-            except Exception as error:
-                log.debug(
-                    "failed to get a hash from a peer",
-                    extra={"remote-peer-id": format_id(peer.id), "error": str(error)},
-                )
-                is_clear = False
-                continue
-            if peer_hash.compact_revision == own.compact_revision and peer_hash.hash != own.hash:
-                self._report(peer, own.revision)
-                is_same = False
-        if is_clear and is_same:
-            log.info("compared all keys with other members", extra={"revision": own.revision})
+            if peer.id not in self._matched | self._reported:
+                await self._compare_with(peer, self._own)
+        unmatched = {peer.id for peer in peers} - self._matched
+        if not unmatched:
+            log.info("compared all keys with other members", extra={"revision": self._own.revision})
         self._tries += 1
-        if is_clear or self._tries >= _TRIES:
+        if unmatched <= self._reported:
             self._compared.add(leader)
-            self._own = None
+        elif self._tries >= _TRIES:
+            self._checks_to_skip = min(2 ** (self._tries - _TRIES), _SKIPPED_CHECKS_MAX)
+
+    async def _compare_with(self, peer: ClusterMember, own: HashResult) -> None:
+        try:
+            peer_hash = await self._ask(peer, own.revision)
+        except FutureRevError:
+            # A follower may be behind. A leader soon has applied all that this member has.
+            if peer.id == self._asked:
+                self._leader_behind_tries += 1
+                if self._leader_behind_tries >= _TRIES:
+                    self._report(peer, own.revision)
+            return
+        except Exception as error:
+            fields = {"remote-peer-id": format_id(peer.id), "error": str(error)}
+            log.debug("failed to get a hash from a peer", extra=fields)
+            return
+        if peer_hash.compact_revision != own.compact_revision:
+            return
+        if peer_hash.hash == own.hash:
+            self._matched.add(peer.id)
+        else:
+            self._report(peer, own.revision)
 
     def _report(self, peer: ClusterMember, revision: int) -> None:
         if peer.id in self._reported:
