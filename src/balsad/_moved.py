@@ -46,6 +46,7 @@ MODULES: dict[str, str] = {
     **_moved_into("balsad.server", "balsad.server.core", "access apply bootstrap callbacks hand_over kv levels log"),
     **_moved_into("balsad.server", "balsad.server.core", "member member_changes parts passwords peer_links protocols"),
     **_moved_into("balsad.server", "balsad.server.core", "reads request_text service snapshots timers v2"),
+    "balsad.server.core.log.waiting": "balsad.server.transport.admission",
     "balsad.ops": "balsad.server.offline",
     "balsad.server.upkeep": "balsad.server.core.maintenance",
     "balsad.server.core.maintenance.counts": "balsad.server.core.maintenance.metrics",
@@ -168,6 +169,7 @@ NAMES: dict[str, str] = {
     "balsad.base.tls.faults:load_mended_pair": "load_repaired_pair",
     # client
     # server
+    "balsad.server.auth:AuthBackend": "balsad.server.storage:NamedBuckets",
     "balsad.server.peer.metrics:copy_peer_counts": "balsad.server.peer.transport:copy_peer_counts",
     "balsad.server.transport.task_set:Errands": "TaskSet",
     "balsad.server.transport.tls.peer:NAME_REFUSED": "balsad.base.tls.names:NAME_REFUSED",

@@ -18,6 +18,7 @@ from balsad.balsadm.ui.layout import HEADERS, field, notice, sub, titled, whole
 from balsad.balsadm.ui.markup import Query, join, sentence, tag
 from balsad.balsadm.ui.visit import AuditLog, DataSource, Page, Visit
 from balsad.balsadm.ui.visitor import Visitor
+from balsad.balsadm.ui.words import SuppliedTexts, Words
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
@@ -77,16 +78,19 @@ class Site:
         has_valid_login: Callable[[Visitor], Awaitable[bool]] = Visitor.has_valid_login,
         desk: DataSource | None = None,
         is_welcome: Callable[[Visitor], bool] = lambda _: True,
+        words: Callable[[HttpRequest], Words] | None = None,
     ) -> None:
         """`has_valid_login` and `is_welcome` are called before every page; the session ends if either returns False.
 
         Without `language`, each visitor gets the browser's language, or `other_language` if that is not supported.
+        `words` returns the texts for a request, in place of the built-in ones.
         `desk` is the name of `source` in earlier releases.
         """
         self.title = title
         self.may_change = may_change
         self.token = Token()
         self.on_token_used: Callable[[], None] = lambda: None
+        self._words = words
         self._language = language
         self._other_language = other_language
         self._sessions = Sessions(cookie)
@@ -94,7 +98,7 @@ class Site:
         self._operator = operator
         self._log_in = log_in
         self._audit = audit
-        there = {} if samples is None else samples
+        there = samples if isinstance(samples, Mapping) else {}
         self._visit = partial(Visit, title=title, source=source or desk, tabs=tabs, samples=there, audit=audit)
         self._has_valid_login = has_valid_login
         self._is_welcome = is_welcome
@@ -103,6 +107,8 @@ class Site:
     def handle(self, request: HttpRequest, responder: HttpResponder) -> None:
         accepted = accepted_language(request.headers.get("accept-language", ""))
         texts = _texts(self._language or accepted or self._other_language)
+        if self._words is not None:
+            texts = SuppliedTexts(self._words(request))
         if not is_own_name(request):
             responder.respond(421, TEXT, f"{texts('ui.other-host')}\n".encode())
         elif not is_own_origin(request):

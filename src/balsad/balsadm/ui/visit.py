@@ -11,6 +11,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import State, Version
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.markup import Markup, Query
+from balsad.balsadm.ui.words import LiteralNote
 from balsad.client import Client
 
 if TYPE_CHECKING:
@@ -37,6 +38,14 @@ class Opened:
     state: State
     notes: Sequence[Note] = ()
     when: str = ""
+    note: str = field(default="", kw_only=True)
+    """The notes as one text. A text given here, or in place of `notes`, is shown as it is."""
+
+    def __post_init__(self) -> None:
+        notes: Sequence[Note] | str = self.notes or self.note
+        if isinstance(notes, str):
+            object.__setattr__(self, "notes", (LiteralNote(notes, {}),) if notes else ())
+        object.__setattr__(self, "note", " ".join(note.written(Texts("en")) for note in self.notes))
 
     def at(self, revision: int) -> str:
         """The parameter for another revision of the same source."""

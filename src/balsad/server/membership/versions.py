@@ -110,7 +110,11 @@ def decide_cluster_version(server_versions: Iterable[str | None]) -> Version | N
 
 
 def next_cluster_version(
-    current: Version | None, decided: Version | None, *, leader: Version, downgrade_target: Version | None
+    current: Version | None,
+    decided: Version | None,
+    *,
+    leader: Version = MIN_CLUSTER_VERSION,
+    downgrade_target: Version | None = None,
 ) -> Version | None:
     """The cluster version that the leader should propose; None if it need not change.
 

@@ -6,7 +6,7 @@ from balsad.server.peer.listener import PeerListener
 from balsad.server.peer.metrics import PeerCounts
 from balsad.server.peer.peer_client import PeerClient, PeerRequestError, RemoteCluster, Versions
 from balsad.server.peer.server import peer_server
-from balsad.server.peer.transport import PeerTransport, copy_peer_counts
+from balsad.server.peer.transport import PeerTransport, connect_metrics, copy_peer_counts
 from balsad.server.transport import (
     AnswerReader,
     BrokenAnswerError,
@@ -43,6 +43,7 @@ __all__ = [
     "RemoteCluster",
     "Versions",
     "client_tls",
+    "connect_metrics",
     "copy_peer_counts",
     "dial_error",
     "go_error",

@@ -12,7 +12,7 @@ Source: etcd rafthttp transport.go.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 from balsad.errors import RequestError
@@ -112,11 +112,11 @@ class PeerTransport:
         """Number of invalid messages by the sender's address."""
         self.disconnects: dict[int, int] = {}
         """Number of disconnects of removed members, by id."""
-        self.metrics = metrics or Metrics()
-        self.metrics.on_scrape.append(lambda: copy_peer_counts(self.metrics, self))
-        self.observe_round_trip = by_member(self.metrics.peer_round_trip_s)
-        self.observe_snapshot_send = by_member(self.metrics.snapshot_send_s)
-        self.observe_snapshot_receive = by_member(self.metrics.snapshot_receive_s)
+        self.metrics: Metrics
+        self.observe_round_trip: Callable[[int, float], None]
+        self.observe_snapshot_send: Callable[[int, float], None]
+        self.observe_snapshot_receive: Callable[[int, float], None]
+        connect_metrics(metrics or Metrics(), self)
         self.backend = backend
         self._loop = asyncio.get_running_loop()
         self._peers: dict[int, RemotePeer] = {}
@@ -450,3 +450,12 @@ def copy_peer_counts(metrics: Metrics, transport: PeerTransport) -> None:
         disconnects = transport.disconnects.get(peer.id, 0) + peer.status.disconnects
         if disconnects:
             metrics.disconnected_peers.of(local, name).value = disconnects
+
+
+def connect_metrics(metrics: Metrics, transport: PeerTransport) -> None:
+    """Let the transport report to these metrics: counters at each scrape, histograms at each event."""
+    transport.metrics = metrics
+    transport.observe_round_trip = by_member(metrics.peer_round_trip_s)
+    transport.observe_snapshot_send = by_member(metrics.snapshot_send_s)
+    transport.observe_snapshot_receive = by_member(metrics.snapshot_receive_s)
+    metrics.on_scrape.append(lambda: copy_peer_counts(metrics, transport))

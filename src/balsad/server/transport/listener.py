@@ -14,6 +14,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.http2_frames import PREFACE
@@ -168,9 +169,20 @@ class Listener:
         self,
         server: RpcServer,
         bound: socket.socket,
-        make_protocol: Callable[[], FirstBytes],
-        context: ssl.SSLContext | None,
+        make_protocol: Callable[[], FirstBytes] | ServerTls | None = None,
+        context: ssl.SSLContext | ServerTls | None = None,
+        *,
+        tls: ServerTls | None = None,
+        also_tls: ServerTls | None = None,
     ) -> None:
+        """Takes `make_protocol` and `context`, or in their places `tls` and `also_tls` as `RpcServer.listen_bound`."""
+        if isinstance(context, ServerTls):
+            also_tls, context = context, None
+        if make_protocol is None or isinstance(make_protocol, ServerTls):
+            tls = tls or make_protocol
+            keeper = CertificateKeeper(also_tls) if also_tls is not None and tls is None else None
+            context = CertificateKeeper(tls).context if tls is not None else None
+            make_protocol = partial(FirstBytes, server, tls, keeper)
         self._server = server
         self._accepter = Accepter(
             bound,

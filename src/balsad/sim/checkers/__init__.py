@@ -23,6 +23,7 @@ __all__ = [
     "check_linearizable",
     "check_permissions",
     "check_watches",
+    "judge",
 ]
 
 
@@ -36,3 +37,6 @@ def check_history(history: History) -> list[str]:
     wrong += [f"durable: {sentence}" for sentence in check_durable(history, truth)]
     wrong += [f"converged: {sentence}" for sentence in check_converged(history)]
     return wrong
+
+
+judge = check_history  # Its name in earlier releases.

@@ -23,8 +23,14 @@ __all__ = ["GrpcServices", "register_services"]
 class GrpcServices:
     """Registered services that other parts use."""
 
-    def __init__(self, interceptor: Interceptor, kv: KvApi) -> None:
-        self.interceptor = interceptor
+    def __init__(
+        self, interceptor: Interceptor | None = None, kv: KvApi | None = None, *, door: Interceptor | None = None
+    ) -> None:
+        """`door` is the name of `interceptor` in earlier releases."""
+        interceptor = interceptor or door
+        if interceptor is None or kv is None:
+            raise TypeError("GrpcServices() needs interceptor and kv")
+        self.interceptor = self.door = interceptor
         self.kv = kv
 
 

@@ -15,9 +15,11 @@ class DatabaseLockedError(StorageError):
 class CorruptDatabaseError(StorageError):
     """The file's bytes are not what bbolt's format says they must be."""
 
-    def __init__(self, path: str, page: int, page_size: int, expected: str, found: str) -> None:
+    def __init__(
+        self, path: str, page: int, page_size: int = 0, expected: str = "", found: str = "", *, offset: int = 0
+    ) -> None:
         reason = f"page {page} is broken: expected {expected}, found {found}"
-        super().__init__(path, reason, offset=page * page_size)
+        super().__init__(path, reason, offset=offset or page * page_size)
         self.page = page
         self.expected = expected
         self.found = found
