@@ -59,6 +59,7 @@ nav:
       - reference/environment.md
       - reference/server-flags.md
       - reference/metrics.md
+      - reference/limits.md
       - reference/differences.md
       - PERFORMANCE.md
       - compatibility.md

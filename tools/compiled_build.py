@@ -59,11 +59,12 @@ MODULES = """
     server/mvcc/*
     server/lease/*
     server/auth/{permissions,store}
-    server/transport/{call,stream,header_block,methods,timers,rpc_server,plain_sink}
+    server/transport/{admission,intake,budget,call,stream,header_block,methods,timers,rpc_server,plain_sink}
     server/transport/{http2_base,http2_control,http2_connection,http2_exchange,http1_reader,http1_request}
     server/core/{access,service}
     server/core/kv/*
-    server/core/log/{busy_poll,driver,inbox,waiting,propose,proposals,request_ids,read_index,apply_steps}
+    server/core/reads/{long_ranges,long_reads,read_views,response_plan}
+    server/core/log/{busy_poll,driver,inbox,backlog,leadership,propose,proposals,request_ids,read_index,apply_steps}
     server/core/apply/{auth,dispatch,tally,put_entry,long_writes}
     server/core/maintenance/{quota,unsynced_watchers}
     server/peer/{codec,exchange,remote_peer,stream_writer,transport}

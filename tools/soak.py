@@ -79,6 +79,10 @@ PARTS: Final = (
         "tests/interop/test_interop_kubernetes.py",
         "tests/interop/test_interop_kubernetes_objects.py",
     ), workers=1),
+    Part("overload", "overload beside etcd, and a Kubernetes API server, under real memory limits", 20, (
+        "tests/interop/test_interop_overload.py",
+        "tests/interop/test_interop_kubernetes_memory.py",
+    ), workers=1),
     Part("past", "the history of 200,000 keys with 1,000,000 versions, and a backup of 1,000,000 keys", 5, (
         "tests/interop/test_interop_history_size.py",
         "tests/interop/test_interop_backup_size.py",

@@ -1,4 +1,4 @@
-"""Back-pressure: an overloaded member rejects requests with etcd's error, and its memory stays bounded."""
+"""Back-pressure: an overloaded member without a quorum delays requests, and its memory stays bounded."""
 
 from __future__ import annotations
 
@@ -16,23 +16,20 @@ import grpc
 import pytest
 
 from balsad.errors import TooManyRequestsError
-from balsad.server.config.budgets import CLIENT_BYTES
 from balsad.server.proto import rpc_pb2
 from bench.connection import Connection, call, connect, grpc_message, run_loop
-from bench.workloads import PUT, RANGE, TXN, put_request, puts_request
+from bench.workloads import PUT, TXN, put_request, puts_request
 from tests.kit.clients.v3 import connect as connect_v3
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import Member, balsad, real, start
-from tests.kit.waiting import async_wait_until, wait_until
+from tests.kit.waiting import async_wait_until
 
 CONNECTIONS = 16
 VALUE_BYTES = 1_400_000
-CALLS = int(CLIENT_BYTES / 4 * 2.2 / VALUE_BYTES / CONNECTIONS)
-MEMORY_MIB_MAX = 900
-"""Admitted puts are held twice, as requests and as raft entries: about 600 MiB. Admitting all would exceed this."""
-
-REFUSALS = {TooManyRequestsError().text, "context deadline exceeded"}
-"""The expected errors. The second ends admitted requests that time out while they wait for a leader."""
+CALLS = 12
+MEMORY_LIMIT_MIB = 256
+"""Less than the requests of one burst."""
+TIMEOUTS = {"etcdserver: request timed out", "context deadline exceeded"}
 
 
 class Pusher(Connection):
@@ -51,7 +48,7 @@ class Pusher(Connection):
         self._errors[f"connection: {reason}"] += 1
 
     def _check_trailers(self, block: bytes) -> bool:
-        for text in REFUSALS:
+        for text in (*TIMEOUTS, TooManyRequestsError.message):
             if text.encode() in block:
                 self._errors[text] += 1
         return super()._check_trailers(block)
@@ -72,64 +69,39 @@ def put_by_gateway(member: Member) -> tuple[int, Any]:
             return error.code, json.load(error)
 
 
-async def push(member: Member, path: str, request: bytes) -> tuple[Counter[str], int, tuple[int, Any]]:
-    """Flood the member. Return the errors, its peak RSS in MiB, and the gateway's response to a put during overload."""
+async def push(member: Member, path: str, request: bytes) -> tuple[Counter[str], int]:
+    """Flood the member until the first calls end. Return the errors and its peak RSS in MiB."""
     errors: Counter[str] = Counter()
     pushers = [await connect(member.address, Pusher(path, member.address, errors)) for _ in range(CONNECTIONS)]
-    message = grpc_message(request)
     for pusher in pushers:
         for _ in range(CALLS):
-            pusher.begin_call(message, 0.0)
+            pusher.begin_call(grpc_message(request), 0.0)
         pusher.flush()
-    peak_mib = 0
-    gateway: tuple[int, Any] = (0, None)
-
-    async def sample_until_done() -> bool:
-        nonlocal peak_mib, gateway
-        peak_mib = max(peak_mib, resident_mib(member))
-        is_done = not any(pusher.left for pusher in pushers)
-        if not is_done and TooManyRequestsError().text in errors and path == PUT and gateway[0] == 0:
-            gateway = await asyncio.to_thread(put_by_gateway, member)
-        return is_done
-
-    await async_wait_until(sample_until_done, lambda: f"all calls end: {errors}", interval_s=0.05)
+    samples: list[int] = []
+    await async_wait_until(lambda: samples.append(resident_mib(member)) or errors, "a call ends", interval_s=0.05)
+    seen = errors.copy()
     for pusher in pushers:
         pusher.close()
-    return errors, peak_mib, gateway
+    return seen, max(samples)
 
 
 @pytest.mark.long
-def test_a_partitioned_member_rejects_requests_before_its_memory_is_full(tmp_path: Path) -> None:
-    """etcd queues all such requests: with a few times this load it uses gigabytes of memory."""
-    with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), balsad())) as members:
-        isolated = members.members["m0"]
-        members.make_leader("m1")
-        others = [members.members["m1"].process.pid, members.members["m2"].process.pid]
-        for pid in others:
-            os.kill(pid, signal.SIGSTOP)
+@pytest.mark.parametrize("path", [PUT, "/etcdserverpb.Auth/Authenticate"])
+def test_a_partitioned_member_stays_within_its_memory_limit(tmp_path: Path, path: str) -> None:
+    limit = f"--memory-limit-bytes={MEMORY_LIMIT_MIB << 20}"
+    with cluster(tmp_path, dict.fromkeys(("m0", "m1"), balsad()), limit) as members:
+        isolated, other = members.members.values()
+        os.kill(other.process.pid, signal.SIGSTOP)
         with connect_v3(isolated.address) as v3:
-            members.until("nobody leads", lambda: v3.status().leader == 0)
+            members.until("no member leads", lambda: v3.status().leader == 0)
 
-        def push_puts() -> tuple[int, Any] | None:
-            errors, peak_mib, gateway = run_loop(push(isolated, PUT, put_request(b"k", b"v" * VALUE_BYTES)))
-            assert set(errors) == REFUSALS
-            assert peak_mib < MEMORY_MIB_MAX
-            # Waiting puts may time out and free the budget just before the gateway's put arrives.
-            return gateway if gateway[0] not in (0, 504) else None
+            # As an AuthenticateRequest, these bytes are a name and a password.
+            errors, peak_mib = run_loop(push(isolated, path, put_request(b"k", b"v" * VALUE_BYTES)))
 
-        gateway = wait_until(push_puts, "the gateway's put arrives while the budget is full", timeout_s=120)
-        refusal = TooManyRequestsError()
-        assert (gateway[0], gateway[1]["code"], gateway[1]["message"]) == (500, refusal.code, refusal.text)
-
-        large_read = rpc_pb2.RangeRequest(key=b"k" * VALUE_BYTES).SerializeToString()
-        errors, peak_mib, _ = run_loop(push(isolated, RANGE, large_read))
-
-        assert refusal.text in errors
-        assert peak_mib < MEMORY_MIB_MAX
-        for pid in others:
-            os.kill(pid, signal.SIGCONT)
-        members.until("it serves again", lambda: members.ctl("put", "k", "v", at="m0").strip() == "OK")
-        assert rpc_pb2.RangeResponse.FromString(call(isolated.address, RANGE, large_read)).count == 0
+            assert set(errors) <= TIMEOUTS
+            assert peak_mib < MEMORY_LIMIT_MIB
+            os.kill(other.process.pid, signal.SIGCONT)
+            members.until("it serves again", lambda: v3.put(b"k", bytes(VALUE_BYTES)).header.revision)
         members.assert_equal()
 
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -22,7 +21,7 @@ from balsad.server.proto import rpc_pb2
 from tests.kit.clients import kubeload
 from tests.kit.clients.v3 import connect
 from tests.kit.clusters.clusters import Cluster, cluster
-from tests.kit.processes.cgroups import MemoryGroup, memory_group
+from tests.kit.processes.cgroups import MemoryGroup, memory_group, peak_memory
 from tests.kit.processes.servers import Member, balsad, fetch
 from tests.kit.waiting import wait_until
 
@@ -41,25 +40,13 @@ FLAGS = ("--heartbeat-interval=100", "--election-timeout=1000", "--log-level=inf
 @contextlib.contextmanager
 def phase(name: str, groups: list[MemoryGroup]) -> Iterator[dict[str, Any]]:
     """Check the memory of the members during the block. What the block adds to the dict is printed."""
-    peaks = [0.0] * len(groups)
-    finished = threading.Event()
-
-    def sample() -> None:
-        while not finished.wait(0.1):
-            peaks[:] = [max(peak, group.anonymous_mib) for peak, group in zip(peaks, groups, strict=True)]
-
-    sampler = threading.Thread(target=sample)
     measurements: dict[str, Any] = {}
     began = time.monotonic()
-    sampler.start()
-    try:
-        yield measurements
-    finally:
-        finished.set()
-        sampler.join()
-        took = {"phase": name, "seconds": round(time.monotonic() - began), "peak_anon_mib": list(map(round, peaks))}
-        print(json.dumps(took | measurements), flush=True)
-    assert [group.oom_kills for group in groups] == [0] * len(groups)
+    with peak_memory(groups) as peaks:
+        try:
+            yield measurements
+        finally:
+            print(json.dumps({"phase": name, "seconds": round(time.monotonic() - began)} | measurements), flush=True)
     assert max(peaks) <= ANONYMOUS_MIB_MAX
 
 

@@ -33,6 +33,16 @@ def test_all_invariants_hold(seed: int) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("seed", range(1, 1001 if os.environ.get("BALSAD_SOAK") else 4))
+def test_all_invariants_hold_with_stalled_disks(seed: int) -> None:
+    plan = replace(plan_of(seed, seconds=20.0), think_s=0.4, has_small_budgets=True, has_disk_stalls=True)
+
+    world = World(seed, plan).run()
+
+    assert not world.violations, report(world)
+
+
+@pytest.mark.long
 def test_followers_catch_up_from_the_wal(monkeypatch: pytest.MonkeyPatch) -> None:
     read = EntryReader.read
     counts: list[int] = []

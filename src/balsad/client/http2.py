@@ -494,6 +494,10 @@ class ClientConnection(FastResponses):
         if call.buffer is None:
             call.buffer = bytearray()
         buffer = call.buffer
+        if isinstance(call, Stream) and call.on_part is not None:
+            call.on_part(payload)
+            self._after_data(call, flags, 0)
+            return
         buffer += payload
         pos = missing = 0
         while len(buffer) - pos >= 5:

@@ -62,11 +62,13 @@ class Call:
 class Stream(Call):
     """A streaming call."""
 
-    __slots__ = ("_connection",)
+    __slots__ = ("_connection", "on_part")
 
     def __init__(self, connection: ClientConnection, handler: StreamHandler) -> None:
         super().__init__(0, handler, 0)
         self._connection = connection
+        self.on_part: Callable[[bytes], None] | None = None
+        """If set, it gets the raw bytes of messages that span frames, in place of the handler."""
 
     def send(self, message: bytes, *, last: bool = False) -> None:
         """Send one message; with `last` nothing more will be sent."""

@@ -168,6 +168,7 @@ class Volume:
         self.root = Directory()
         self.write_s = 0.000_02
         self.sync_s = 0.000_2
+        self.stalled_until = 0.0  # no sync ends before this time
         self.is_full = False
         self.lies = False  # acknowledges syncs that it has not performed
         self.short_writes = 0.0  # the probability of a short write
@@ -191,9 +192,14 @@ class Volume:
                 else:
                     node.lock_owner = None
 
+    def stall_s(self, now: float) -> float:
+        """How much longer a sync that begins now takes."""
+        return max(0.0, self.stalled_until - now)
+
     def heal(self) -> None:
         """End the disk's faults."""
         self.write_s, self.sync_s = 0.000_02, 0.000_2
+        self.stalled_until = 0.0
         self.is_full = self.failed = False
         self.failure = None
         self.cut_in = 0
@@ -239,6 +245,8 @@ class SimDisk:
         if self._process.is_dead:
             raise Dead
         volume = self.volume
+        if operation == "sync":
+            self._process.spend(volume.stall_s(self._process.now))
         if seconds:
             self._process.spend(seconds * self._random.expovariate(1.0))
         if volume.cut_in:

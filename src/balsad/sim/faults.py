@@ -35,6 +35,7 @@ class Faults:
             "stop": self._stop,
             "freeze": self._freeze,
             "slow disk": self._slow_disk,
+            "stalled disk": self._stall_disk,
             "full disk": self._full_disk,
             "disk error": self._disk_error,
             "short writes": self._short_writes,
@@ -63,6 +64,8 @@ class Faults:
         chosen = world.plan.faults or tuple(self._kinds)
         # No run has all kinds of faults: some bugs appear only under otherwise calm conditions.
         self._chosen = [kind for kind in chosen if rnd.random() < 0.6] or list(chosen)
+        if world.plan.has_disk_stalls:
+            self._chosen += ["stalled disk"] * (1 + len(self._chosen) // 2)
 
     def begin(self) -> None:
         self._later(self._random.expovariate(1.0 / self._world.plan.fault_every_s), self._next)
@@ -223,6 +226,19 @@ class Faults:
         volume.sync_s = self._random.choice((0.002, 0.02, 0.2))
 
         self._later(self._random.uniform(0.5, 4.0), setattr, volume, "sync_s", 0.000_2)
+
+    def _stall_disk(self) -> None:
+        """Stall a disk, usually the leader's. If it is slow first, the member waits for it with its timers running."""
+        world, rnd = self._world, self._random
+        volume = ((world.leader() if rnd.random() < 0.7 else None) or self._victim()).volume
+        volume.sync_s = 0.03
+
+        def stall() -> None:
+            volume.sync_s = 0.000_2
+            if not world.is_over:
+                volume.stalled_until = world.timeline.now + rnd.choice((0.7, 3.0, 12.0))
+
+        self._later(rnd.choice((0.0, 1.5, 1.5)), stall)
 
     def _full_disk(self) -> None:
         volume = self._victim().volume

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.server.api import register_services
 from balsad.server.config import StartError
+from balsad.server.config.budgets import budgets_of
 from balsad.server.core.bootstrap import needs_existing
 from balsad.server.core.member import Member
 from balsad.server.env import Env
@@ -171,7 +172,7 @@ class Machine:
                 return
             config, existing = replace(config, initial_cluster=cluster[0]), cluster[1]
         joint = SimPeers(self)
-        endpoint = Endpoint(process)
+        endpoint = Endpoint(process, budgets_of(config).clients)
         try:
             member = SimMember(self, config, env, endpoint, failed=failed, existing=existing, peers=joint)
         except (StartError, StorageError) as error:

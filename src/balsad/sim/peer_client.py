@@ -112,7 +112,6 @@ class SimPeerClient(PeerClient):
 
     async def renew_lease(self, urls: Iterable[str], lease_id: int, *, timeout_s: float = REQUEST_S_MAX) -> int:
         async def ask(joint: MemberPeers) -> int:
-            await _catch_up(joint)
             return await joint.renew_lease(lease_id)
 
         return await self._ask_one(urls, ask, timeout_s)

@@ -29,6 +29,7 @@ class Plan:
     is_seeded: bool = False  # whether new members get a finished data dir
     is_rebuilt: bool = False  # whether the majority is lost at the end, and the cluster rebuilt from one machine
     has_small_budgets: bool = False  # whether the memory budgets are a few kilobytes
+    has_disk_stalls: bool = False  # whether a third or more of the faults are stalled disks
     pre_vote: bool | None = None  # None: random
     faults: tuple[str, ...] = ()  # empty: all applicable faults
     settings: tuple[tuple[str, object], ...] = ()  # member settings, in place of random ones

@@ -100,7 +100,7 @@ def commit_old_term_by_counting(world: World, machine: Machine, member: Member) 
 def read_without_quorum(world: World, machine: Machine, member: Member) -> None:
     """A linearizable read is served from this member's local state."""
 
-    def linearize(done: Callable[[RequestError | None], None], size: int = 0) -> None:
+    def linearize(done: Callable[[RequestError | None], None]) -> None:
         done(None)
 
     _replace(member.proposals, "linearize", linearize)
@@ -110,11 +110,11 @@ def read_by_believed_leadership(world: World, machine: Machine, member: Member) 
     """A member that believes that it is the leader serves reads without asking a quorum."""
     ask = member.proposals.linearize
 
-    def linearize(done: Callable[[RequestError | None], None], size: int = 0) -> None:
+    def linearize(done: Callable[[RequestError | None], None]) -> None:
         if member.driver.is_leader:
             done(None)
         else:
-            ask(done, size)
+            ask(done)
 
     _replace(member.proposals, "linearize", linearize)
 
@@ -229,6 +229,17 @@ def split_revisions(world: World, machine: Machine, member: Member) -> None:
 
 
 # Leases.
+
+
+def renew_by_believed_leadership(world: World, machine: Machine, member: Member) -> None:
+    """A member renews leases as long as it has not processed the loss of its leadership, and its timers run."""
+    driver, monotonic = member.driver, member.env.clock.monotonic
+    is_certain = driver.leadership.is_certain
+    ticks = [monotonic()] * 20
+    member.timers.every("planted bug", 0.1, lambda: ticks.append(monotonic()))
+    _replace(
+        driver.leadership, "is_certain", lambda: driver.is_leader if monotonic() < ticks[-20] + 2.5 else is_certain()
+    )
 
 
 def expire_leases_early(world: World, machine: Machine, member: Member) -> None:
@@ -417,6 +428,11 @@ PLANTED_BUGS: Final[dict[str, PlantedBug]] = {
     "lose-events-at-compaction": PlantedBug(lose_events_at_compaction, _WATCHED, ("watch",)),
     "tell-events-twice": PlantedBug(tell_events_twice, _ALONE, ("watch",)),
     "split-revisions": PlantedBug(split_revisions, _ALONE, ("watch",)),
+    "renew-by-believed-leadership": PlantedBug(
+        renew_by_believed_leadership,
+        Plan(members=3, lease_clients=8, seconds=40.0, fault_every_s=8.0, faults=("stalled disk",)),
+        ("after it had expired",),
+    ),
     "expire-leases-early": PlantedBug(expire_leases_early, _ALONE, ("lease",)),
     "revoke-key-by-key": PlantedBug(revoke_key_by_key, _ALONE, ("lease", "linearizable")),
     "forget-to-expire": PlantedBug(forget_to_expire, _ALONE, ("lease",)),

@@ -19,7 +19,8 @@ from balsad.errors import (
     TooManyRequestsError,
     UnhealthyError,
 )
-from balsad.server.transport import Call, Headers, RpcServer
+from balsad.server.config.budgets import CLIENT_BYTES
+from balsad.server.transport import Call, Headers, Limits, RpcServer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -34,6 +35,7 @@ REFUSED: Final = -2
 
 PIECE_BYTES: Final = 8 * 1024
 """Bytes of past events that a watcher gets at once, as from a member with many such watchers."""
+PIECE_S: Final = 0.02
 HEAVY: Final = 8 << 20
 """The backlog in bytes that is reported for a client that does not read."""
 
@@ -66,6 +68,9 @@ class SimCall(Call):
         self.message = None
         self.prepared = None
         self.handler = None
+        self.lane = None
+        self.charge = 0
+        self._pieces: list[bytes] = []
         self.endpoint = endpoint
         self.responses = responses
         self.line = line
@@ -101,6 +106,41 @@ class SimCall(Call):
 
     def send_shared(self, head: bytes, body: bytes) -> None:
         self.send(head + body)
+
+    def begin_pieces(self, length: int) -> None:
+        self.send_used = length
+
+    def send_piece(self, data: bytes, start: int) -> int:
+        # Each piece takes time, so that compactions and snapshots come in between.
+        self._pieces.append(data[start:])
+        self.pending_bytes = len(data)
+        self.endpoint.process.call_later(PIECE_S, self._on_piece_read)
+        return len(data)
+
+    def _on_piece_read(self) -> None:
+        self.pending_bytes = 0
+        if self.on_drained is not None:
+            self.on_drained()
+
+    def end_pieces(self, summary: bytes) -> None:
+        message = b"".join(self._pieces)
+        assert len(message) == self.send_used, "a response does not have the announced length"
+        self.respond(message)
+
+    def retain(self, size: int) -> None:
+        """There are no windows to withhold."""
+
+    def drop_received(self) -> None:
+        """Messages arrive whole."""
+
+    def waits_for_budget(self) -> bool:
+        return False
+
+    def drop_pending(self) -> None:
+        self._pieces.clear()
+
+    def _defer(self, size: int) -> bool:
+        return False
 
     def _end(self, code: int, text: str, response: bytes = b"") -> None:
         self.closed = True
@@ -138,9 +178,9 @@ class SimCall(Call):
 class Endpoint:
     """A member's methods, and the calls that are open."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: Process, budget_bytes: int = CLIENT_BYTES) -> None:
         self.process = process
-        self.server = RpcServer(scheduler=process)
+        self.server = RpcServer(limits=Limits(held_bytes_max=budget_bytes), scheduler=process)
         self.calls: dict[SimCall, None] = {}
         self._headers: dict[tuple[str, bytes], Headers] = {}
         self._ready: list[tuple[SimCall, Callable[[], None]]] = []

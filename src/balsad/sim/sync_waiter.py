@@ -76,6 +76,8 @@ class SimWaiter:
     def _begin(self, work: Callable[[], None], syncs: int) -> None:
         volume, process = self._disk.volume, self._process
         self._seconds = sum(volume.sync_s * self._random.expovariate(1.0) for _ in range(syncs))
+        if syncs:
+            self._seconds += volume.stall_s(process.now)
         self._ends = process.now + self._seconds + 0.000_05
         self._work = work
         self._failed = ""

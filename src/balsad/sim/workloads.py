@@ -230,18 +230,20 @@ class LeaseWorkload(Workload):
                 continue
             for key in rnd.sample(LEASED, rnd.randint(1, 3)):
                 await self.do(Put(key, b"%s:%d" % (self.client.name.encode(), number), lease))
-            for _ in range(rnd.choice((0, 0, 1, 2, 5))):
+            # Like a keep-alive stream, some clients stay with a member for as long as it responds.
+            stream_to = world.leader() if rnd.random() < 0.6 else None
+            for _ in range(rnd.choice((0, 0, 1, 2, 5, 10))):
                 await self.client.sleep(rnd.uniform(0.2, 0.9) * max(2, ttl))
                 if world.is_over:
                     break
                 if rnd.random() < 0.2:
-                    await self._ask("ask", lease)
-                if (await self._ask("renew", lease)).outcome != DONE:
+                    await self._ask("ask", lease, machine=stream_to)
+                if (await self._ask("renew", lease, machine=stream_to)).outcome != DONE:
                     break
             if rnd.random() < 0.3:
                 await self._ask("revoke", lease)
 
-    async def _ask(self, kind: str, lease: int, ttl: int = 0) -> LeaseStep:
+    async def _ask(self, kind: str, lease: int, ttl: int = 0, machine: Machine | None = None) -> LeaseStep:
         """Grant, revoke, renew or look up a lease, and record it."""
         requests: dict[str, tuple[str, Message, Any]] = {
             "grant": ("LeaseGrant", rpc_pb2.LeaseGrantRequest(ID=lease, TTL=ttl), rpc_pb2.LeaseGrantResponse),
@@ -255,7 +257,8 @@ class LeaseWorkload(Workload):
         }
         method, request, response_type = requests[kind]
         is_change = kind in ("grant", "revoke")
-        machine = None if is_change else self.world.leader()
+        if machine is None and not is_change and self.random.random() < 0.5:
+            machine = self.world.leader()
         machine = machine or self.target()
         step = LeaseStep(kind, lease, self.client.name, machine.name, self.client.now, ttl)
         self.world.history.leases.append(step)

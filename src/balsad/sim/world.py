@@ -85,7 +85,7 @@ class World:
             budgets = self._chances("budgets")
             choices["raft_log_budget_bytes"] = budgets.choice((4_000, 20_000))
             choices["backend_budget_bytes"] = budgets.choice((500, 4_000))
-            choices["client_budget_bytes"] = budgets.choice((20_000, 200_000))
+            choices["client_budget_bytes"] = budgets.choice((1_000, 20_000, 200_000))
         if self.plan.guests:
             choices["bcrypt_cost"] = 4
         if self.plan.pre_vote is not None:

@@ -80,8 +80,8 @@ class Kubernetes:
 
 
 @contextmanager
-def running(folder: Path, etcd_url: str) -> Iterator[Kubernetes]:
-    """An API server on loopback and the controllers that finish deletions."""
+def running(folder: Path, etcd_url: str, *flags: str) -> Iterator[Kubernetes]:
+    """An API server on loopback and the controllers that finish deletions. `flags` override the server's."""
     server, manager = find("kube-apiserver"), find("kube-controller-manager")
     key, public = folder / "accounts.key", folder / "accounts.pub"
     for command in (["genrsa", "-out", key, "2048"], ["rsa", "-in", key, "-pubout", "-out", public]):
@@ -112,6 +112,7 @@ def running(folder: Path, etcd_url: str) -> Iterator[Kubernetes]:
             *(f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.0.0.0/24"),
             *("--authorization-mode=AlwaysAllow", "--disable-admission-plugins=ServiceAccount"),
             *("--endpoint-reconciler-type=none", f"--encryption-provider-config={folder}/encryption.yaml"),
+            *flags,
         )
         kubernetes = Kubernetes(folder, f"https://127.0.0.1:{port.number}")
         wait_until(

@@ -17,15 +17,16 @@ TIMEOUT_S = 30.0
 class V3:
     """One channel to one member."""
 
-    def __init__(self, address: str) -> None:
-        self.channel = grpc.insecure_channel(
-            address,
-            options=[
-                ("grpc.enable_http_proxy", 0),
-                ("grpc.max_receive_message_length", -1),
-                ("grpc.use_local_subchannel_pool", 1),
-            ],
-        )
+    def __init__(self, address: str, credentials: grpc.ChannelCredentials | None = None) -> None:
+        options = [
+            ("grpc.enable_http_proxy", 0),
+            ("grpc.max_receive_message_length", -1),
+            ("grpc.use_local_subchannel_pool", 1),
+        ]
+        if credentials is None:
+            self.channel = grpc.insecure_channel(address, options)
+        else:
+            self.channel = grpc.secure_channel(address, credentials, options)
 
     def close(self) -> None:
         self.channel.close()
@@ -125,8 +126,8 @@ class Watch:
 
 
 @contextlib.contextmanager
-def connect(address: str) -> Iterator[V3]:
-    client = V3(address)
+def connect(address: str, credentials: grpc.ChannelCredentials | None = None) -> Iterator[V3]:
+    client = V3(address, credentials)
     try:
         yield client
     finally:

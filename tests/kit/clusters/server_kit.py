@@ -83,6 +83,23 @@ class FakeCall:
     def send_shared(self, head: bytes, body: bytes) -> None:
         self.messages.append(head + body)
 
+    def on_gone(self) -> None:
+        self.closed = True
+        if self.on_cancel is not None:
+            self.on_cancel()
+
+    def waits_for_budget(self) -> bool:
+        return False
+
+    def retain(self, size: int) -> None:
+        pass
+
+    def release_retained(self) -> None:
+        pass
+
+    def release_if_small(self) -> None:
+        pass
+
     def has_room(self, most: int) -> bool:
         return self.pending_bytes <= most
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import tempfile
+import threading
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -62,3 +63,24 @@ def memory_group(limit_bytes: int) -> Iterator[MemoryGroup]:
         except OSError as error:
             pytest.skip(f"cannot create a cgroup with a memory limit: {error}")
         yield group
+
+
+@contextlib.contextmanager
+def peak_memory(groups: list[MemoryGroup]) -> Iterator[list[float]]:
+    """Sample and print each group's peak anonymous memory in MiB, and assert that no process is killed for memory."""
+    peaks = [0.0] * len(groups)
+    finished = threading.Event()
+
+    def sample() -> None:
+        while not finished.wait(0.1):
+            peaks[:] = [max(peak, group.anonymous_mib) for peak, group in zip(peaks, groups, strict=True)]
+
+    sampler = threading.Thread(target=sample)
+    sampler.start()
+    try:
+        yield peaks
+    finally:
+        finished.set()
+        sampler.join()
+        print("peak anonymous memory in MiB:", list(map(round, peaks)), flush=True)
+        assert [group.oom_kills for group in groups] == [0] * len(groups)

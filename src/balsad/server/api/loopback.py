@@ -35,6 +35,8 @@ GATEWAY_CERTIFICATE: Final = b"balsad-client-certificate"
 class _End:
     """One end of a pipe, as an asyncio transport. Data arrives at the other end in the next event-loop iteration."""
 
+    is_loopback = True
+
     def __init__(self, address: str = "") -> None:
         self.protocol: Any = None
         self._address = address

@@ -58,10 +58,8 @@ def mount(
     metrics.on_scrape.append(lambda: copy_stream_failures(metrics, server.methods))
     metrics.on_scrape.append(lambda: copy_v2_counts(metrics, member.v2.tree))
     metrics.on_scrape.append(lambda: copy_client_requests(metrics, services.interceptor.client_requests))
-    waiting = member.driver.budget
-    waiting.limit_log = server.limit_log
-    # Each waiting request is in memory twice: as received, and decoded or as a log entry.
-    server.budget.include_waiting(lambda: 2 * waiting.used_bytes(), 2 * waiting.limit_bytes)
+    member.driver.limit_log = server.limit_log
+    server.budget.admission.hold_s = config.request_timeout_s
     metrics.on_scrape.append(lambda: copy_memory_use(member, server.budget))
     mounts: dict[str, Handler] = {}
     if config.misses_v2:

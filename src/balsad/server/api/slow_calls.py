@@ -121,6 +121,7 @@ class _Ended:
         self._took_s = took_s
         self._raw_response = response
         self._refusal = refusal
+        self._omitted_bytes, self._row_counts = call.omitted or (0, [])
         self._minor = minor
 
     @property
@@ -151,7 +152,7 @@ class _Ended:
         if request is None:
             return -1, -1, -1, -1, ""
         reply, response = self._raw_response, self._response
-        size = len(reply or b"")
+        size = len(reply or b"") + self._omitted_bytes
         if isinstance(request, rpc_pb2.TxnRequest):
             if reply is None:
                 return 0, 0, 0, 0, ""
@@ -165,11 +166,13 @@ class _Ended:
         """The fields for the log line of a slow read."""
         request, response = _decode_request(self._call), self._response
         fields: dict[str, object] = {"prefix": "read-only range ", "request": request_text(request, self._minor)}
-        counts = f"range_response_count:{len(response.kvs)}" if self._call.headers.path == _RANGE else ""
-        if not counts:
+        is_range = self._call.headers.path == _RANGE
+        ranges = [response] if is_range else [part.response_range for part in response.responses]
+        row_counts = self._row_counts or [len(part.kvs) for part in ranges]
+        counts = " ".join([f"range_response_count:{count}" for count in row_counts])
+        if not is_range:
             fields["prefix"] = "read-only txn "
-            summaries = [f"range_response_count:{len(part.response_range.kvs)}" for part in response.responses]
-            counts = f"responses:<{' '.join(summaries)}>"
+            counts = f"responses:<{counts}>"
         if self._raw_response is None:
             return {**fields, "response": "", "error": self._refusal.removeprefix("etcdserver: ")}
-        return {**fields, "response": f"{counts} size:{size_as_applied(self._raw_response)}"}
+        return {**fields, "response": f"{counts} size:{size_as_applied(self._raw_response) + self._omitted_bytes}"}

@@ -53,8 +53,3 @@ def budgets_of(config: ServerConfig) -> Budgets:
         backend=config.backend_budget_bytes or derived(BACKEND_BYTES, 64),
         clients=config.client_budget_bytes or derived(CLIENT_BYTES, 4),
     )
-
-
-def range_budget(config: ServerConfig) -> int:
-    """The limit for KeyValues that large ranges have loaded; 0, for no limit, unless memory is known to be limited."""
-    return config.client_budget_bytes or config.memory_limit_bytes // 4

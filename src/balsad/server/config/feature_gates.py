@@ -19,7 +19,7 @@ _ALPHA: Final = {
     "LeaseCheckpoint": "enable_lease_checkpoint",
     "LeaseCheckpointPersist": "enable_lease_checkpoint_persist",
     "SetMemberLocalAddr": "set_member_local_addr",
-    "PriorityRequest": "",
+    "PriorityRequest": "",  # revocations always pass other requests: see transport/admission.py
 }
 _BETA: Final = {
     "TxnModeWriteWithSharedBuffer": "txn_mode_write_with_shared_buffer",

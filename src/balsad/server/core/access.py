@@ -24,7 +24,6 @@ from balsad.errors import (
     InvalidAuthTokenError,
     PermissionDeniedError,
     RequestError,
-    TooManyRequestsError,
     UnknownError,
     UserEmptyError,
     UserNotFoundError,
@@ -39,8 +38,6 @@ if TYPE_CHECKING:
 
 GATEWAY_MARK: Final = b"grpcgateway-accept"
 """Metadata that marks a call as forwarded by a JSON gateway."""
-WAITING_MAX: Final = 10_000
-WAITING_BYTES_MAX: Final = 256 << 20
 CERTIFIED_MAX: Final = 10_000
 _BEARER: Final = b"Bearer "
 
@@ -93,7 +90,6 @@ class Access:
         self._timeout_s = timeout_s
         self._applied_index = applied_index
         self._waiting: list[_Waiting] = []
-        self._waiting_bytes = 0
         self._certified: dict[str, Identity] = {}
         self._audit = audit
 
@@ -128,20 +124,11 @@ class Access:
         return self._token_index(call) > self._applied_index()
 
     def when_known(self, call: Call, proceed: Callable[[], None]) -> None:
-        """Call `proceed` once the caller's login is applied on this member, or the request timeout has passed.
-
-        Raises: TooManyRequestsError.
-        """
+        """Call `proceed` once the caller's login is applied on this member, or the request timeout has passed."""
         index = self._token_index(call)
         if index <= self._applied_index():
             proceed()
             return
-        size = _message_size(call)
-        if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + size > WAITING_BYTES_MAX:
-            self._keep([waiting for waiting in self._waiting if not waiting[2].closed])
-            if len(self._waiting) >= WAITING_MAX or self._waiting_bytes + size > WAITING_BYTES_MAX:
-                raise TooManyRequestsError
-        self._waiting_bytes += size
         self._waiting.append((index, self._monotonic() + self._timeout_s, call, proceed))
 
     def poll(self) -> None:
@@ -154,16 +141,12 @@ class Access:
         for waiter in self._waiting:
             if not waiter[2].closed:
                 (ready if waiter[0] <= applied or waiter[1] <= now else waiting).append(waiter)
-        self._keep(waiting)
+        self._waiting = waiting
         for _, _, call, proceed in ready:
             try:
                 proceed()
             except RequestError as refusal:
                 call.fail(refusal.code, refusal.text)
-
-    def _keep(self, waiting: list[_Waiting]) -> None:
-        self._waiting = waiting
-        self._waiting_bytes = sum([_message_size(waiter[2]) for waiter in waiting])
 
     @property
     def root(self) -> Identity:
@@ -277,10 +260,6 @@ class Access:
             self._audit.on_watch(call, key, end, refusal)
         if refusal is not None:
             raise refusal
-
-
-def _message_size(call: Call) -> int:
-    return 0 if call.message is None else len(call.message)
 
 
 def token_of(headers: Headers) -> str | None:

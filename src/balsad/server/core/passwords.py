@@ -35,7 +35,8 @@ log = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-IN_FLIGHT_MAX: Final = 1000
+IN_FLIGHT_MAX: Final = 50_000
+"""More than the budget for waiting requests admits; only requests whose clients have gone can reach it."""
 
 
 class PasswordRequests:
@@ -131,8 +132,8 @@ class PasswordRequests:
     def _in_thread(self, call: Call, work: Callable[[], T], done: Callable[[T], None]) -> None:
         """Call `done` with the result of `work` if the call is still open; a refusal from `done` ends the call."""
 
-        def finished(value: T) -> None:
-            if call.closed:
+        def finished(value: T | None) -> None:
+            if call.closed or value is None:
                 return
             try:
                 done(value)
@@ -140,7 +141,7 @@ class PasswordRequests:
                 call.fail(refusal.code, refusal.text)
 
         try:
-            self.in_thread(work, finished)
+            self.in_thread(lambda: None if call.closed else work(), finished)
         except TooManyRequestsError as refusal:
             call.fail(refusal.code, refusal.text)
 

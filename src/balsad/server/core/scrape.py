@@ -114,13 +114,13 @@ def _copy_by_action(cells: LabelledCounter, counts: dict[str, int]) -> None:
 def copy_memory_use(member: Member, clients: ClientBudget) -> None:
     """Copy the size and use of each memory budget, and the number of exceeded limits."""
     metrics, budgets, storage = member.metrics, member.budgets, member.booted.log_storage
-    waiting = member.driver.budget.used_bytes()
+    waiting = clients.admission.used_bytes
     metrics.memory_limit_bytes.of().value = member.config.memory_limit_bytes
     for name, size, used in (
         ("value_cache", budgets.value_cache, member.store.cache.size),
         ("raft_log", budgets.raft_log, storage.bytes_between(0, member.applier.applied_index)),
         ("backend", budgets.backend, member.commits.pending_bytes),
-        ("clients", clients.limit_bytes, clients.held_bytes + 2 * waiting),
+        ("clients", clients.limit_bytes, clients.used_bytes()),
         ("waiting_requests", budgets.waiting_requests, waiting),
     ):
         metrics.memory_budget_bytes.of(name).value = size

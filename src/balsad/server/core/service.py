@@ -131,7 +131,7 @@ class Service:
             check_revisions(self.parts.store, pending.request)
             self._propose_plain(b"\x32", raw, pending)
 
-        self.proposals.linearize(unless_refused(call, proceed), len(raw))
+        self.proposals.linearize(unless_refused(call, proceed))
 
     def _propose_plain(self, tag: bytes, raw: bytes, pending: Pending, who: Identity | None = None) -> None:
         """Propose a request by its bytes, `raw`, in the name of the call's user."""

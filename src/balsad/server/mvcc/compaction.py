@@ -76,6 +76,8 @@ class CompactionJob:
         if self.finished:
             return True
         first = self._store.compactions[0]
+        if any(job.read_at < first.revision for job in self._store.range_jobs):
+            return False  # they scan the index, without waiting for a client
         first._batch()
         if first.finished:
             self._store.compactions.popleft()

@@ -44,6 +44,9 @@ class RangeJob:
     def __init__(self, store: Store, key: bytes, end: bytes, *, revision: int, limit: int, count_only: bool) -> None:
         """Raises: CompactedError, FutureRevError."""
         self.kvs: list[bytes] = []
+        self.loads_values = True
+        """If not, `keys` is filled in place of `kvs`, and a compaction waits for the job."""
+        self.keys: list[bytes] = []
         self.metas: list[KeyMeta] = []
         self.count = 0
         self.read_at = 0
@@ -71,6 +74,7 @@ class RangeJob:
         self.current = store.current_revision
         self.read_at = self._revision if self._revision > 0 else self.current
         self.kvs = []
+        self.keys = []
         self.metas = []
         self._index = store.index
         self._next = self._key
@@ -109,7 +113,7 @@ class RangeJob:
         if store.index is not self._index:
             self._begin()
         index = self._index
-        was_full = 0 < self._limit <= len(self.kvs)
+        was_full = 0 < self._limit <= len(self.metas)
         count = max(count, _COUNTED_AT_ONCE_MIN if was_full else _AT_ONCE_MIN)
         stop, is_last = slice_end(index, self._next, self._end, count)
         keys_there, metas, number = index.select(self._next, stop, self.read_at, 0)
@@ -117,12 +121,15 @@ class RangeJob:
             self.count += number
         if not self._count_only:
             limit = self._limit
-            if limit and len(self.kvs) + number > limit:
-                del keys_there[limit - len(self.kvs) :]
+            if limit and len(self.metas) + number > limit:
+                del keys_there[limit - len(self.metas) :]
                 del metas[len(keys_there) :]
-            self.kvs += store.values(keys_there, metas)
+            if self.loads_values:
+                self.kvs += store.values(keys_there, metas)
+            else:
+                self.keys += keys_there
             self.metas += metas
-            if limit and len(self.kvs) >= limit and not is_last:
+            if limit and len(self.metas) >= limit and not is_last:
                 rest = store.count_of_listing(stop, self._end, self.read_at, not was_full) if self._counts else 0
                 if rest is not None:
                     self.count += rest

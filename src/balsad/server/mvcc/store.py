@@ -11,6 +11,8 @@ Source: etcd server/mvcc kvstore.go and kvstore_txn.go.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
+from typing import Final
 
 from balsad.base.wire import LAST, MORE, uvarint, varint
 from balsad.errors import CompactedError, FutureRevError
@@ -38,6 +40,11 @@ from balsad.server.mvcc.write_txn import WriteTxn
 from balsad.server.storage import StorageError
 
 COMPACTION_BATCH = 1000
+NO_READ_LIMIT: Final = -1
+
+
+class ReadLimitError(Exception):
+    """A read has exceeded `Store.read_bytes_left`."""
 
 
 class RangeResult:
@@ -80,6 +87,10 @@ class Store:
         self.hashes = StoredHashes()
         # Ranges that are being read in slices.
         self.range_jobs: list[RangeJob] = []
+        # Each is called with a revision before the rows that only older revisions need are discarded.
+        self.before_discard: list[Callable[[int], None]] = []
+        # Set for the duration of a read that has to give up instead of loading more KeyValues.
+        self.read_bytes_left = NO_READ_LIMIT
         self.index = KeyIndex()
         self.cache = ValueCache(cache_bytes_max)
         self.watchers = WatchHub(self)
@@ -259,7 +270,26 @@ class Store:
 
     def values(self, keys: list[bytes], metas: list[KeyMeta]) -> list[bytes]:
         """The KeyValues of these changes, none of which is compacted."""
-        return [self._value(key, meta) for key, meta in zip(keys, metas, strict=True)]
+        kvs: list[bytes] = []
+        for place, key in enumerate(keys):
+            kv = self._value(key, metas[place])
+            self.count_read(len(kv))
+            kvs.append(kv)
+        return kvs
+
+    def count_read(self, size: int) -> None:
+        """Subtract from `read_bytes_left`. Raises: ReadLimitError."""
+        if self.read_bytes_left != NO_READ_LIMIT:
+            if size > self.read_bytes_left:
+                raise ReadLimitError
+            self.read_bytes_left -= size
+
+    def prepare_replacement(self) -> None:
+        """Let reads in progress keep what they need, before the backend's file is replaced."""
+        for job in tuple(self.range_jobs):
+            job.finish()
+        for callback in self.before_discard:
+            callback(self.current_revision + 1)
 
     def look_up(self, key: bytes, meta: KeyMeta) -> bytes:
         """The KeyValue of one change, without caching it: long streams must not evict frequently used values."""
@@ -341,8 +371,10 @@ class Store:
         return self.begin_compaction(revision, self.hash_compactions and not self.compactions)
 
     def begin_compaction(self, revision: int, with_hash: bool) -> CompactionJob:
+        for callback in self.before_discard:
+            callback(revision)
         for range_job in tuple(self.range_jobs):
-            if range_job.read_at < revision:
+            if range_job.read_at < revision and range_job.loads_values:
                 # The compaction removes what this job still has to read.
                 range_job.finish()
         self.backend.put(META_BUCKET, SCHEDULED_COMPACT_KEY, revision_key(revision, 0))
@@ -404,15 +436,13 @@ class Store:
         metas = list(map(self._live.__getitem__, keys))
         cached = self._kvs
         try:
-            return list(map(cached.__getitem__, keys)), metas
+            kvs = list(map(cached.__getitem__, keys))
         except KeyError:
-            pass
-        kvs: list[bytes] = []
-        for place, key in enumerate(keys):
-            kv = cached.get(key)
-            if kv is None:
-                kv = self._fetch(key, metas[place])
-            kvs.append(kv)
+            return self.values(keys, metas), metas
+        size = 0
+        for kv in kvs:
+            size += len(kv)
+        self.count_read(size)
         return kvs, metas
 
     def _fetch(self, key: bytes, meta: KeyMeta) -> bytes:

@@ -20,7 +20,7 @@ class Limit(Enum):
     CONNECTIONS = "connections"
     MESSAGE_SIZE = "message-size"
     REQUEST_SIZE = "request-size"
-    RESPONSE_SIZE = "response-size"
+    SLOW_READER = "slow-reader"
     STREAMS = "concurrent-streams"
     HEADER_SIZE = "header-size"
     HEADER_TIMEOUT = "header-timeout"
@@ -28,12 +28,14 @@ class Limit(Enum):
     PINGS = "pings"
     HTTP_SIZE = "http-request-size"
     JSON_VALUES = "json-values"
-    JSON_QUEUE = "json-queue"
     PARTIAL_REQUESTS = "partial-requests"
     UNSENT_RESPONSES = "unsent-responses"
     WAITING_REQUESTS = "waiting-requests"
-    UNAPPLIED_ENTRIES = "unapplied-entries"
     CLIENT_BUDGET = "client-budget"
+    # Never exceeded. Their series remain for the queries that name them.
+    RESPONSE_SIZE = "response-size"
+    JSON_QUEUE = "json-queue"
+    UNAPPLIED_ENTRIES = "unapplied-entries"
 
 
 class LimitLog:
@@ -45,7 +47,7 @@ class LimitLog:
         self._logged: dict[Limit, tuple[float, int]] = {}  # time and count of the last line
 
     def exceeded(self, limit: Limit, maximum: float, address: str = "") -> None:
-        """Record that a request was rejected, or the connection from `address` closed, because of a limit."""
+        """Record that a limit delayed or rejected a request, or closed the connection from `address`."""
         count = self.counts[limit] = self.counts.get(limit, 0) + 1
         now = self._clock()
         logged_at, logged_count = self._logged.get(limit, (now - 2 * INTERVAL_S, 0))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable, Coroutine, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from balsad.errors import (
@@ -147,7 +148,7 @@ class MemberPeers:
     async def wait_applied(self) -> None:
         member = self.member
         # A leader that was replaced while it was paused does not know the newest leases.
-        if member.lessor.is_primary and await await_callback(member.proposals.make_sure_to_lead) is not None:
+        if member.lessor.is_primary and await await_callback(member.driver.leadership.confirm) is not None:
             raise TimeoutError
         wanted = member.driver.committed_index
         while member.applier.applied_index < wanted:
@@ -156,11 +157,13 @@ class MemberPeers:
     async def renew_lease(self, lease_id: int) -> int:
         member = self.member
         service = member.service
-        if member.lessor.is_primary:
-            error = await await_callback(member.proposals.make_sure_to_lead)
+        confirm = partial(member.driver.leadership.confirm, needs_applied=not member.lessor.exists(lease_id))
+        while True:
+            error = await await_callback(confirm)
             if error is not None:
                 raise error
-        while member.lessor.wants_clear(lease_id, member.env.clock.monotonic()):
+            if not member.lessor.wants_clear(lease_id, member.env.clock.monotonic()):
+                break
             error = await await_callback(lambda done: service.lease_checkpoints.clear(lease_id, done))
             if error is not None:
                 raise NotPrimaryError if isinstance(error, NotLeaderError) else error
@@ -230,16 +233,16 @@ class MemberPeers:
                     if leader is None or not leader.peer_urls:
                         raise PeerRequestError("no leader")
                     result = await ask(leader.peer_urls)
-                except RequestError as error:
-                    failed(error)
-                    return
-                except (PeerRequestError, NotPrimaryError):
+                except (PeerRequestError, NotPrimaryError, RequestTimedOutError):
                     if member.env.clock.monotonic() >= give_up_at:
                         failed(NoLeaderError() if leader is None else RequestTimedOutError())
                         return
-                    # The leader may be changing just now.
+                    # The leader may be changing just now, or be behind with applying entries.
                     await asyncio.sleep(0.05)
                     continue
+                except RequestError as error:
+                    failed(error)
+                    return
                 except asyncio.CancelledError:
                     failed(StoppedError())
                     raise

@@ -168,8 +168,6 @@ class MemberPages:
             return
 
         async def renew() -> None:
-            if not await self._catch_up(responder):
-                return
             try:
                 ttl = await self._backend.renew_lease(wanted.ID)
             except LeaseNotFoundError:

@@ -153,7 +153,8 @@ def _check_quorum(raft: Raft) -> None:
 
 
 def read_index(raft: Raft, message: Message) -> None:
-    if raft.tracker.is_singleton():
+    # A leader that was removed or demoted is not the only voter: that one may have elected itself.
+    if raft.tracker.is_singleton() and raft.tracker.config.incoming[0] == raft.id:
         respond_to_read(raft, message, raft.log.committed)
     elif not raft.committed_in_term():
         # Before that this leader may not know all committed entries.

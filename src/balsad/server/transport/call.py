@@ -20,9 +20,10 @@ from balsad.base.http2_frames import (
 )
 from balsad.errors import Code, RequestError
 from balsad.server.observe.limit_log import Limit
+from balsad.server.transport.admission import REQUEST_OVERHEAD, SMALL_BYTES, Lane, Ticket
 from balsad.server.transport.grpc_headers import OK_BLOCK, RESPONSE_BLOCK, GzipError, gunzip, gzip, trailer_block
 from balsad.server.transport.methods import Headers, Method
-from balsad.server.transport.stream import Stream
+from balsad.server.transport.stream import NARROW_WINDOW, Stream
 
 if TYPE_CHECKING:
     from balsad.server.transport.http2_base import Http2Base
@@ -56,6 +57,8 @@ def whole_response(stream_id: int, message: bytes) -> bytes:
 MESSAGE_HEAD_SIZE: Final = 5
 # Rough overhead of a block's fields in the size of a header list.
 BLOCK_OVERHEAD: Final = 128
+CROWDED_PIECE_BYTES_MAX: Final = 128 << 10
+CROWDED_PIECE_BYTES_MIN: Final = 512
 
 
 class Call(Stream):
@@ -87,6 +90,12 @@ class Call(Stream):
     """The name of the user, set by the application."""
     prepared: Any
     """The result of the method's `fast`, if that was not a response."""
+    lane: Lane | None
+    charge: int
+    """The bytes charged to `lane` by a call that has no ticket."""
+    retained_bytes: int = 0
+    omitted: tuple[int, list[int]] | None = None
+    """What the summary of a response in pieces lacks: bytes, and the number of rows of each range."""
 
     def __init__(
         self,
@@ -113,6 +122,8 @@ class Call(Stream):
         self.timer_tick = 0
         self.began = 0.0
         self.asked = None
+        self.lane = None
+        self.charge = 0
         # Not a default of the class: mypyc would leave it undefined, since StreamHandler is a Protocol.
         self.handler: StreamHandler | None = None
 
@@ -135,6 +146,7 @@ class Call(Stream):
 
     def respond(self, message: bytes) -> None:
         """Respond to a unary call with this message and status OK."""
+        self.release()
         connection = self.connection
         size = len(message) + MESSAGE_HEAD_SIZE
         if (
@@ -221,13 +233,76 @@ class Call(Stream):
         connection.reset_ping_strikes = True
         connection.mark()
 
+    def begin_pieces(self, length: int) -> None:
+        """Begin a response of `length` bytes, for `send_piece`. gRPC allows it to be uncompressed in any call."""
+        self._send_headers()
+        method = self.headers.method
+        if method is not None:
+            method.bytes_out += length
+        self.queue(pack_message_head(0, length), b"")
+
+    def send_piece(self, data: bytes, start: int) -> int:
+        """Send `data` from `start` on; returns where to continue, after `on_drained` if bytes are pending.
+
+        While memory is scarce, this takes little more than the client can receive now.
+        """
+        connection = self.connection
+        stop = len(data)
+        if connection.server.is_crowded:
+            window = min(connection.send_window, connection.peer_initial_window - self.send_used)
+            size = 0 if connection.paused else min(window, CROWDED_PIECE_BYTES_MAX)
+            stop = min(stop, start + max(size, CROWDED_PIECE_BYTES_MIN))
+        self.queue(b"", data[start:stop])
+        connection.flush()
+        return stop
+
+    def end_pieces(self, summary: bytes) -> None:
+        """End the response. Logs and traces get `summary` in its place."""
+        self.release()
+        if not self.closed:
+            self._end(0, "", summary)
+
+    def abort_pieces(self, text: str) -> None:
+        """End the call in the middle of its response, with a status that lets the client try again."""
+        self.drop_pending()
+        self.fail(Code.UNAVAILABLE, text)
+
+    def release_if_small(self) -> None:
+        """Make way for the method's other small calls, before a response that may take any time."""
+        if len(self.message or b"") <= SMALL_BYTES:
+            self.release()
+
+    def retain(self, size: int) -> None:
+        """Charge a stream's messages that wait in the application to the budget; `size` may be negative."""
+        if not self.closed:
+            self.retained_bytes += size
+            self.connection.intake.count_delayed(size)
+
+    def release_retained(self) -> None:
+        if self.retained_bytes:
+            self.connection.intake.count_delayed(-self.retained_bytes)
+            self.retained_bytes = 0
+
+    def release(self) -> None:
+        """Free the call's place in its lane. Any response does this."""
+        lane = self.lane
+        if lane is not None:
+            self.lane = None
+            lane.used_bytes -= self.charge
+            if lane.delayed:
+                lane.admission.budget.wake()
+        elif self.ticket is not None:
+            self.ticket.release()
+
     def finish(self) -> None:
         """End the call with status OK."""
+        self.release()
         if not self.closed:
             self._end(0, "")
 
     def fail(self, code: int, text: str) -> None:
         """End the call with this status."""
+        self.release()
         if not self.closed:
             self._end(int(code), text)
 
@@ -303,14 +378,52 @@ class Call(Stream):
         self.begun = True
         self.message = message
         method.calls += 1
+        if not self._defer(len(message)):
+            self._serve(method, message)
+
+    def _defer(self, size: int) -> bool:
+        """Keep the call for `resume` if its client has too much to read."""
+        connection = self.connection
+        if connection.is_backlogged:
+            connection.deferred[self] = None
+            connection.count_partial(size + REQUEST_OVERHEAD)
+            self.waits_for_budget()
+        return connection.is_backlogged
+
+    def resume(self) -> None:
+        assert self.headers.method is not None and self.message is not None
+        self.drop_received()
+        self._serve(self.headers.method, self.message)
+
+    def _serve(self, method: Method, message: bytes) -> None:
+        if method.fast is not None:
+            response = method.fast(self.headers, self.certificate_name, message)
+            if isinstance(response, bytes):
+                self.respond(response)
+                return
+            self.prepared = response
+        self.submit(method, message)
+
+    def submit(self, method: Method, message: bytes) -> None:
+        """Pass a unary call to its handler as soon as its lane has space."""
+        size = len(message)
+        lane = method.small_lane if size <= SMALL_BYTES else method.large_lane
+        if lane is not None:
+            size += REQUEST_OVERHEAD
+            if lane.used_bytes > lane.limit_bytes or lane.delayed or lane.is_indirect:
+                self.ticket = Ticket(lane, size)
+                self.ticket.submit(self._start)
+                return
+            lane.used_bytes += size
+            self.lane = lane
+            self.charge = size
+        self._start()
+
+    def _start(self) -> None:
+        method = self.headers.method
+        assert method is not None and method.handler is not None and self.message is not None
         try:
-            if method.fast is not None:
-                response = method.fast(self.headers, self.certificate_name, message)
-                if isinstance(response, bytes):
-                    self.respond(response)
-                    return
-                self.prepared = response
-            method.handler(self, message)
+            method.handler(self, self.message)
         except RequestError as error:
             self.fail(error.code, error.text)
 
@@ -350,10 +463,18 @@ class Call(Stream):
             return
         self._refuse(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
 
+    def missing_bytes(self) -> int:
+        if self.chunks is None or self.chunk_need <= NARROW_WINDOW:
+            return 0
+        return self.chunk_need - len(self.chunks)
+
     def drop_received(self) -> None:
         if self.chunks is not None:
-            self.connection.count_partial(-len(self.chunks))
+            self.end_partial(len(self.chunks))
             self.chunks = None
+        elif self in self.connection.deferred:
+            del self.connection.deferred[self]
+            self.connection.count_partial(-len(self.message or b"") - REQUEST_OVERHEAD)
 
     # Internals.
 
@@ -375,6 +496,13 @@ class Call(Stream):
             self._refuse(Code.INTERNAL, f"grpc: received unexpected payload format {payload_format}")
 
     def _notify_cancelled(self) -> None:
+        self.release_retained()
+        if self.on_cancel is not None:
+            self.release()  # the application stops its work
+        elif self.lane is not None:
+            self.ticket, self.lane = Ticket(self.lane, self.charge), None
+        if self.ticket is not None:
+            self.ticket.cancel()
         if self.handler is not None:
             self.handler.on_cancel()
         if self.on_cancel is not None:
@@ -388,8 +516,7 @@ class Call(Stream):
     def _take_chunks(self) -> bytes:
         assert self.chunks is not None
         data = bytes(self.chunks)
-        self.connection.count_partial(-len(data))
-        self.chunks = None
+        self.drop_received()
         return data
 
     def _send_headers(self) -> None:
@@ -404,6 +531,8 @@ class Call(Stream):
             if method is not None and method.on_end is not None:
                 method.on_end(self, code, text, response)
         self.drop_received()
+        self.release_retained()
+        self.message = self.prepared = None  # no longer charged, however long the response stays unread
         block = trailer_block(code, text)
         if not self.headers_sent:
             block = self.headers.trailers_block + block

@@ -111,6 +111,11 @@ class Http1Connection:
         self.draining = False
         self.closing = False
         self.timer_tick = 0
+        self.intake = server.budget.intake
+        self.awaits_server = False
+        """Whether the intake has throttled it."""
+        self.last_read_at = 0.0
+        self.written_bytes = 0
 
     # Events of the event loop.
 
@@ -120,6 +125,7 @@ class Http1Connection:
     def connection_lost(self, error: Exception | None) -> None:
         self.state = CLOSED
         self.server.connections.pop(self, None)
+        self.intake.forget(self)
         self._count_overhead()
         self._drop_queued()
         self._drop_body()
@@ -189,7 +195,9 @@ class Http1Connection:
     def on_timer(self) -> None:
         """Close the connection: a request's head, the rest of a refused one, or a response has taken too long."""
         self.timer_tick = 0
-        if self.postponed is not None:
+        if self.awaits_server:
+            self._arm()
+        elif self.postponed is not None:
             self._respond_postponed()
         elif self.state != RESPONDING or (self.answer is not None and not self.answer.started):
             if self.state == READING_HEAD and self.buffered:
@@ -209,6 +217,7 @@ class Http1Connection:
         if out and self.state != CLOSED:
             data = b"".join(out)
             out.clear()
+            self.written_bytes += len(data)
             self.sink.write(data)
             if self.paused:
                 self._count_overhead()
@@ -286,6 +295,29 @@ class Http1Connection:
     def held_bytes(self) -> int:
         return self.queued_bytes + len(self.body) + self.overhead_bytes
 
+    @property
+    def partial_bytes(self) -> int:
+        return len(self.body)
+
+    @property
+    def header_bytes(self) -> int:
+        return self.head_bytes + (len(self.buffered) if self.state != READING_BODY else 0)
+
+    @property
+    def sent_bytes(self) -> int:
+        return self.written_bytes - self.sink.get_write_buffer_size()
+
+    def unsent_bytes(self, counted: set[int]) -> int:
+        return self.queued_bytes + (self.sink.get_write_buffer_size() if self.paused and self.state != CLOSED else 0)
+
+    def throttle(self, is_throttled: bool) -> None:
+        self.awaits_server = is_throttled
+        self.last_read_at = self.server.now()
+        if self.state != CLOSED and is_throttled:
+            self.sink.pause_reading()
+        elif self.state != CLOSED:
+            self._maybe_resume_reading()
+
     def _count_overhead(self) -> None:
         size = 0
         if self.state != CLOSED:
@@ -298,6 +330,7 @@ class Http1Connection:
 
     def _drop_body(self) -> None:
         self.server.held_bytes -= len(self.body)
+        self.intake.count_partial(-len(self.body))
         self.body.clear()
 
     def _drop_queued(self) -> None:
@@ -333,6 +366,7 @@ class Http1Connection:
             return
         self.in_batch = True
         self.served = 0
+        partial_before, delayed_before = self.intake.partial_bytes, self.intake.delayed_bytes
         started = self.server.stopwatch() if self.buffered else 0.0
         try:
             while self.buffered and not self.paused and self.state in (READING_HEAD, READING_BODY):
@@ -364,6 +398,8 @@ class Http1Connection:
             self.close()
         finally:
             self.in_batch = False
+        if self.intake.is_tight and self.state != CLOSED:
+            self.intake.after_read(self, partial_before, delayed_before)
         if started and not self.is_waiting and self.state != CLOSED and self.server.stopwatch() - started > READ_S_MAX:
             self._yield_to_loop()
         self._set_timer()
@@ -406,7 +442,7 @@ class Http1Connection:
 
     def _maybe_resume_reading(self) -> None:
         """Resume reading, unless there is another reason to pause."""
-        if not self.paused and not self.is_waiting:
+        if not self.paused and not self.is_waiting and not self.awaits_server:
             self.sink.resume_reading()
 
     def _read_head(self) -> bool:
@@ -511,6 +547,8 @@ class Http1Connection:
         elif self.state == READING_BODY:
             # In one buffer: a list of many small pieces would take much more memory.
             self.body += part
+            self.last_read_at = self.server.now()
+            self.intake.count_partial(len(part))
             self.server.hold(len(part))
 
     def _respond_postponed(self) -> None:
@@ -541,7 +579,7 @@ class Http1Connection:
         if request.target == "*" and request.method == "OPTIONS":
             responder.respond(200, {"Content-Length": "0"}, b"")
             return
-        self.server.http(request, responder)
+        responder.serve(request)
 
     def _arm(self) -> None:
         if not self.timer_tick:

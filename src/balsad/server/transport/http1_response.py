@@ -14,6 +14,8 @@ from balsad.server.transport.http import has_body, with_type
 from balsad.server.transport.http1_request import RequestHead
 
 if TYPE_CHECKING:
+    from balsad.server.transport.admission import Ticket
+    from balsad.server.transport.http import HttpRequest
     from balsad.server.transport.http1_connection import Http1Connection
 
 WRITABLE_MARK: Final = 64 * 1024
@@ -41,6 +43,20 @@ class Http1Answer:
         """The reason why the connection was lost."""
         self.on_close: Callable[[], None] | None = None
         self.on_writable: Callable[[], None] | None = None
+        self._ticket: Ticket | None = None
+
+    def serve(self, request: HttpRequest) -> None:
+        """Pass the request to the server's handler as soon as it is admitted. Other members never wait."""
+        server = self.connection.server
+        self._ticket = server.budget.admission.http_ticket(request) if server.serves == "client" else None
+        if self._ticket is None:
+            server.http(request, self)
+        else:
+            self._ticket.submit(lambda: server.http(request, self))
+
+    def _release(self) -> None:
+        if self._ticket is not None:
+            self._ticket.release()
 
     @property
     def pending_bytes(self) -> int:
@@ -52,6 +68,7 @@ class Http1Answer:
 
     def respond(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
         """Send a whole response; a Content-Length is added."""
+        self._release()
         if self.closed or self.started:
             return
         self.started = True
@@ -67,6 +84,7 @@ class Http1Answer:
 
     def start(self, status: int, headers: Mapping[str, str]) -> None:
         """Begin a response whose length is not known yet."""
+        self._release()
         if self.closed or self.started:
             return
         self.started = True
@@ -100,6 +118,8 @@ class Http1Answer:
 
     def lost(self, why: str) -> None:
         """Record that the connection is lost."""
+        if self._ticket is not None:
+            self._ticket.cancel()
         if not self.closed:
             self.closed = True
             self.lost_by = why

@@ -1,7 +1,7 @@
 """Base of HTTP/2 connections: output, queues, budgets, timers, close.
 
 preface ──> first SETTINGS ──> open ──(drain)──> draining ──(last stream ends)──> closed
-                                └──(protocol error, flood, queue too long)──> closed
+                                └──(protocol error, flood, stall)──> closed
 """
 
 from __future__ import annotations
@@ -21,9 +21,10 @@ from balsad.base.http2_frames import (
 )
 from balsad.server.observe.limit_log import Limit
 from balsad.server.transport.plain_sink import PlainSink
-from balsad.server.transport.stream import PUMP_QUANTUM, Stream
+from balsad.server.transport.stream import NARROW_WINDOW, PUMP_QUANTUM, Stream
 
 if TYPE_CHECKING:
+    from balsad.server.transport.call import Call
     from balsad.server.transport.protocols import Sink
     from balsad.server.transport.rpc_server import RpcServer
 
@@ -42,6 +43,8 @@ CLOCK_CHECK_FRAMES_MIN: Final = 4
 CLOCK_CHECK_FRAMES_MAX: Final = 256
 # Bytes of responses that may gather during a read; then they are written, and the socket may turn out to be full.
 QUEUED_IN_READ_MAX: Final = 4 << 20
+BACKLOG_BYTES: Final = 256 << 10
+"""While the budget is congested, no calls start on a connection with more unread bytes."""
 
 # Within one read, output is written when this many pieces have gathered;
 # queued data is moved to the output in portions of at most 1 MiB.
@@ -71,6 +74,8 @@ class Http2Base:
         "buffered",
         "certificate_name",
         "server",
+        "intake",
+        "is_backlogged",
         "out",
         "streams",
         "stride",
@@ -78,6 +83,7 @@ class Http2Base:
         "queued_bytes",
         "fast_lane",
         "last_stream_id",
+        "last_stream_id_before_read",
         "send_window",
         "fast_response_bytes_max",
         "recv_used",
@@ -117,6 +123,13 @@ class Http2Base:
         "streams_limit",
         "surplus_max",
         "timer_tick",
+        "deferred",
+        "starved",
+        "is_narrow",
+        "is_throttled",
+        "is_loopback",
+        "pumped_bytes",
+        "resets",
     )
 
     def __init__(self, server: RpcServer, sink: Sink, *, secure: bool, peer_name: str, peer_address: str) -> None:
@@ -164,6 +177,7 @@ class Http2Base:
         self.fast_response_bytes_max = FRAME_SIZE_MAX
         self.peer_header_list_max = WINDOW_MAX
         self.last_stream_id = 0
+        self.last_stream_id_before_read = 0
         self.is_stateless = False
         """Whether the client uses no dynamic header table: then equal blocks have equal fields."""
         # Made with the first block that needs it.
@@ -185,6 +199,18 @@ class Http2Base:
         self.timer_tick = 0
         self.draining = False
         self.goaway_sent = False
+        self.intake = server.budget.intake
+        self.is_backlogged = False
+        self.deferred: dict[Call, None] = {}
+        """Calls that start when the client has read its backlog of responses."""
+        self.starved: dict[Stream, None] = {}
+        """Streams that wait for the window for a large message."""
+        self.is_narrow = False
+        self.is_throttled = False
+        self.is_loopback: bool = getattr(sink, "is_loopback", False)
+        """Whether its calls serve requests that were admitted already; the intake must not delay those."""
+        self.pumped_bytes = 0
+        self.resets = 0
 
     # Events of the event loop.
 
@@ -195,6 +221,8 @@ class Http2Base:
         self.state = CLOSED
         self.fast_lane = False
         self.server.connections.pop(self, None)
+        self.intake.forget(self)
+        self.intake.narrowed.pop(self, None)
         self._release_overhead()
         if self.timer_tick:
             self.server.disarm(self, self.timer_tick)
@@ -226,7 +254,8 @@ class Http2Base:
             return
         self._set_socket_bytes(0)
         if not self.is_waiting:
-            self.sink.resume_reading()
+            if not self.is_throttled:
+                self.sink.resume_reading()
             if not self.in_batch:
                 self.data_received(b"")
 
@@ -245,7 +274,7 @@ class Http2Base:
             return
         limits = self.limits
         now = self.clock()
-        if self.ping_outstanding and self.last_read_at <= self.ping_sent_at:
+        if self.ping_outstanding and self.last_read_at <= self.ping_sent_at and not self.is_throttled:
             self.abort()
             return
         self.ping_outstanding = False
@@ -285,6 +314,10 @@ class Http2Base:
             if self.waiting and not self.paused:
                 self._pump_waiting()
         self.is_dirty = False
+        if self.is_backlogged and self.queued_bytes <= self._backlog_bytes_max():
+            # Not at once: the member also flushes in the middle of applying entries.
+            assert self.server.scheduler is not None
+            self.server.scheduler.call_soon(self.start_deferred)
         if self.goaway_sent and not self.streams:
             self._close_sink()
 
@@ -299,14 +332,22 @@ class Http2Base:
             self.mark()
 
     def can_queue(self) -> bool:
-        """Whether another response may be queued; closes the connection if too many are."""
-        if self.queued_bytes <= self.limits.queue_bytes_max:
-            self.server.check_budget()
-            return self.state != CLOSED
-        if self.state != CLOSED:
-            self.exceeded(Limit.UNSENT_RESPONSES, self.limits.queue_bytes_max)
-            self.abort()
-        return False
+        """Whether another response may be queued. With too many, further calls are deferred."""
+        self.server.check_budget()
+        if self.queued_bytes > self._backlog_bytes_max():
+            self.is_backlogged = True
+        return self.state != CLOSED
+
+    def _backlog_bytes_max(self) -> int:
+        return BACKLOG_BYTES if self.server.budget.is_congested else self.limits.queue_bytes_max
+
+    def start_deferred(self) -> None:
+        """Start deferred calls while the backlog of responses allows it."""
+        while self.is_backlogged and self.queued_bytes <= self._backlog_bytes_max() and self.state != CLOSED:
+            if self.deferred:
+                next(iter(self.deferred)).resume()
+            else:
+                self.is_backlogged = False
 
     def exceeded(self, limit: Limit, maximum: float) -> None:
         """Log that this client has exceeded a limit."""
@@ -368,6 +409,45 @@ class Http2Base:
     def held_bytes(self) -> int:
         return self.queued_bytes + self.partial_bytes + self.overhead_bytes
 
+    @property
+    def header_bytes(self) -> int:
+        return max(0, self.overhead_bytes - self.socket_bytes)
+
+    @property
+    def sent_bytes(self) -> int:
+        return self.pumped_bytes - (self.sink.get_write_buffer_size() if self.paused else 0)
+
+    @property
+    def awaits_server(self) -> bool:
+        return (self.is_throttled or bool(self.starved)) and not self.paused and not self.deferred
+
+    def unsent_bytes(self, counted: set[int]) -> int:
+        streams = {**self.waiting, **self.blocked}.values()
+        return self.socket_bytes + sum([stream.unsent_bytes(counted) for stream in streams])
+
+    def throttle(self, is_throttled: bool) -> None:
+        self.is_throttled = is_throttled
+        self.last_read_at = self.clock()
+        if self.state == CLOSED:
+            return
+        if is_throttled:
+            self.sink.pause_reading()
+        elif not self.paused and not self.is_waiting:
+            self.sink.resume_reading()
+
+    def narrow_windows(self) -> None:
+        """Shrink the windows of all streams, open or not. The connection's own would also hold up small calls."""
+        self.is_narrow = True
+        self.intake.narrowed[self] = None
+        self.out.append(frames.settings_frame([(frames.SETTINGS_INITIAL_WINDOW_SIZE, NARROW_WINDOW)]))
+        for stream in self.streams.values():
+            stream.refill_narrow_window()
+
+    def widen_windows(self) -> None:
+        self.is_narrow = False
+        self.out.append(frames.settings_frame([(frames.SETTINGS_INITIAL_WINDOW_SIZE, STREAM_WINDOW)]))
+        self.mark()
+
     def count_overhead(self, size: int) -> None:
         """Add to `overhead_bytes`; `size` may be negative."""
         if self.state != CLOSED:
@@ -395,6 +475,7 @@ class Http2Base:
     def count_partial(self, size: int) -> None:
         """Add to the number of bytes held of incomplete messages; `size` may be negative."""
         self.partial_bytes += size
+        self.intake.count_partial(size)
         self.server.held_bytes += size
 
     # Fair scheduling between connections.
@@ -419,7 +500,8 @@ class Http2Base:
         self.is_waiting = False
         self._count_busy(-1)
         if self.state != CLOSED and not self.paused:
-            self.sink.resume_reading()
+            if not self.is_throttled:
+                self.sink.resume_reading()
             self.data_received(b"")
 
     # Budgets.

@@ -93,6 +93,9 @@ class Http2Connection(Http2Control):
         self.in_batch = True
         # Output appended from here on is written below.
         self.is_dirty = True
+        self.last_stream_id_before_read = self.last_stream_id
+        intake = self.intake
+        partial_before, delayed_before = intake.partial_bytes, intake.delayed_bytes
         try:
             self._process(data)
         except Http2Error as error:
@@ -100,6 +103,10 @@ class Http2Connection(Http2Control):
             return
         finally:
             self.in_batch = False
+        if intake.is_tight and self.state == OPEN and not self.is_loopback:
+            if not self.is_narrow and (self.partial_bytes or intake.delayed_bytes > delayed_before):
+                self.narrow_windows()
+            intake.after_read(self, partial_before, delayed_before)
         if self.waiting:
             self._pump_waiting()
         self.flush()
@@ -144,7 +151,7 @@ class Http2Connection(Http2Control):
                     raise Http2Error(frames.FRAME_SIZE_ERROR, "frame too large")
                 break
             kind = word & 0xFF
-            if kind == HEADERS and flags == FLAG_END_HEADERS and self.fast_lane:
+            if kind == HEADERS and flags == FLAG_END_HEADERS and self.fast_lane and not self.is_backlogged:
                 block = data[start:stop]
                 headers: Headers | None = cache.get(block)
                 is_timed = headers is None
@@ -183,11 +190,7 @@ class Http2Connection(Http2Control):
                                 method.bytes_in += length
                                 if is_timed:
                                     self._arm_deadline(call, self.block_timeout_s)
-                                assert method.handler is not None
-                                try:
-                                    method.handler(call, message)
-                                except RequestError as error:
-                                    call.fail(error.code, error.text)
+                                call.submit(method, message)
                                 continue
                             size = len(response) + 5
                             if size > self.fast_response_bytes_max or size > self.send_window:
@@ -502,7 +505,7 @@ class Http2Connection(Http2Control):
             raise Http2Error(frames.FLOW_CONTROL_ERROR, "stream window exceeded")
         if end_stream:
             stream.recv_closed = True
-        elif stream.recv_used > STREAM_WINDOW >> 1:
+        elif stream.recv_used > STREAM_WINDOW >> 1 and not self.is_narrow:
             self.out.append(window_update(stream_id, stream.recv_used))
             stream.recv_used = 0
         if payload:
@@ -516,6 +519,8 @@ class Http2Connection(Http2Control):
             self._count_nuisance()
         if end_stream and not stream.closed:
             stream.on_half_close()
+        elif self.is_narrow:
+            stream.refill_narrow_window()
 
     def _respond_slowly(self, stream_id: int, headers: Headers, length: int, response: bytes) -> None:
         call = Call(self, stream_id, headers, True, self.last_read_at)

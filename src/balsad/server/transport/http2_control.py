@@ -42,8 +42,8 @@ class Http2Control(Http2Base):
             (SETTINGS_INITIAL_WINDOW_SIZE, STREAM_WINDOW),
             (SETTINGS_MAX_HEADER_LIST_SIZE, limits.header_list_bytes_max),
         ]
-        if limits.streams_max < 0xFFFFFFFF:
-            settings.append((frames.SETTINGS_MAX_CONCURRENT_STREAMS, limits.streams_max))
+        # Clients then queue further calls themselves.
+        settings.append((frames.SETTINGS_MAX_CONCURRENT_STREAMS, self.streams_limit))
         return frames.settings_frame(settings) + window_update(0, CONNECTION_WINDOW - WINDOW_DEFAULT)
 
     def _on_window_update(self, stream_id: int, data: bytes, start: int, size: int) -> None:
@@ -68,8 +68,12 @@ class Http2Control(Http2Base):
             raise Http2Error(frames.FRAME_SIZE_ERROR, "RST_STREAM has an invalid length")
         if stream_id > self.last_stream_id or not stream_id & 1:
             raise Http2Error(frames.PROTOCOL_ERROR, "RST_STREAM on a stream that is not open")
-        self._count_nuisance()
         stream = self.streams.get(stream_id)
+        # A client may cancel all its calls, for example at their deadline, but not each as it sends it (rapid reset).
+        is_immediate = stream_id == self.last_stream_id and self.last_stream_id > self.last_stream_id_before_read
+        self.resets += 1
+        if is_immediate or 2 * self.resets > self.last_stream_id + 1:
+            self._count_nuisance()
         if stream is not None:
             self._remove(stream)
             stream.on_gone()

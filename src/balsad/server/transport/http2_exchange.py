@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from email.utils import formatdate
+from functools import partial
 from typing import TYPE_CHECKING
 
 from balsad.base.http2_frames import DATA, FLAG_END_STREAM, frame, header_frames
 from balsad.server.observe.limit_log import Limit
 from balsad.server.transport.header_block import encode, status_field
 from balsad.server.transport.http import HttpRequest, has_body, with_type
-from balsad.server.transport.stream import Stream
+from balsad.server.transport.stream import NARROW_WINDOW, Stream
 
 if TYPE_CHECKING:
     from balsad.server.transport.http2_base import Http2Base
     from balsad.server.transport.methods import Headers
 
+_WINDOW_STEP = 2 << 20
 # Header fields of HTTP/1 connections, which HTTP/2 does not use.
 _HOP_BY_HOP = frozenset(("connection", "keep-alive", "proxy-connection", "transfer-encoding", "upgrade"))
 
@@ -73,10 +75,24 @@ class Http2Exchange(Stream):
             peer_name=connection.peer_name,
             peer_address=connection.peer_address,
         )
-        connection.server.http(request, self)
+        self.ticket = connection.server.budget.admission.http_ticket(request)
+        if self.ticket is None:
+            connection.server.http(request, self)
+        else:
+            self.ticket.submit(partial(connection.server.http, request, self))
+
+    def missing_bytes(self) -> int:
+        # The length need not be announced: a large body gets its window in steps.
+        return _WINDOW_STEP - len(self.body) % _WINDOW_STEP if len(self.body) >= NARROW_WINDOW else 0
+
+    def _release(self) -> None:
+        if self.ticket is not None:
+            self.ticket.release()
 
     def on_gone(self) -> None:
         self.drop_received()
+        if self.ticket is not None:
+            self.ticket.cancel()
         if not self.closed:
             self.closed = True
             if self.on_close is not None:
@@ -86,6 +102,7 @@ class Http2Exchange(Stream):
 
     def respond(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
         """Send a whole response; a Content-Length is added."""
+        self._release()
         if self.closed or self.started:
             return
         self.started = True
@@ -98,6 +115,7 @@ class Http2Exchange(Stream):
 
     def start(self, status: int, headers: Mapping[str, str]) -> None:
         """Begin a response whose length is not known yet."""
+        self._release()
         if self.closed or self.started:
             return
         self.started = True
@@ -125,5 +143,5 @@ class Http2Exchange(Stream):
         return header_frames(self.stream_id, status_field(status) + encode(fields), is_all)
 
     def drop_received(self) -> None:
-        self.connection.count_partial(-len(self.body))
+        self.end_partial(len(self.body))
         self.body = bytearray()

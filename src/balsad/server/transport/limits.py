@@ -33,25 +33,25 @@ class Limits:
     connections_max: int = 1 << 30
     """Connections at a time, including TLS handshakes; other clients wait to be accepted."""
     streams_max: int = 0xFFFFFFFF
-    """Concurrent streams of a connection, as announced to clients; not announced for 2**32 - 1."""
+    """Concurrent streams of a connection, as configured."""
     streams_hard_max: int = 50_000
-    """Concurrent streams of a connection that are really served."""
+    """The upper limit of `streams_max`."""
     header_list_bytes_max: int = 64 * 1024
     header_block_frames_max: int = 64
     """Maximum number of HEADERS and CONTINUATION frames in a block."""
     queue_bytes_max: int = 256 << 20
-    """A connection with more unread bytes is closed; a single larger response is permitted."""
+    """With more unread bytes, no further calls of a connection start; an endless HTTP/1 response is ended."""
     partial_bytes_max: int = 256 << 20
     """Maximum bytes of a connection's incomplete messages."""
     held_bytes_max: int = 1 << 30
-    """Limit for unread bytes and incomplete messages of all connections; above it the largest ones are closed."""
+    """The client budget, for the requests and responses of all connections."""
     crowd_bytes: int = 64 << 20
-    """With more unread bytes on all connections, each watch stream gets a lower limit."""
+    """With more unread bytes on all connections, watches and ranges queue less."""
     behind_bytes: int = 256 << 20
     """Budget for past events: a watch stream gets a 256th of the rest at a time."""
     nuisance_burst: int = 4000
     nuisance_per_s: int = 400
-    """Limit for useless frames of a connection: resets of calls in progress, settings, priorities, empty or unknown
+    """Limit for useless frames of a connection: immediate or repeated resets, settings, priorities, empty or unknown
     frames.
     """
 

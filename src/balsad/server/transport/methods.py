@@ -21,6 +21,7 @@ from balsad.server.transport.grpc_headers import (
 from balsad.server.transport.header_block import Field
 
 if TYPE_CHECKING:
+    from balsad.server.transport.admission import Lane
     from balsad.server.transport.call import Call
     from balsad.server.transport.protocols import StreamHandler
 
@@ -60,6 +61,9 @@ class Method:
         self.handler = handler
         self.fast = fast
         self.factory = factory
+        self.small_lane: Lane | None = None
+        self.large_lane: Lane | None = None
+        """Where its unary calls are charged; set by the server."""
         self.fast_answered = 0
         self.calls = 0
         self.messages_in = 0

@@ -56,6 +56,33 @@ class Connection(Protocol):
         """Bytes that the client has not read yet, and of incomplete messages."""
 
 
+class ChargedConnection(Connection, Protocol):
+    """A connection that holds memory of the client budget."""
+
+    last_read_at: float
+    """When the client last sent data, or was allowed to again."""
+
+    @property
+    def partial_bytes(self) -> int: ...
+
+    @property
+    def header_bytes(self) -> int: ...
+
+    @property
+    def sent_bytes(self) -> int:
+        """A count that changes whenever the client reads queued data."""
+
+    @property
+    def awaits_server(self) -> bool:
+        """Whether the server itself keeps the client from making progress."""
+
+    def unsent_bytes(self, counted: set[int]) -> int:
+        """The memory of its unsent responses, except the shared buffers with ids in `counted`, to which it adds."""
+
+    def throttle(self, is_throttled: bool) -> None:
+        """Stop or resume reading."""
+
+
 class Timed(Protocol):
     """An object for which a deadline can be set."""
 

@@ -19,7 +19,7 @@ from balsad.server.transport.listener import FirstBytes, Listener
 from balsad.server.transport.methods import CODE_CANCELED, Fast, Headers, Method, Router
 from balsad.server.transport.protocols import Connection, Handle, Scheduler, StreamHandler, Timed
 from balsad.server.transport.timers import TICK_S, Timers
-from balsad.server.transport.tls.server import CertificateKeeper, ServerTls
+from balsad.server.transport.tls.server import ServerTls
 
 HEADER_CACHE_MAX: Final = 1024
 ABORT_S: Final = 1.0
@@ -95,14 +95,19 @@ class RpcServer:
         path: str,
         handler: Callable[[Call, bytes], None],
         fast: Fast | None = None,
+        is_indirect: bool = False,
     ) -> None:
         """Serve a unary method.
 
         `fast` is called first, without a Call: with the headers, the name in the client's certificate (None on ports
         without certificates) and the message. If it returns bytes, they are the response. Any other result is passed to
         `handler` in `Call.prepared`. Only `handler` can refuse: a RequestError that it raises becomes the status.
+        `is_indirect`: the handler calls other methods of this server.
         """
-        self.router.add(Method(path, handler, fast, None))
+        method, admission = Method(path, handler, fast, None), self.budget.admission
+        method.small_lane = admission.add_small_lane(is_indirect)
+        method.large_lane = admission.large_indirect if is_indirect else admission.large
+        self.router.add(method)
         self._forget_headers()
 
     def stream(self, path: str, factory: Callable[[Call], StreamHandler], code_when_gone: int = CODE_CANCELED) -> None:
@@ -140,9 +145,7 @@ class RpcServer:
         """Listen on a bound socket. On a plain one, clients that use TLS get `also_tls`."""
         if self.scheduler is None:
             self.scheduler = asyncio.get_running_loop()
-        keeper = CertificateKeeper(also_tls) if also_tls is not None and tls is None else None
-        context = CertificateKeeper(tls).context if tls is not None else None
-        return Listener(self, bound, lambda: FirstBytes(self, tls, keeper), context)
+        return Listener(self, bound, tls=tls, also_tls=also_tls)
 
     def adopt(self, transport: asyncio.Transport, data: bytes) -> None:
         """Serve a connection that another component accepted, and from which it has read `data`."""
@@ -236,8 +239,8 @@ class RpcServer:
         self.check_budget()
 
     def check_budget(self) -> None:
-        """Close the connections that hold the most bytes if the budget is exceeded."""
-        # Waiting requests take at most half of the budget, and a member has at most four servers.
+        """Let the budget react to a growth of `held_bytes`."""
+        # It does from half of its size on, and a member has at most four servers.
         if self.held_bytes > self.limits.held_bytes_max >> 3:
             self.budget.enforce()
 

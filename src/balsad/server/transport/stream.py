@@ -22,11 +22,15 @@ from balsad.base.http2_frames import (
     frame,
     pack_frame_head,
     rst_stream,
+    window_update,
 )
 
 if TYPE_CHECKING:
+    from balsad.server.transport.admission import Ticket
     from balsad.server.transport.http2_base import Http2Base
 
+NARROW_WINDOW: Final = 1088
+"""A stream's receive window while the intake is tight: enough for one small request."""
 WRITABLE_MARK: Final = 64 * 1024
 # Bytes that one stream sends before the next one is served.
 PUMP_QUANTUM: Final = 64 * 1024
@@ -55,6 +59,9 @@ class Stream:
     """Bytes that wait for the flow control window or the socket."""
     on_writable: Callable[[], None] | None = None
     """Called when `pending_bytes` falls below 64 KiB again."""
+    on_drained: Callable[[], None] | None = None
+    """Called when `pending_bytes` falls to 0."""
+    ticket: Ticket | None = None
     end_frames: bytes | None = None
     timer_tick: int
 
@@ -77,6 +84,51 @@ class Stream:
 
     def on_half_close(self) -> None:
         """The peer has sent its last data."""
+
+    def missing_bytes(self) -> int:
+        """What is still to come of a large message that has begun; 0 if there is none."""
+        return 0
+
+    def refill_narrow_window(self) -> None:
+        """Give the client window for another small message, or queue for the window that a large one needs."""
+        if self.recv_closed or self.closed:
+            return
+        missing = self.missing_bytes()
+        if missing and missing > NARROW_WINDOW - self.recv_used:
+            self.connection.starved[self] = None
+            self.connection.server.budget.wake()
+        elif not missing and self.recv_used > 0:
+            self.grant_window()
+
+    def grant_window(self) -> int:
+        """Let the client send the rest of its message, whose size is returned, and a small one after it."""
+        connection = self.connection
+        missing = self.missing_bytes()
+        connection.starved.pop(self, None)
+        connection.last_read_at = connection.clock()
+        if self.recv_used + missing > 0:
+            connection.out.append(window_update(self.stream_id, self.recv_used + missing))
+            self.recv_used = -missing
+            connection.mark()
+        return missing
+
+    def end_partial(self, size: int) -> None:
+        """Release the `size` bytes that were held of a message, and its claim to a window."""
+        connection = self.connection
+        connection.count_partial(-size)
+        connection.starved.pop(self, None)
+        connection.intake.end_reservation(self)
+
+    def unsent_bytes(self, counted: set[int]) -> int:
+        """See `ChargedConnection.unsent_bytes`."""
+        total = 0
+        for chunk in self.pending or ():
+            if isinstance(chunk, bytes):
+                total += len(chunk)
+            elif id(chunk.obj) not in counted:
+                counted.add(id(chunk.obj))
+                total += len(memoryview(chunk.obj))
+        return total
 
     def queue(self, head: bytes, data: bytes) -> None:
         """Queue `head` and `data`; they are sent as soon as the windows and the socket allow it."""
@@ -115,7 +167,16 @@ class Stream:
         server = self.connection.server
         if self.pending_bytes > (0 if server.is_crowded else most):
             return 0
+        if self.waits_for_budget():
+            return 0
         return max(PIECE_MIN, server.limits.behind_bytes - server.held_bytes >> 8)
+
+    def waits_for_budget(self) -> bool:
+        """Whether all clients together have too much unread data; if so, `on_writable` is called when that ends."""
+        budget = self.connection.server.budget
+        if budget.is_congested:
+            budget.waiting_senders[self] = None
+        return budget.is_congested
 
     def end_with(self, frames: bytes) -> None:
         """Write `frames`, the end of this stream, after the queued data."""
@@ -152,6 +213,7 @@ class Stream:
             assert pending is not None
             connection.send_window -= moved
             connection.queued_bytes -= moved
+            connection.pumped_bytes += moved
             connection.server.held_bytes -= moved
             self.send_used += moved
             self.pending_bytes = before - moved
@@ -171,6 +233,8 @@ class Stream:
         connection.mark()
         if not self.pending_bytes and self.end_frames is not None:
             self._write_end(self.end_frames)
+        elif not self.pending_bytes and self.on_drained is not None:
+            self.on_drained()
         elif before > WRITABLE_MARK >= self.pending_bytes and self.on_writable is not None and not self.closed:
             self.on_writable()
 
@@ -182,6 +246,7 @@ class Stream:
         connection = self.connection
         connection.waiting.pop(self.stream_id, None)
         connection.blocked.pop(self.stream_id, None)
+        connection.server.budget.waiting_senders.pop(self, None)
         connection.queued_bytes -= self.pending_bytes
         connection.server.held_bytes -= self.pending_bytes
         self.pending_bytes = 0

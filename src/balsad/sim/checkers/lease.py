@@ -1,7 +1,7 @@
 """Lease checker: leases never expire early, expire eventually, and their keys are deleted atomically.
 
 A lease must live for the TTL in the response to its last renewal, counted from the request, less the lead of the
-fastest clock. A revoked lease may end at any time.
+fastest clock. A revoked lease may end at any time. No renewal is confirmed after the lease has expired.
 """
 
 from __future__ import annotations
@@ -89,7 +89,9 @@ def _check_end(history: History, lease: int, steps: list[LeaseStep], gone: Gone)
     for step in steps:
         if step.kind in ("grant", "renew") and step.outcome == DONE and step.reported_ttl > 0:
             lives_until = step.invoked + step.reported_ttl / history.clock_rate_max
-            if observed_at < lives_until:
+            if step.kind == "renew" and observed_at < step.invoked:
+                yield f"lease {lease} was renewed at {step.invoked:.3f}, after it had expired at {observed_at:.3f}"
+            elif observed_at < lives_until:
                 yield (
                     f"lease {lease} was over at {observed_at:.3f}, but its {step.kind} at {step.invoked:.3f} "
                     f"promised {step.reported_ttl} s"

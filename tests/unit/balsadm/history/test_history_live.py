@@ -10,7 +10,7 @@ from balsad.balsadm.cluster.paging import PAGE_BYTES
 from balsad.balsadm.history import LiveState, differences
 from balsad.client import Client, put_request
 from balsad.client.errors import error_of
-from balsad.server.core.reads.long_ranges import RangeTooLargeError
+from balsad.errors import Code
 from balsad.testing import Member
 
 
@@ -49,7 +49,7 @@ def test_reads_shrink_until_the_member_accepts_their_size(monkeypatch: pytest.Mo
     def limited(method: Any) -> Any:
         async def call(*args: Any, **options: Any) -> Any:
             if (options.get("limit") or len(options.get("success", ()))) > 20:
-                raise error_of(RangeTooLargeError.code, RangeTooLargeError.message)
+                raise error_of(Code.RESOURCE_EXHAUSTED, "the response is too large")
             return await method(*args, **options)
 
         return call

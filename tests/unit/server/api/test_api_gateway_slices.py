@@ -57,12 +57,11 @@ def test_a_canceled_parse_ends_and_the_next_one_runs() -> None:
 
     async def scenario() -> None:
         parser, results = ParserThread(), asyncio.Queue[Any]()
-        first = ParseJob(endless, results.put_nowait, 5)
+        first = ParseJob(endless, results.put_nowait)
         parser.submit(first)
-        parser.submit(ParseJob(lambda: [b"second"], results.put_nowait, 5))
+        parser.submit(ParseJob(lambda: [b"second"], results.put_nowait))
         first.is_canceled = True
 
         assert await results.get() == [b"second"]
-        assert parser.queued_bytes == 0
 
     asyncio.run(scenario())

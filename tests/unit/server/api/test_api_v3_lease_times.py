@@ -10,7 +10,7 @@ from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clusters.server_kit import in_loop, new_call, running
 
 
-def test_a_leader_that_was_paused_confirms_its_leadership(tmp_path: Path) -> None:
+def test_a_leader_that_is_handing_over_confirms_its_leadership(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path) as life:
             service = life.member.service
@@ -20,8 +20,7 @@ def test_a_leader_that_was_paused_confirms_its_leadership(tmp_path: Path) -> Non
             api.time_to_live(awake.given, rpc.LeaseTimeToLiveRequest(ID=5))
             assert awake.status is not None
 
-            life.member.driver._unsure_until = float("inf")
-            service.proposals.reads_are_local = False
+            life.member.driver.node.raft.lead_transferee = 2
             api.time_to_live(slept.given, rpc.LeaseTimeToLiveRequest(ID=5))
             assert slept.status is None
             await life.until(lambda: slept.status is not None, "the answer")

@@ -454,23 +454,6 @@ def test_a_renewal_waits_no_longer_than_a_request(tmp_path: Path) -> None:
     in_loop(scenario())
 
 
-def test_unbounded_queued_renewals_are_refused(tmp_path: Path) -> None:
-    """A client keeps sending renewals while its first one waits."""
-
-    async def scenario() -> None:
-        clock = Clock()
-        async with running(tmp_path, clock=clock) as life:
-            life.member.lessor.grant(1, 10, clock.now)
-            life.member.lease_expiry.check = lambda now: None  # type: ignore[method-assign]
-            clock.now += 11
-            client = Renewals(life)
-            for _ in range(lease_api.RENEWALS_WAITING_MAX + 1):
-                client.renew(1)
-            assert client.call.status == (2, "etcdserver: too many requests")
-
-    in_loop(scenario())
-
-
 # Backups
 
 

@@ -11,14 +11,13 @@ from balsad.errors import (
     InvalidAuthTokenError,
     PermissionDeniedError,
     RequestError,
-    TooManyRequestsError,
     UnknownError,
     UserEmptyError,
 )
 from balsad.server.auth import ANONYMOUS, AuthStore, Identity, Tokens, encode_hash, hash_password, new_salt
 from balsad.server.auth.jwt_tokens import JwtTokens
 from balsad.server.auth.simple_tokens import SimpleTokens
-from balsad.server.core.access import WAITING_BYTES_MAX, WAITING_MAX, Access
+from balsad.server.core.access import Access
 from balsad.server.proto import auth_pb2
 from tests.kit.fakes.memory_backend import MemoryBackend
 from tests.kit.fakes.wire import RawClient, Toy
@@ -220,35 +219,6 @@ def test_a_token_whose_entry_is_never_applied_is_refused() -> None:
     asked.access.poll()
 
     assert (identities, call.refusal) == ([], InvalidAuthTokenError.message)
-
-
-def test_the_number_of_waiting_requests_is_bounded() -> None:
-    asked = Asked()
-    gone, waiting = AskingCall(token="x.999"), AskingCall(token="x.999")
-    for call in (gone, *[waiting] * (WAITING_MAX - 1)):
-        asked.access.identify(call.given, lambda who: None)
-
-    with pytest.raises(TooManyRequestsError):
-        asked.access.identify(AskingCall(token="x.999").given, lambda who: None)
-    gone.given.closed = True
-    asked.access.identify(AskingCall(token="x.999").given, lambda who: None)
-
-
-def test_the_size_of_waiting_requests_is_bounded() -> None:
-    """Anybody can make up a token that has to be waited for."""
-    asked = Asked()
-    call = AskingCall(token="x.999")
-    call.given.message = bytes(WAITING_BYTES_MAX // 2)
-    asked.access.identify(call.given, lambda who: None)
-    asked.access.identify(call.given, lambda who: None)
-    with pytest.raises(TooManyRequestsError):
-        asked.access.identify(call.given, lambda who: None)
-    asked.apply_up_to(998)
-    with pytest.raises(TooManyRequestsError):
-        asked.access.identify(call.given, lambda who: None)
-    asked.clock.now = 7.0
-    asked.access.poll()
-    asked.access.identify(AskingCall(token="x.999").given, lambda who: None)
 
 
 def read(asked: Asked, call: AskingCall, key: bytes, answer: Any = lambda: b"answer") -> None:

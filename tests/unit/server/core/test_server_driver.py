@@ -16,13 +16,12 @@ from balsad.errors import (
     RequestTimedOutError,
     RequestTooLargeError,
     StoppedError,
-    TooManyRequestsError,
 )
 from balsad.server.config import ServerConfig
 from balsad.server.core.apply.dispatch import Applier
 from balsad.server.core.bootstrap import Booted
 from balsad.server.core.log.busy_poll import CREDIT_WANTED, WINDOW_S, BusyPoll
-from balsad.server.core.log.driver import FEW, UNAPPLIED_MAX, Driver
+from balsad.server.core.log.driver import FEW, Driver
 from balsad.server.core.log.propose import PLAIN_PUT, PLAIN_TXN, Pending, Result
 from balsad.server.core.log.request_ids import RequestIds
 from balsad.server.core.peer_links import NoPeers, PeerLinks
@@ -104,6 +103,7 @@ class FakeApplier(Applier):
     def __init__(self, told: list[tuple[Any, ...]]) -> None:
         self.told = told
         self.applied_index = 1
+        self.applied_term = 1
         self.stuck = False
         self.error: Exception | None = None
 
@@ -124,6 +124,7 @@ class FakeApplier(Applier):
         self.told.append(("apply", [entry.data for entry in entries]))
         if not self.stuck:
             self.applied_index = entries[-1].index
+            self.applied_term = entries[-1].term
         for entry in entries:
             if entry.context is not None:
                 pending = waiting.pop(entry.context.id, None)
@@ -586,47 +587,6 @@ def test_an_oversized_proposal_is_rejected() -> None:
     in_world(scenario)
 
 
-def test_too_many_requests_when_apply_falls_behind() -> None:
-    """Source: etcd maxGapBetweenApplyAndCommitIndex."""
-
-    async def scenario(world: World) -> None:
-        world.driver.committed_index = world.applier.applied_index + UNAPPLIED_MAX
-        world.propose(1)
-        world.driver.committed_index += 1
-        with pytest.raises(TooManyRequestsError):
-            world.propose(2)
-
-    in_world(scenario)
-
-
-def test_too_many_requests_when_the_proposal_queue_is_full() -> None:
-    """A request that times out or is finally proposed frees its space in the queue."""
-    half = bytes(WAITING_BYTES_MAX // 2 + 1)
-
-    async def scenario(world: World) -> None:
-        for number in range(2):
-            world.propose(number, half, field="")
-        await turns()
-        with pytest.raises(TooManyRequestsError):
-            world.propose(2)
-
-        world.clock.now += 8
-        world.driver.tick()
-        assert words(world.answers[0] + world.answers[1]) == ["context deadline exceeded"] * 2
-        for number in range(3, 5):
-            world.propose(number, half, field="")
-        with pytest.raises(TooManyRequestsError):
-            world.propose(5)
-
-        world.elect()
-        await turns()
-        assert [len(world.answers[number]) for number in (3, 4)] == [1, 1]
-        assert world.answers[3] + world.answers[4] == [half] * 2
-        world.propose(6)
-
-    in_world(scenario, elected=False)
-
-
 def words(results: list[Result]) -> list[str]:
     return [result.text for result in results if isinstance(result, RequestError)]
 
@@ -825,26 +785,6 @@ def test_a_leader_accepts_leader_only_proposals() -> None:
     in_world(scenario)
 
 
-def test_leadership_is_uncertain_for_a_while_after_the_leader_was_paused() -> None:
-    """Source: etcd ensureLeadership. One tick after the pause proves nothing: no follower was contacted yet."""
-
-    async def scenario(world: World) -> None:
-        def tick(seconds: float) -> bool:
-            world.clock.now += seconds
-            world.driver.tick()
-            world.driver.drain()
-            return world.driver.leads_surely
-
-        assert all(tick(0.1) for _ in range(3))
-        world.clock.now += 0.5
-        assert not world.driver.leads_surely
-        assert not tick(0.1)
-        assert not any(tick(0.1) for _ in range(19))
-        assert all(tick(0.1) for _ in range(1, 4))
-
-    in_world(scenario)
-
-
 # Others that are gone
 
 
@@ -860,25 +800,6 @@ class Links(NoPeers):
 
     def active_since(self, member_id: int) -> float:
         return 1.0 if member_id in self.connected else 0.0
-
-
-def test_leadership_is_uncertain_without_connections_to_a_quorum() -> None:
-    """The others may have taken it for gone, and followed another before their election timeout."""
-
-    async def scenario() -> None:
-        links = Links()
-        world = World((1, 2, 3), links)
-        world.node.raft.become_follower(1, 0)
-        world.node.raft.become_candidate()
-        world.node.raft.become_leader()
-        world.driver.drain()
-        assert world.driver.is_leader
-
-        assert not world.driver.leads_surely
-        links.connected = {3}
-        assert world.driver.leads_surely
-
-    in_loop(scenario())
 
 
 @pytest.mark.parametrize("gone", [2, 3])

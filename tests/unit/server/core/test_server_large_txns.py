@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from balsad.base import slices
-from balsad.errors import DuplicateKeyError, LeaseNotFoundError, RequestError, TooManyOpsError, TooManyRequestsError
+from balsad.errors import DuplicateKeyError, LeaseNotFoundError, RequestError, TooManyOpsError
 from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.kv import KvApi
 from balsad.server.core.kv.read import LARGE_BYTES
@@ -127,17 +127,5 @@ def test_txn_interrupted_by_a_stop_is_applied_once_after_the_restart(tmp_path: P
             store = life.member.store
             assert (store.current_revision, store.range(b"k", b"l").count) == (2, KEYS)
             assert store.meta(b"k000") == (2, 0, 2, 1)
-
-    in_loop(scenario())
-
-
-def test_txns_that_wait_to_be_parsed_are_limited(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with running(tmp_path, client_budget_bytes=4 * LARGE_BYTES) as life:
-            api, raw = api_of(life), nested_puts().SerializeToString()
-            first = send(api, raw)
-            with pytest.raises(TooManyRequestsError):
-                send(api, raw)
-            assert (await life.answer(first)).status == (0, "")
 
     in_loop(scenario())

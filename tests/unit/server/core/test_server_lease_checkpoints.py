@@ -38,3 +38,28 @@ def test_no_checkpoint_follows_the_clear_of_a_renewal(tmp_path: Path) -> None:
             await life.until(is_checkpointed, "a checkpoint after the renewal")
 
     in_loop(scenario())
+
+
+def test_no_checkpoint_follows_a_clear_that_timed_out_and_is_applied_later(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with running(tmp_path, enable_lease_checkpoint=True) as life:
+            member, results = life.member, []
+            checkpoints = member.service.lease_checkpoints
+            member.proposals.propose("lease_grant", rpc.LeaseGrantRequest(ID=5, TTL=10**9), results.append)
+            await life.until(lambda: results, "the grant")
+            member.driver.node.hold_applying(True)
+            checkpoints.clear(5, results.append)
+            member.driver.drain()
+            life.clock.now += CHECKPOINT_INTERVAL_S + 1
+            member.driver.tick()
+            assert results[1] is not None
+
+            checkpoints.check(life.clock.now)
+
+            assert not member.driver.waiting
+            member.driver.node.hold_applying(False)
+            await life.until(lambda: member.applier.applied_index == member.driver.node.committed, "the clear")
+            life.clock.now += CHECKPOINT_INTERVAL_S + 1
+            await life.until(lambda: member.lessor.lookup(5).remaining_ttl_s, "a checkpoint once the clear is applied")
+
+    in_loop(scenario())

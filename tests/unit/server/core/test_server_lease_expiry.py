@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from balsad.errors import LeaseNotFoundError, RequestTimedOutError, StoppedError, TooManyRequestsError
+from balsad.errors import LeaseNotFoundError, RequestTimedOutError, StoppedError
 from balsad.server.core.log.propose import Result
 from balsad.server.core.maintenance.lease_expiry import PENDING_MAX, PER_PASS, LeaseExpiry
 from balsad.server.lease import Lessor
@@ -143,7 +143,7 @@ def test_an_already_revoked_lease_is_not_an_error(service: FakeService, expiry: 
 def test_revocations_that_cannot_be_proposed_do_not_accumulate(service: FakeService, expiry: LeaseExpiry) -> None:
     """Each refusal must not call for the next one on the same stack."""
     grant(service, PER_PASS)
-    service.refusal = TooManyRequestsError()
+    service.refusal = StoppedError()
     for number in range(20):
         expiry.check(10.0 + number)
     service.refusal = None

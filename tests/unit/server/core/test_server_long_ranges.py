@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import pytest
 
@@ -16,7 +16,7 @@ from balsad.server.core.reads.long_ranges import LongRanges
 from balsad.server.mvcc import RangeJob
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clusters import server_kit
-from tests.kit.clusters.server_kit import FakeCall, Running, in_loop, new_call, running
+from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
 
 KEYS = 700
 SLICE = 64
@@ -101,7 +101,7 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
             for call, wanted in calls:
                 assert call.messages == [wanted]
             assert len(set(steps)) == len(steps), "two slices in one turn of the loop"
-            assert len(steps) >= (len(asked) - 3) * KEYS // SLICE
+            assert turns >= (len(asked) - 3) * KEYS // SLICE
             assert service.parts.store.range_jobs == []
             # Now that it has changed, the same bytes are answered anew.
             call = new_call()
@@ -151,13 +151,13 @@ def test_an_abandoned_range_is_cancelled(tmp_path: Path) -> None:
             await filled(life)
             service = life.member.service
             large = LargeResponseCache(service.parts.store, service.parts.header)
-            long = LongRanges(service.parts.store, service.parts.header, large, flush=lambda: None)
+            long = LongRanges(service, large)
             long.at_once = SLICE
-            call = FakeCall()
-            long.begin(cast(Any, call), ASKED[0].SerializeToString(), ASKED[0])
+            call = new_call()
+            long.begin(call.given, ASKED[0].SerializeToString(), ASKED[0])
             await asyncio.sleep(0)
             assert len(service.parts.store.range_jobs) == 1
-            call.closed = True
+            call.given.on_gone()
             await asyncio.sleep(0)
             await asyncio.sleep(0)
             assert service.parts.store.range_jobs == []

@@ -81,7 +81,7 @@ def test_a_sliced_txn_equals_an_atomic_one(tmp_path: Path, monkeypatch: pytest.M
             for (call, wanted), request in zip(calls, ASKED, strict=True):
                 assert call.messages == [wanted], request
             assert len(set(steps)) == len(steps), "two slices in one turn of the loop"
-            assert len(steps) >= 6 * KEYS // SLICE
+            assert len(steps) >= 6 * KEYS // (4 * SLICE)
             assert service.parts.store.range_jobs == []
             # The revision has moved on, for whoever asks now.
             call = new_call()
@@ -130,8 +130,8 @@ def test_an_abandoned_txn_is_cancelled(tmp_path: Path) -> None:
             api = api_of(life)
             call = new_call()
             api.txn(call.given, ASKED[0].SerializeToString())
-            assert len(life.member.store.range_jobs) == 2
-            call.closed = True
+            assert len(life.member.store.range_jobs) == 3
+            call.given.on_gone()
             for _ in range(5):
                 await asyncio.sleep(0)
             assert life.member.store.range_jobs == []

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 
-from balsad.errors import RequestTimedOutError, StoppedError, TooManyRequestsError
+from balsad.errors import RequestTimedOutError, StoppedError
 from balsad.server.core.log.driver import Driver
 from balsad.server.core.log.propose import Result
 from balsad.server.core.maintenance.cluster_version import VersionMonitor
@@ -47,6 +48,8 @@ class FakeDriver:
         self.is_leader = True
         self.leader = ME
         self.links = FakeLinks()
+        self.committed_index = 0
+        self.applier = SimpleNamespace(applied_index=0)
 
 
 class FakeMember:
@@ -113,11 +116,11 @@ def test_publish_is_retried_until_it_is_applied() -> None:
         assert (first.member_ID, first.member_attributes.name) == (ME, "n")
         assert list(first.member_attributes.client_urls) == ["http://c:1"]
 
-        service.refusal = TooManyRequestsError()
+        service.driver.committed_index = 10_000
         done(RequestTimedOutError())
         await asyncio.sleep(0.12)
-        assert published == []
-        service.refusal = None
+        assert published == service.proposed == []
+        service.driver.applier.applied_index = 10_000
         await until(lambda: service.proposed)
         (_, again), done = service.proposed.pop()
         assert again == first

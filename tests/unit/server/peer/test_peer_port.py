@@ -199,12 +199,9 @@ def test_a_member_that_lags_behind_says_so(run_once: Run, tmp_path: Path, monkey
     async def work() -> None:
         async with end(1, tmp_path) as ours:
             ours.pages.applied = lambda: asyncio.sleep(60)
-            for request in (RENEW, TIMES):
-                status, body, _ = await ask(ours, request)
-                assert (status, body) == (
-                    408,
-                    b"waiting for node to catch up its applied index has timed out\n",
-                )
+            status, body, _ = await ask(ours, TIMES)
+            assert (status, body) == (408, b"waiting for node to catch up its applied index has timed out\n")
+            assert (await ask(ours, RENEW))[0] == 200
 
     run_once(work())
 

@@ -149,7 +149,7 @@ def test_leases_are_asked_of_the_leader(run: Run, tmp_path: Path, monkeypatch: p
                 await client.lease_time_to_live(urls, 77, True)
             ours.pages.applied = lambda: asyncio.sleep(60)
             with pytest.raises(RequestTimedOutError):
-                await client.renew_lease(urls, 77)
+                await client.lease_time_to_live(urls, 77, False)
             with pytest.raises(PeerRequestError, match="connection refused"):
                 await client.renew_lease([url_of(nobody)], 77)
             with pytest.raises(PeerRequestError):

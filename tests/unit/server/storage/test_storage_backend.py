@@ -689,6 +689,18 @@ def test_a_failed_defrag_leaves_the_old_file_in_use(tmp_path: Path, operation: s
     backend.close()
 
 
+def test_a_defrag_syncs_the_file_before_the_rename_and_the_directory_after_it(tmp_path: Path) -> None:
+    """Otherwise a power cut could bring back the old file, without the commits since."""
+    disk = FaultyDisk()
+    backend = open_backend(tmp_path, disk, sync=True)
+    backend.put(KEY, rev(2), b"two")
+
+    defragment(backend)
+
+    assert [call for call in disk.calls if call != "pread"][-3:] == ["fsync", "rename", "sync_dir"]
+    backend.close()
+
+
 def test_a_defrag_whose_rename_is_not_durable_stops_commits(tmp_path: Path) -> None:
     disk = FaultyDisk()
     backend = open_backend(tmp_path, disk, sync=True)

@@ -12,7 +12,7 @@ from tests.kit.fakes.wire import RawClient, RawHttp1, Toy, settings
 
 
 def test_unfinished_http_headers_are_charged() -> None:
-    toy = Toy(Limits(held_bytes_max=100_000))
+    toy = Toy(Limits(held_bytes_max=200_000))
     clients = [RawHttp1(toy) for _ in range(10)]
     for client in clients:
         client.send(b"GET / HTTP/1.1\r\nHost: a\r\nX: " + b"x" * 30_000)
@@ -37,16 +37,6 @@ def test_large_headers_of_open_streams_are_charged() -> None:
 
     assert client.sink.aborted
     assert toy.server.held_bytes == 0
-
-
-def test_waiting_requests_leave_less_for_connections() -> None:
-    toy = Toy(Limits(held_bytes_max=100_000))
-    toy.server.budget.include_waiting(lambda: 50_000, 50_000)
-    client = RawHttp1(toy)
-
-    client.send(b"GET / HTTP/1.1\r\nHost: a\r\nX: " + b"x" * 60_000)
-
-    assert client.sink.aborted
 
 
 def test_each_exceeded_limit_is_counted() -> None:

@@ -259,19 +259,6 @@ def test_over_tls_a_path_may_be_as_long_as_a_head() -> None:
     assert len(client.toy.requests[0].path) == 5002
 
 
-def test_unfinished_bodies_of_all_clients_have_a_limit() -> None:
-    toy = Toy(Limits(held_bytes_max=1000))
-    first, second, third = (RawHttp1(toy) for _ in range(3))
-    head = b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 700\r\n\r\n"
-    first.send(head + b"x" * 600)
-    second.send(head + b"x" * 300)
-    assert toy.server.held_bytes == 900
-    third.send(head + b"x" * 200)
-    assert (first.sink.aborted, second.sink.aborted, toy.server.held_bytes) == (True, False, 500)
-    assert second.send(b"x" * 400).startswith(b"HTTP/1.1 200 OK")
-    assert toy.server.held_bytes == 200
-
-
 def test_a_refused_client_that_keeps_sending_is_disconnected() -> None:
     client = RawHttp1(Toy(Limits(http_body_bytes_max=1000, http_linger_bytes_max=5000)))
     client.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 50000\r\n\r\n")

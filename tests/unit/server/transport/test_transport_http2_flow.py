@@ -257,21 +257,6 @@ def test_a_large_answer_leaves_in_portions_as_the_client_reads() -> None:
     assert len(client.answers[stream_id].messages[0]) == 30_000_000
 
 
-def test_a_queue_beyond_its_bound_closes_the_connection() -> None:
-    toy = Toy(Limits(queue_bytes_max=1_000_000))
-    other = RawClient(toy).open()
-    client = RawClient(toy).open((4, 0))
-    ids = [client.call("/toy.Toy/Echo", b"many100000") for _ in range(9)]
-    talk = client.call("/toy.Toy/Talk", b"hi", end=False)
-    client.call("/toy.Toy/Echo", b"many500000")
-    assert not client.sink.over
-    client.call("/toy.Toy/Echo", b"many5")
-    assert client.sink.aborted
-    client.connection.connection_lost(None)
-    assert toy.cancelled == [talk]
-    assert ids and other.ask("/toy.Toy/Echo", b"x").messages == [b"x"]
-
-
 def test_one_answer_may_be_larger_than_the_bound() -> None:
     client = RawClient(Toy(Limits(queue_bytes_max=1000))).open()
     stream_id = client.call("/toy.Toy/Echo", b"many5000000")

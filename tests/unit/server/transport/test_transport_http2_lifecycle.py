@@ -38,7 +38,7 @@ def test_the_server_sends_its_initial_settings() -> None:
     kinds = [(got.kind, got.payload) for got in client.frames]
     assert kinds[0][0] == SETTINGS
     assert b"\0\1\0\0\0\0" in kinds[0][1]
-    assert b"\0\3" not in kinds[0][1]
+    assert pack(">HI", 3, 50_000) in kinds[0][1]
     limited = RawClient(Toy(Limits(streams_max=100))).send(PREFACE)
     assert pack(">HI", 3, 100) in limited.frames[0].payload
 

@@ -501,29 +501,6 @@ def test_a_client_that_leaves_while_its_requests_wait_is_forgotten() -> None:
     assert len(toy.cancelled) == held
 
 
-def test_all_connections_together_stay_within_the_budget() -> None:
-    """Many that are within their own bounds: those that hold most have to go."""
-    toy = Toy(Limits(held_bytes_max=1_000_000))
-    modest = RawClient(toy).open((4, 0))
-    modest.call("/toy.Toy/Echo", b"many50000")
-    crowd = [RawClient(toy).open((4, 0)) for _ in range(30)]
-    for client in crowd:
-        client.call("/toy.Toy/Echo", b"many90000")
-        assert toy.server.held_bytes <= 1_000_000 + 90_005
-    for client in crowd[:15]:
-        client.send(frame(HEADERS, END_HEADERS, 99, client.block(request_fields("/toy.Toy/Hold"))))
-        for _ in range(10):
-            client.send(frame(DATA, 0, 99, (pack(">BI", 0, 2_000_000) + bytes(16_000))[:16_000]))
-        assert toy.server.held_bytes <= 1_000_000 + 90_005
-    assert any(client.sink.aborted for client in crowd)
-    assert not modest.sink.over
-    modest.send(settings((4, 1 << 20)))
-    assert len(modest.answers[1].messages[0]) == 50_000
-    for client in [modest, *crowd]:
-        client.connection.connection_lost(None)
-    assert toy.server.held_bytes == 0
-
-
 def test_send_backlogs_stay_small_with_many_clients() -> None:
     """A sender that can hold back data, like a watcher, is asked to; a client that has read all is always served."""
     toy = Toy(Limits(crowd_bytes=300_000))

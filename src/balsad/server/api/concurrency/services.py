@@ -69,7 +69,7 @@ class _Tasks:
 
             self.start(call, respond)
 
-        self.server.unary(path, handle)
+        self.server.unary(path, handle, is_indirect=True)
 
     def observe(self, call: Call) -> StreamHandler:
         if self._interceptor is None:

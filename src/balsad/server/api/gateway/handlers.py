@@ -16,12 +16,13 @@ from urllib.parse import quote
 
 from google.protobuf.message import Message
 
-from balsad.errors import Code, TooManyRequestsError
+from balsad.errors import Code
 from balsad.server.api.gateway.dialects import HTTP_STATUSES, Dialect, GatewayV1, GatewayV2
 from balsad.server.api.gateway.go_scan import EndOfInputError, Ends, GoJsonError, scan
 from balsad.server.api.gateway.parser_thread import Outcome, ParseJob, ParserThread
 from balsad.server.api.gateway.renderer import Renderer
 from balsad.server.api.gateway.routes import ROUTES, Route
+from balsad.server.api.gateway.transcoder import Transcoder
 from balsad.server.api.loopback import GATEWAY, GATEWAY_ADDRESS, GATEWAY_CERTIFICATE, Loopback
 from balsad.server.api.web.responses import JSON
 from balsad.server.observe.limit_log import Limit
@@ -32,6 +33,8 @@ if TYPE_CHECKING:
 
 _GRPC_TYPE: Final = {"Grpc-Metadata-Content-Type": "application/grpc"}
 _UNSENT_BYTES_MAX: Final = 1 << 20
+_WHOLE_BYTES_MAX: Final = 256 << 10
+_MESSAGE_HEAD_BYTES: Final = 5
 _METADATA_PREFIX: Final = "grpc-metadata-"
 _RESERVED: Final = ("grpc-", "te", "content-type", "user-agent", ":")
 _INLINE_BYTES_MAX: Final = 256 << 10
@@ -75,21 +78,16 @@ class Gateway:
                 outcome = error
             self._on_parsed(request, route, responder, outcome)
         elif self._admit_large(request, values, responder):
-            job = ParseJob(parse, partial(self._on_parsed, request, route, responder), len(body))
+            job = ParseJob(parse, partial(self._on_parsed, request, route, responder))
             responder.on_close = partial(setattr, job, "is_canceled", True)
             self._parser.submit(job)
 
     def _admit_large(self, request: HttpRequest, values: int, responder: HttpResponder) -> bool:
         """Whether a large body may be parsed; if not, the client gets an error."""
-        limit_log, queued_max = self._server.limit_log, self._server.budget.limit_bytes // 16
         if values > VALUES_MAX:
-            limit_log.exceeded(Limit.JSON_VALUES, VALUES_MAX, request.peer_address)
+            self._server.limit_log.exceeded(Limit.JSON_VALUES, VALUES_MAX, request.peer_address)
             text = f"request body has more than {VALUES_MAX} JSON values"
             _respond_error(self.dialect, responder, Code.RESOURCE_EXHAUSTED, text)
-            return False
-        if self._parser.queued_bytes > queued_max:
-            limit_log.exceeded(Limit.JSON_QUEUE, queued_max, request.peer_address)
-            _respond_error(self.dialect, responder, TooManyRequestsError.code, TooManyRequestsError.message)
             return False
         return True
 
@@ -203,17 +201,48 @@ class _Call:
 
 
 class _Unary(_Call):
-    """A call with one response."""
+    """A call with one response. A large one is converted and sent as the client reads it."""
 
-    _response = b""
+    def __init__(self, gateway: Gateway, route: Route, responder: HttpResponder, metadata: Metadata) -> None:
+        super().__init__(gateway, route, responder, metadata)
+        self._response = b""
+        self._received = bytearray()
+        self._transcoder: Transcoder | None = None
+        if route.method.startswith("/etcdserverpb.KV/"):
+            self.stream.on_part = self._on_part
 
     def on_message(self, data: bytes) -> None:
         self._response = data
+
+    def _on_part(self, data: bytes) -> None:
+        responder = self._responder
+        if self._transcoder is None:
+            self._received += data
+            if len(self._received) <= _WHOLE_BYTES_MAX:
+                return
+            size = int.from_bytes(self._received[1:_MESSAGE_HEAD_BYTES], "big")
+            data = bytes(self._received[_MESSAGE_HEAD_BYTES:])
+            self._received.clear()
+            self._transcoder = Transcoder(self._route.response_type, size)
+            responder.on_writable = self._on_writable
+            responder.start(200, {**JSON, **_GRPC_TYPE})
+        responder.write(self._dialect.finish(self._transcoder.feed(data)).encode())
+        if not responder.has_room(0):
+            self.stream.pause()
+
+    def _on_writable(self) -> None:
+        self.stream.resume()
+        self._gateway.loopback.flush()
 
     def on_end(self, status: Status) -> None:
         responder = self._responder
         if responder.closed:
             return
+        if self._transcoder is not None:
+            # After an error the JSON text is incomplete, which no client takes for a result.
+            responder.end()
+            return
+        self._response = self._response or bytes(self._received[_MESSAGE_HEAD_BYTES:])
         if status.code != Code.OK:
             _respond_error(self._dialect, responder, status.code, status.text)
             return

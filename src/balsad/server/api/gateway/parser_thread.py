@@ -31,7 +31,6 @@ class _AbandonedError(BaseException):
 class ParseJob:
     parse: Callable[[], list[bytes]]
     done: Callable[[Outcome], None]
-    size: int
     is_canceled: bool = False
 
 
@@ -39,12 +38,10 @@ class ParserThread:
     """Runs one job at a time, so that the temporary memory of only one parse is in use."""
 
     def __init__(self) -> None:
-        self.queued_bytes = 0
         self._jobs: deque[ParseJob] = deque()
 
     def submit(self, job: ParseJob) -> None:
         """Call `job.done` on the event loop with the result or the exception, unless the job is canceled."""
-        self.queued_bytes += job.size
         self._jobs.append(job)
         if len(self._jobs) == 1:
             self._start()
@@ -68,7 +65,6 @@ class ParserThread:
 
     def _finish(self, outcome: Outcome) -> None:
         job = self._jobs.popleft()
-        self.queued_bytes -= job.size
         if self._jobs:
             self._start()
         if not job.is_canceled:

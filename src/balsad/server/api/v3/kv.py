@@ -9,7 +9,6 @@ from balsad.errors import AuthOldRevisionError, RequestError
 from balsad.server.api.v3.interceptor import Caller, Interceptor, decode
 from balsad.server.api.v3.large_txns import LargeTxns
 from balsad.server.api.v3.range_stream import RangeStreamCall
-from balsad.server.config.budgets import range_budget
 from balsad.server.core.kv import execute
 from balsad.server.core.kv.checks import check_key, check_operation, check_sorting, check_txn
 from balsad.server.core.kv.ranges import LargeResponseCache
@@ -17,8 +16,9 @@ from balsad.server.core.kv.read import LARGE_BYTES, known_bytes, read_get, read_
 from balsad.server.core.kv.requests import PUT, Txn, put_of, txn_of
 from balsad.server.core.kv.responses import get_response
 from balsad.server.core.reads.long_ranges import LongRanges
+from balsad.server.core.reads.long_reads import CROWDED_WHOLE_BYTES_MAX
 from balsad.server.core.reads.long_txns import LongTxns
-from balsad.server.observe.limit_log import Limit
+from balsad.server.mvcc.store import NO_READ_LIMIT, ReadLimitError
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
@@ -43,16 +43,8 @@ class KvApi:
         self._header_at = parts.header.at
         self._tally = applier.counts
         self._large = LargeResponseCache(parts.store, parts.header)
-        range_bytes_max = range_budget(parts.config)
-        self._long = LongRanges(
-            parts.store,
-            parts.header,
-            self._large,
-            flush=service.driver.flush,
-            db_bytes=lambda: parts.booted.backend.size,
-            bytes_max=range_bytes_max,
-            on_exceeded=lambda: service.driver.budget.limit_log.exceeded(Limit.RESPONSE_SIZE, range_bytes_max),
-        )
+        self._long = LongRanges(service, self._large)
+        self._reads = self._long.reads
         self._long_txns = LongTxns(parts.store, self._header_at, self._tally, self._long)
         self._operations_max = parts.config.max_txn_ops
         self._checks_sorting = parts.config.level.has_new_errors
@@ -60,6 +52,7 @@ class KvApi:
         self.ranges = 0
 
     def register(self, server: RpcServer) -> None:
+        self._reads.server = server
         server.unary("/etcdserverpb.KV/Range", self.range, self.range_now)
         server.stream("/etcdserverpb.KV/RangeStream", self.range_stream)
         server.unary("/etcdserverpb.KV/Put", self.put)
@@ -79,24 +72,40 @@ class KvApi:
             if key:
                 if self._auth.enabled:
                     self._auth.check_range(self._known(headers, certificate_name), key, b"")
-                caller.requests.value += 1
-                self.ranges += 1
-                store = self._store
-                return get_response(self._header_at(store.current_revision), store.get(key))
-            response = None if self._auth.enabled else self._large.find(raw)
-            if response is None:
+                response = self._get(key)
+            elif self._auth.enabled or (response := self._large.find(raw)) is None:
                 request = decode(rpc_pb2.RangeRequest, raw)
                 self._check_range(request)
                 if self._auth.enabled:
                     self._auth.check_range(self._known(headers, certificate_name), request.key, request.range_end)
-                if self._long.is_long(request):
-                    return None
-                response = self._large.execute(raw, request)
+                response = self._read_at_once(raw, request)
         except RequestError:
             return None  # `range` reports the error
-        caller.requests.value += 1
-        self.ranges += 1
+        if response is not None:
+            caller.requests.value += 1
+            self.ranges += 1
         return response
+
+    def _get(self, key: bytes) -> bytes | None:
+        """The response for one key; None if it has to be sent in pieces."""
+        store = self._store
+        kv = store.get(key)
+        if kv is not None and len(kv) > CROWDED_WHOLE_BYTES_MAX and len(kv) > self._reads.whole_bytes_max():
+            return None
+        return get_response(self._header_at(store.current_revision), kv)
+
+    def _read_at_once(self, raw: bytes, read: rpc_pb2.RangeRequest | Txn) -> bytes | None:
+        """The response; None if the read is long, or turns out to be large. Raises: CompactedError, FutureRevError."""
+        store = self._store
+        store.read_bytes_left = self._reads.whole_bytes_max()
+        try:
+            if not isinstance(read, Txn):
+                return None if self._long.is_long(read) else self._large.execute(raw, read)
+            return None if self._long_txns.is_long(read) else execute.read(store, read, self._header_at, self._tally)
+        except ReadLimitError:
+            return None
+        finally:
+            store.read_bytes_left = NO_READ_LIMIT
 
     def _known(self, headers: Headers, certificate_name: str | None) -> Identity:
         """The caller's cached identity. Raises: AuthOldRevisionError if there is none."""
@@ -125,7 +134,7 @@ class KvApi:
         if is_serializable:
             self._serve(call, raw, read, None)
         else:
-            self._proposals.linearize(partial(self._serve, call, raw, read), len(raw))
+            self._proposals.linearize(partial(self._serve, call, raw, read))
 
     def range_stream(self, call: Call) -> StreamHandler:
         handler = self._interceptor.open_stream(call, lambda: RangeStreamCall(self._service, call))
@@ -155,21 +164,19 @@ class KvApi:
 
     def _respond(self, call: Call, raw: bytes, read: _Read) -> bytes | None:
         """The response; None for a long read, which responds later itself."""
-        store = self._store
         if isinstance(read, bytes):
-            return get_response(self._header_at(store.current_revision), store.get(read))
-        if isinstance(read, Txn):
-            if not self._long_txns.is_long(read):
-                return execute.read(store, read, self._header_at, self._tally)
-            self._long_txns.begin(call, read)
-            return None
-        cached = self._large.find(raw)
-        if cached is not None:
-            return cached
-        if not self._long.is_long(read):
-            return self._large.execute(raw, read)
-        self._long.begin(call, raw, read)
-        return None
+            response = self._get(read)
+            if response is None:
+                self._long.begin(call, raw, rpc_pb2.RangeRequest(key=read))
+        elif isinstance(read, Txn):
+            response = self._read_at_once(raw, read)
+            if response is None:
+                self._long_txns.begin(call, read)
+        else:
+            response = self._large.find(raw) or self._read_at_once(raw, read)
+            if response is None:
+                self._long.begin(call, raw, read)
+        return response
 
     # Writes.
 
@@ -203,9 +210,9 @@ class KvApi:
             check_txn(txn, self._operations_max, self._checks_sorting)
             if self._auth.enabled:
                 self._permission.check_txn(self._known(headers, certificate_name), txn)
-            if self._long_txns.is_long(txn):
+            response = self._read_at_once(raw, txn)
+            if response is None:
                 return txn
-            response = execute.read(self._store, txn, self._header_at, self._tally)
         except RequestError:
             return txn  # `txn` reports the error
         caller.requests.value += 1
@@ -235,7 +242,7 @@ class KvApi:
         if txn.is_serializable:
             self._serve(call, raw, txn, None)
         else:
-            self._proposals.linearize(partial(self._serve, call, raw, txn), len(raw))
+            self._proposals.linearize(partial(self._serve, call, raw, txn))
 
     def compact(self, call: Call, raw: bytes) -> None:
         self._interceptor.admit(call.headers)

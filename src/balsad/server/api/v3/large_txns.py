@@ -11,11 +11,10 @@ from collections.abc import Callable, Generator
 from typing import TYPE_CHECKING
 
 from balsad.base.slices import in_slices
-from balsad.errors import RequestError, TooManyRequestsError
+from balsad.errors import RequestError
 from balsad.server.api.v3.interceptor import decode
 from balsad.server.core.kv.read import known_bytes, read_txn
 from balsad.server.core.kv.requests import Txn, names_revision, txn_of
-from balsad.server.observe.limit_log import Limit
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
@@ -32,22 +31,16 @@ class LargeTxns:
         self._check = check
         self._serve_read = serve_read
         self._loop = asyncio.get_running_loop()
-        self._queue: deque[tuple[Call, int, Generator[bytes, None, None]]] = deque()
-        self._queued_bytes = 0
+        self._queue: deque[tuple[Call, Generator[bytes, None, None]]] = deque()
 
     def submit(self, call: Call, raw: bytes) -> None:
-        """Serve the txn later. Raises: TooManyRequestsError."""
-        budget = self._service.driver.budget
-        if self._queued_bytes > budget.limit_bytes:
-            budget.limit_log.exceeded(Limit.WAITING_REQUESTS, budget.limit_bytes)
-            raise TooManyRequestsError
+        """Serve the txn later."""
         if not self._queue:
             self._loop.call_soon(self._step)
-        self._queue.append((call, len(raw), self._serve(call, raw)))
-        self._queued_bytes += len(raw)
+        self._queue.append((call, self._serve(call, raw)))
 
     def _step(self) -> None:
-        call, size, work = self._queue[0]
+        call, work = self._queue[0]
         is_finished = True
         try:
             is_finished = call.closed or next(work, None) is None
@@ -57,7 +50,6 @@ class LargeTxns:
             if is_finished:
                 work.close()
                 self._queue.popleft()
-                self._queued_bytes -= size
             if self._queue:
                 self._loop.call_soon(self._step)
         self._service.driver.flush()

@@ -18,7 +18,6 @@ from balsad.errors import (
     NotLeaderError,
     RequestError,
     RequestTimedOutError,
-    TooManyRequestsError,
 )
 from balsad.server.api.v3.interceptor import Interceptor, decode
 from balsad.server.api.v3.lease_lists import MANY, LeaseLists, keys_in_order, lease_rows, leases_by_expiry
@@ -31,7 +30,8 @@ if TYPE_CHECKING:
     from balsad.server.transport import Call, RpcServer, StreamHandler
 
 RETRY_S: Final = 0.05
-RENEWALS_WAITING_MAX: Final = 10_000
+RENEWAL_BYTES: Final = 64
+"""Memory of a renewal that waits."""
 LEASE_ID_BYTES_MAX: Final = 9
 """Length of a varint below 2**63; negative ids take ten bytes."""
 
@@ -59,7 +59,7 @@ class LeaseApi:
         peers = self._parts.peers
         if self._parts.lessor.is_primary:
             # A leader that was replaced while it was paused does not know the newest leases.
-            self._service.proposals.make_sure_to_lead(lambda error: self._look_up(call, request, error))
+            self._service.driver.leadership.confirm(lambda error: self._look_up(call, request, error), True)
         elif peers is None:
             call.fail(NoLeaderError.code, NoLeaderError.message)
         else:
@@ -147,6 +147,8 @@ class _KeepAlive:
         self._parts = service.parts
         self._call = call
         self._waiting: deque[int] = deque()
+        self._leadership = service.driver.leadership
+        self._confirmed = 0  # how many of the waiting renewals the last confirmation of leadership covers
         self._retry: asyncio.TimerHandle | None = None
         self._give_up_at = 0.0
         self._half_closed = False
@@ -167,9 +169,7 @@ class _KeepAlive:
         except RequestError as error:
             self._fail(error)
             return
-        if len(self._waiting) >= RENEWALS_WAITING_MAX:
-            self._fail(TooManyRequestsError())
-            return
+        self._call.retain(RENEWAL_BYTES)
         self._waiting.append(lease_id)
         if self._retry is None and not self._asking:
             self._renew_waiting()
@@ -188,7 +188,7 @@ class _KeepAlive:
             lease_id, end = read_uvarint(raw, 1)
         except WireError:
             return False
-        if end != size or not lessor.is_primary or not self._service.driver.leads_surely or parts.auth.enabled:
+        if end != size or not lessor.is_primary or not self._leadership.is_certain() or parts.auth.enabled:
             return False
         now = parts.env.clock.monotonic()
         if lessor.wants_clear(lease_id, now):
@@ -196,11 +196,9 @@ class _KeepAlive:
         header = parts.header_now()
         try:
             ttl = lessor.renew(lease_id, now)
-        except LeaseNotFoundError:
-            ttl = 0
-        except LeaseExpiredError:
+        except (LeaseNotFoundError, LeaseExpiredError):
             return False
-        self._call.send(header + b"\x10" + raw[1:] + (b"\x18" + uvarint(ttl) if ttl else b""))
+        self._call.send(header + b"\x10" + raw[1:] + b"\x18" + uvarint(ttl))
         return True
 
     def on_half_close(self) -> None:
@@ -232,12 +230,12 @@ class _KeepAlive:
 
     def _on_caller_known(self) -> None:
         """Continue after the wait for the caller's login."""
-        service = self._service
-        self._asking = self._parts.lessor.is_primary and not service.driver.leads_surely
-        if self._asking:
-            service.proposals.make_sure_to_lead(self._on_leadership_checked)
-        else:
-            self._renew_all()
+        lessor = self._parts.lessor
+        self._asking = True
+        self._confirmed = len(self._waiting)
+        # A follower may have acknowledged a grant that is not applied here yet.
+        is_unknown = lessor.is_primary and not all(map(lessor.exists, self._waiting))
+        self._leadership.confirm(self._on_leadership_checked, is_unknown)
 
     def _check_permission(self, lease_id: int) -> None:
         """Refuse a user who may not renew the lease. Raises: RequestError."""
@@ -257,6 +255,10 @@ class _KeepAlive:
         parts = self._parts
         now = parts.env.clock.monotonic()
         while self._waiting:
+            if not self._confirmed:
+                self._renew_waiting()
+                return
+            self._confirmed -= 1
             lease_id = self._waiting[0]
             try:
                 self._check_permission(lease_id)
@@ -294,12 +296,10 @@ class _KeepAlive:
     def _on_cleared(self, error: RequestError | None) -> None:
         """Continue after the checkpoint of the first waiting lease is cleared: it may get its full TTL again."""
         self._asking = False
-        if isinstance(error, NotLeaderError):
+        if error is None or isinstance(error, NotLeaderError):
             self._renew_waiting()
-        elif error is not None:
-            self._fail(error)
         else:
-            self._renew_all()
+            self._fail(error)
 
     def _send_renewal(self, header: bytes, lease_id: int, ttl: int) -> None:
         parts = [header]
@@ -307,6 +307,7 @@ class _KeepAlive:
             parts.append(b"\x10" + varint(lease_id))
         if ttl:
             parts.append(b"\x18" + uvarint(ttl))
+        self._call.retain(-RENEWAL_BYTES)
         self._call.send(b"".join(parts))
         if self.on_responded is not None:
             self.on_responded()

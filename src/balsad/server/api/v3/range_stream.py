@@ -59,6 +59,7 @@ class RangeStreamCall:
         self._call = call
         self._who = ANONYMOUS
         self._is_asked = False
+        self._request: rpc_pb2.RangeRequest | None = None
         self._messages: Generator[bytes, None, None] | None = None
         self._is_due = False
         self._stall_timer: asyncio.TimerHandle | None = None
@@ -70,10 +71,12 @@ class RangeStreamCall:
         self._is_asked = True
         request = decode(rpc_pb2.RangeRequest, raw)
         check_stream(request)
+        self._call.retain(2 * len(raw))
         if request.serializable:
             self._begin(request)
         else:
-            self._service.proposals.linearize(lambda error: self._start_stream(request, error), len(raw))
+            self._request = request
+            self._service.proposals.linearize(self._start_stream)
 
     def on_half_close(self) -> None:
         if not self._is_asked:
@@ -82,8 +85,9 @@ class RangeStreamCall:
     def on_cancel(self) -> None:
         self._close()
 
-    def _start_stream(self, request: rpc_pb2.RangeRequest, error: RequestError | None) -> None:
-        if self._call.closed:
+    def _start_stream(self, error: RequestError | None) -> None:
+        request, self._request = self._request, None
+        if request is None or self._call.closed:
             return
         try:
             if error is not None:
@@ -97,6 +101,7 @@ class RangeStreamCall:
         parts = self._service.parts
 
         def begin(who: Identity) -> None:
+            self._call.release_retained()
             self._auth.check_range(who, request.key, request.range_end)
             self._who = who
             self._messages = range_messages(parts.store, request, parts.header.at)
@@ -120,6 +125,8 @@ class RangeStreamCall:
             self._wait()
             return
         self._drop_patience()
+        if call.waits_for_budget():
+            return
         try:
             message = next(messages, None)
         except RequestError as refusal:
@@ -162,6 +169,7 @@ class RangeStreamCall:
             self._stall_timer = None
 
     def _close(self) -> None:
+        self._request = None
         self._drop_patience()
         messages, self._messages = self._messages, None
         if messages is not None:

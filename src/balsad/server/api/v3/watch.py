@@ -17,7 +17,6 @@ from balsad.errors import (
     InvalidAuthTokenError,
     PermissionDeniedError,
     RequestError,
-    TooManyRequestsError,
     UserEmptyError,
     status_text,
 )
@@ -39,10 +38,8 @@ The limit is lower while many streams have unsent bytes."""
 SHARED_MIN: Final = 16 << 10
 """Larger events are not copied for each watcher."""
 
-HELD_BYTES_MAX: Final = 128 << 10
-"""Requests of a stream that may wait until the caller's login is applied here, each counted with an overhead of 64
-bytes.
-"""
+HELD_OVERHEAD: Final = 64
+"""Memory, besides its message, of a request that waits until the caller's login is applied here."""
 
 WATCHED_BYTES_MAX: Final = 256 << 20
 """Limit for the keys of all watchers together, in bytes; each may be as long as a request."""
@@ -111,17 +108,13 @@ class _WatchCall:
 
     def _hold(self, raw: bytes) -> None:
         self._held.append(raw)
-        try:
-            if len(self._held) == 1:
-                self._access.when_known(self._call, self._release)
-            elif sum(map(len, self._held)) + 64 * len(self._held) > HELD_BYTES_MAX:
-                raise TooManyRequestsError
-        except RequestError as error:
-            self._call.fail(error.code, error.text)
-            self._close()
+        self._call.retain(len(raw) + HELD_OVERHEAD)
+        if len(self._held) == 1:
+            self._access.when_known(self._call, self._release)
 
     def _release(self) -> None:
         held, self._held = self._held, []
+        self._call.release_retained()
         for raw in held:
             if self._call.closed:
                 # An invalid request ended the call. Watchers created after that would never be removed.

@@ -321,7 +321,10 @@ def _check_revisions(store: Store, operations: list[Operation]) -> None:
 def _read_all(view: Store, operations: list[Operation], inner: bytes, parts: list[bytes]) -> None:
     for operation in operations:
         if operation[0] == GET:
-            add_found(parts, inner, view.get(operation[1]))
+            kv = view.get(operation[1])
+            if kv is not None:
+                view.count_read(len(kv))
+            add_found(parts, inner, kv)
         else:
             add_response(parts, RANGE_TAG, execute_range(view, operation[6], inner_header))
 

@@ -14,7 +14,7 @@ applied between the write and its sync:
 The event loop runs nothing else in between, so no client sees data that is not durable. If the sync fails, the listener
 drops all connections at once, without those responses, and the backend commits nothing more.
 
-While the backend's budget is full, no entries are proposed or applied; `waiting` and `inbox` limit what accumulates.
+While the backend's budget is full, no entries are proposed or applied; the transport limits the requests that wait.
 """
 
 from __future__ import annotations
@@ -25,19 +25,20 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from balsad.errors import RequestTooLargeError, StoppedError, TooManyRequestsError
+from balsad.errors import RequestTooLargeError, StoppedError
 from balsad.server.config.budgets import budgets_of
 from balsad.server.core.log.apply_steps import ApplySteps
-from balsad.server.core.log.inbox import Backlog, Inbox
+from balsad.server.core.log.backlog import Backlog
+from balsad.server.core.log.inbox import Inbox
+from balsad.server.core.log.leadership import Leadership
 from balsad.server.core.log.propose import Pending, changes_members, plain_part
 from balsad.server.core.log.raft_log_lines import leader_sentence, log_event, warn_of_late_heartbeats
 from balsad.server.core.log.read_index import ReadIndex
 from balsad.server.core.log.timeouts import overdue, why_late
-from balsad.server.core.log.waiting import REQUEST_OVERHEAD, WaitingBudget
 from balsad.server.core.peer_links import NoPeers
 from balsad.server.membership import format_id
 from balsad.server.observe import RAFT_LOGGER
-from balsad.server.observe.limit_log import Limit
+from balsad.server.observe.limit_log import Limit, LimitLog
 from balsad.server.raft import (
     NO_TURN,
     ConfChange,
@@ -69,12 +70,8 @@ raft_log = logging.getLogger(RAFT_LOGGER)
 
 FEW: Final = 128
 """With at most this many requests in progress, the next one may arrive right after the last response."""
-UNAPPLIED_MAX: Final = 5000
-"""Committed entries that may wait to be applied before requests are refused."""
 UNLIMITED: Final = ("", "cluster_member_attr_set", "cluster_version_set")
 """Fields of requests without a size limit: v2 requests, and those with which members publish themselves."""
-TICKS_MISSED: Final = 3
-"""After a longer gap the process counts as having been suspended."""
 
 RUSH_S: Final = 3.0
 """How long the disk counts as busy after a large write, of this member or of a client that stores a backup."""
@@ -124,13 +121,13 @@ class Driver:
         self._tick_s = config.tick_s
         self._ticked_at = clock.monotonic()
         self.heartbeats_late = 0
-        self._unsure_until = 0.0
+        self.leadership = Leadership(self, clock, config.election_timeout_s)
         self._request_bytes_max = config.max_request_bytes
         self._request_timeout_s = config.request_timeout_s
         self._loop = asyncio.get_running_loop()
-        self.budget = WaitingBudget(budgets_of(config).waiting_requests, self._count_waiting)
+        self.limit_log = LimitLog()
         self._inbox = Inbox(budgets_of(config).backend)
-        self._backlog = Backlog(node, booted.log_storage, self.budget.limit_bytes)
+        self._backlog = Backlog(node, booted.log_storage, applier, config)
         self._is_backend_full = False
         self._changes: list[tuple[ConfChange, Pending]] = []  # changes of membership that wait for a leader
         self._scheduled = False
@@ -149,23 +146,15 @@ class Driver:
         """Propose `data` (an InternalRaftRequest or a v2 Request) for `pending`.
 
         `only_as_leader`: refuse it rather than forward it to another leader.
-        Raises: RequestTooLargeError, TooManyRequestsError, StoppedError.
+        Raises: RequestTooLargeError, StoppedError.
         """
         size = len(data)
         if size > self._request_bytes_max and pending.field not in UNLIMITED:
-            self.budget.limit_log.exceeded(Limit.REQUEST_SIZE, self._request_bytes_max)
+            self.limit_log.exceeded(Limit.REQUEST_SIZE, self._request_bytes_max)
             raise RequestTooLargeError
         if self._stopped:
             raise StoppedError
-        budget = self.budget
-        if self.committed_index > self.applier.applied_index + UNAPPLIED_MAX:
-            budget.limit_log.exceeded(Limit.UNAPPLIED_ENTRIES, UNAPPLIED_MAX)
-            raise TooManyRequestsError
-        if budget.estimate > budget.limit_bytes:
-            budget.check()
-        budget.estimate += size + REQUEST_OVERHEAD
         self._inbox.size += size
-        pending.size = size
         if not self._scheduled:
             self._schedule()
             if self.busy_poll is not None:
@@ -183,11 +172,9 @@ class Driver:
         self._loop.call_soon(self.drain)
 
     def propose_conf_change(self, change: ConfChange, pending: Pending) -> None:
-        """Propose a change of membership, as soon as there is a leader. Raises: StoppedError, TooManyRequestsError."""
+        """Propose a change of membership, as soon as there is a leader. Raises: StoppedError."""
         if self._stopped:
             raise StoppedError
-        if self.committed_index > self.applier.applied_index + UNAPPLIED_MAX:
-            raise TooManyRequestsError
         pending.born = self._clock.monotonic()
         self.waiting[pending.id] = pending
         self._changes.append((change, pending))
@@ -208,11 +195,10 @@ class Driver:
         """Pass messages of other members to raft."""
         if self._stopped:
             return
-        node = self.node
-        for message in self._backlog.accepted(messages):
+        for message in messages:
             try:
-                node.step(message)
-            except (ProposalDroppedError, StepLocalMessageError, StepPeerNotFoundError) as refusal:
+                self._backlog.step(message)
+            except (StepLocalMessageError, StepPeerNotFoundError) as refusal:
                 log.debug("dropped raft message", extra={"from": message.from_, "error": str(refusal)})
             except RaftPanic as error:
                 # The message contradicts the log: continuing could damage it.
@@ -252,8 +238,6 @@ class Driver:
         if self._stopped:
             return
         now = self._clock.monotonic()
-        if now - self._ticked_at > TICKS_MISSED * self._tick_s:
-            self._unsure_until = now + 2 * self._election_timeout_s
         if self.is_leader and now - self._ticked_at > 2 * self._tick_s:
             exceeded_s = now - self._ticked_at - 2 * self._tick_s
             self.heartbeats_late += warn_of_late_heartbeats(self.node.status(), self._tick_s, exceeded_s)
@@ -269,8 +253,8 @@ class Driver:
             self._time_out()
         if self._changes:
             self._propose_changes()
-        self.budget.is_exact = False
-        self._backlog.tick(self.applier.applied_index)
+        self._inbox.is_overdue = bool(self._inbox.entries)
+        self._backlog.tick()
         self.wake()
 
     def on_backend_full(self, is_full: bool) -> None:
@@ -279,24 +263,6 @@ class Driver:
         self.node.hold_applying(is_full)
         if not is_full:
             self.wake()
-
-    def _count_waiting(self) -> int:
-        requests = sum([pending.size + REQUEST_OVERHEAD for pending in self.waiting.values()])
-        # Entries remain after their requests have timed out, and a leader also has those of its followers.
-        entries = self._inbox.size + self._backlog.size(self.applier.applied_index)
-        return max(requests, entries) + self.read_index.waiting_bytes()
-
-    @property
-    def leads_surely(self) -> bool:
-        """Whether this leader can be sure that no other was elected: it was not suspended, and a quorum is connected.
-
-        Members that lose the connection may elect another leader without a timeout (`on_gone`).
-        Source: etcd ensureLeadership, isActive; but here one tick after a long sleep is not enough.
-        """
-        now = self._clock.monotonic()
-        if not self.is_leader or now <= self._unsure_until or now - self._ticked_at > TICKS_MISSED * self._tick_s:
-            return False
-        return self.node.is_quorum(lambda voter: self.links.active_since(voter) > 0.0)
 
     @property
     def is_electing(self) -> bool:
@@ -366,6 +332,9 @@ class Driver:
                 # committed entries are applied during the save. With a fast disk, apply and respond first.
                 if self._inbox.entries and not self.wal.is_inline and node.leads and not node.commits_alone(node.term):
                     self._propose_gathered()
+                elif self._inbox.is_overdue and self._inbox.entries and (node.leads or not self._inbox.only_as_leader):
+                    # Other members' entries may keep this one busy for any time.
+                    self._propose_gathered()
             else:
                 self._stirred = False
                 # All committed entries are now applied and have their responses: save the next batch. Without a leader
@@ -400,7 +369,7 @@ class Driver:
 
     def _propose_gathered(self) -> bool:
         """Propose a batch of requests from the inbox; False if that is not possible now."""
-        if self._is_backend_full:
+        if self._is_backend_full or self._backlog.is_full:
             return False
         batch = self._inbox.next_batch()
         self._are_few = len(self.waiting) <= FEW
@@ -532,8 +501,8 @@ class Driver:
         if ready.read_states:
             self.read_index.on_read_states(ready.read_states)
         self.node.advance(ready)
-        self.budget.is_exact = False
         if committed or snapshot is not None:
+            self._backlog.propose_forwarded()
             self._notify_applied()
 
     def _notify_applied(self) -> None:
@@ -567,6 +536,9 @@ class Driver:
             self.leader = leader
         self.is_leader = leader == self.member_id
         self._listener.on_leader()
+        if self._inbox.only_as_leader and not self.is_leader:
+            # Even if this member leads again, another one may have led in between.
+            self._inbox.reject_leader_only(self.waiting)
 
     # Services for the rest of the member.
 

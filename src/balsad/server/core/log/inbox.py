@@ -1,30 +1,30 @@
-"""The inbox: requests that wait to be proposed, and the backlog of entries behind it."""
+"""The inbox: requests that wait to be proposed."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from balsad.errors import NotLeaderError
-from balsad.server.raft.kinds import MSG_APP, MSG_PROP
 from balsad.server.raft.sizes import limit_size, payloads_size
 
 if TYPE_CHECKING:
     from balsad.server.core.log.propose import Pending
-    from balsad.server.raft import Entry, MemoryLog, Message, RawNode
+    from balsad.server.raft import Entry
 
 BATCH_BYTES_MAX: Final = 8 << 20
 """More requests than this are proposed in several batches, so that the backend's budget is checked in between."""
-NONE: Final = -1
 
 
 class Inbox:
     """The `context` of each entry is its Pending. Code that appends to `entries` must update `size`."""
 
-    __slots__ = ("_batch_bytes_max", "entries", "only_as_leader", "size")
+    __slots__ = ("_batch_bytes_max", "entries", "is_overdue", "only_as_leader", "size")
 
     def __init__(self, backend_budget_bytes: int) -> None:
         self.entries: list[Entry] = []
         self.size = 0
+        self.is_overdue = False
+        """Whether entries have waited since the last tick."""
         self.only_as_leader: dict[int, Pending] = {}
         """The requests that must not be forwarded to another leader, by id."""
         self._batch_bytes_max = min(BATCH_BYTES_MAX, backend_budget_bytes)
@@ -36,6 +36,7 @@ class Inbox:
     def remove_batch(self, batch: list[Entry]) -> None:
         """Remove a batch that was proposed. Raft now owns its list."""
         if len(batch) == len(self.entries):
+            self.is_overdue = False
             self.entries = []
             self.size = 0
             if self.only_as_leader:
@@ -58,39 +59,3 @@ class Inbox:
         self.retain(waiting)
         for pending in rejected:
             pending.resolve(NotLeaderError())
-
-
-class Backlog:
-    """Entries in the log that are not applied yet. With too many, entries from other members are dropped."""
-
-    __slots__ = ("_bytes_max", "_last_index_at_tick", "_node", "_storage", "dropped_type")
-
-    def __init__(self, node: RawNode, storage: MemoryLog, bytes_max: int) -> None:
-        self.dropped_type = NONE
-        """The type of the messages that are dropped at present, if they have entries."""
-        self._node = node
-        self._storage = storage
-        self._bytes_max = bytes_max
-        self._last_index_at_tick = 0
-
-    def size(self, applied_index: int) -> int:
-        return self._storage.bytes_between(applied_index, self._storage.last_index()) + self._node.unstable_bytes()
-
-    def tick(self, applied_index: int) -> None:
-        """Decide which messages to drop until the next tick."""
-        is_behind = applied_index < self._last_index_at_tick
-        self._last_index_at_tick = self._storage.last_index()
-        self.dropped_type = NONE
-        if not is_behind:
-            return
-        if self._node.leads:
-            if self.size(applied_index) > self._bytes_max:
-                self.dropped_type = MSG_PROP
-        # Only committed entries count on a follower: the others may need a further append to be committed.
-        elif self._storage.bytes_between(applied_index, self._node.committed) > self._bytes_max:
-            self.dropped_type = MSG_APP
-
-    def accepted(self, messages: list[Message]) -> list[Message]:
-        if self.dropped_type == NONE:
-            return messages
-        return [message for message in messages if message.type != self.dropped_type or not message.entries]

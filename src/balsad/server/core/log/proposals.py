@@ -9,10 +9,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.wire import uvarint
-from balsad.errors import RequestError, TooManyRequestsError
+from balsad.errors import RequestError
 from balsad.server.core.kv.read import known_bytes
 from balsad.server.core.log.propose import Pending, Result
-from balsad.server.core.log.waiting import REQUEST_OVERHEAD
 from balsad.server.proto import raft_internal_pb2, rpc_pb2
 
 if TYPE_CHECKING:
@@ -87,32 +86,12 @@ class Proposals:
 
     # Reads.
 
-    def linearize(self, done: Callable[[RequestError | None], None], size: int = 0) -> None:
-        """Call `done(None)` as soon as a local read is linearizable, or `done(error)`.
-
-        `size`: bytes of a client's request that stay in memory until then. Reads without a size, such as health checks
-        and lease renewals, are not rejected when the budget is full.
-        """
+    def linearize(self, done: Callable[[RequestError | None], None]) -> None:
+        """Call `done(None)` as soon as a local read is linearizable, or `done(error)`."""
         if self.reads_are_local:
             done(None)
-            return
-        budget = self._driver.budget
-        if budget.estimate > budget.limit_bytes and size:
-            try:
-                budget.check()
-            except TooManyRequestsError as error:
-                done(error)
-                return
-        size += REQUEST_OVERHEAD
-        budget.estimate += size
-        self._reads.read(done, self._monotonic(), size)
-
-    def make_sure_to_lead(self, done: Callable[[RequestError | None], None]) -> None:
-        """Call `done(None)` as soon as it is certain that this leader still leads, or `done(error)`."""
-        if self._driver.leads_surely:
-            done(None)
         else:
-            self.linearize(done)
+            self._reads.read(done, self._monotonic())
 
     def note_local_reads(self) -> None:
         """Update `reads_are_local` after a change of the leader or the voters."""

@@ -35,7 +35,7 @@ class Pending:
     `request` is the decoded request, `identity` the user.
     """
 
-    __slots__ = ("born", "call", "done", "field", "id", "identity", "request", "size")
+    __slots__ = ("born", "call", "done", "field", "id", "identity", "request")
 
     def __init__(
         self,
@@ -53,7 +53,6 @@ class Pending:
         self.request = request
         self.identity = identity
         self.born = 0.0
-        self.size = 0
 
     def resolve(self, result: Result) -> None:
         if self.done is not None:

@@ -30,16 +30,16 @@ log = logging.getLogger(__name__)
 RETRY_S: Final = 0.5
 
 ReadDone = Callable[[RequestError | None], None]
-_Reader = tuple[float, ReadDone, int]
-"""Deadline, callback, and the bytes charged to the budget."""
+_Reader = tuple[float, ReadDone, bool]
+"""Deadline, callback, and whether it also waits until the index is applied."""
 
 
 class _Round:
     __slots__ = ("asked_at", "contexts", "readers")
 
     def __init__(self, readers: list[_Reader], asked_at: float) -> None:
-        self.contexts: list[bytes] = []
-        """One for each time the request was sent."""
+        self.contexts: dict[bytes, float] = {}
+        """One for each time the request was sent, with that time."""
         self.readers = readers
         self.asked_at = asked_at
 
@@ -58,6 +58,8 @@ class ReadIndex:
         self._applied_index = 0
         self.is_due = False
         """Whether reads may wait for `ask`."""
+        self.confirmed_at = float("-inf")
+        """The latest time at which, as a quorum has confirmed since, the leader had no successor."""
         self.slow = 0
         self.failed = 0
 
@@ -65,9 +67,9 @@ class ReadIndex:
     def is_idle(self) -> bool:
         return self._round is None and not self._gathering and not self._confirmed
 
-    def read(self, done: ReadDone, now: float, size: int = 0) -> None:
+    def read(self, done: ReadDone, now: float, needs_applied: bool = True) -> None:
         """Call `done(None)` as soon as a local read sees every write that was acknowledged before this call."""
-        self._gathering.append((now + self._timeout_s, done, size))
+        self._gathering.append((now + self._timeout_s, done, needs_applied))
         if self._round is None and not self.is_due:
             self.is_due = True
             self._wake()
@@ -82,7 +84,7 @@ class ReadIndex:
 
     def _send(self, current: _Round, now: float) -> None:
         context = self._ids.next().to_bytes(8, "big")
-        current.contexts.append(context)
+        current.contexts[context] = now
         current.asked_at = now
         self._node.read_index(context)
 
@@ -96,10 +98,12 @@ class ReadIndex:
             if current is None or state.context not in current.contexts:
                 continue  # a response to an older round
             self._end_round()
+            self.confirmed_at = current.contexts[state.context]
             if self._applied_index >= state.index:
                 _finish(current.readers, None)
             else:
-                self._confirmed.append((state.index, current.readers))
+                self._confirmed.append((state.index, [reader for reader in current.readers if reader[2]]))
+                _finish([reader for reader in current.readers if not reader[2]], None)
 
     def on_applied(self, index: int) -> None:
         self._applied_index = index
@@ -127,7 +131,7 @@ class ReadIndex:
             # The context is the request's id.
             log.warning(
                 "waiting for ReadIndex response took too long, retrying",
-                extra={"sent-request-id": int.from_bytes(current.contexts[-1], "big"), "retry-timeout": "500ms"},
+                extra={"sent-request-id": int.from_bytes(list(current.contexts)[-1], "big"), "retry-timeout": "500ms"},
             )
             self._send(current, now)
         late: list[_Reader] = []
@@ -155,9 +159,6 @@ class ReadIndex:
         for _, readers in self._confirmed:
             all_readers += readers
         return all_readers
-
-    def waiting_bytes(self) -> int:
-        return sum([reader[2] for reader in self._readers()])
 
     def stop(self) -> None:
         all_readers = self._readers()

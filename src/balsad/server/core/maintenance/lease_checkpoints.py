@@ -38,10 +38,14 @@ class LeaseCheckpoints:
         self._lessor = lessor
         self._in_flight = 0
         self._clearing: Counter[int] = Counter()  # by lease ID, the clears that are proposed but not yet applied
+        self._unsettled = (0, 0)  # term and last index of the log when a clear last timed out
 
     def check(self, now: float) -> None:
         """Propose the records that are due by `now`."""
         if not self._lessor.is_primary:
+            return
+        if (self._driver.node.term, self._driver.applier.applied_index) < self._unsettled:
+            # That clear may still be applied, and a renewal would then overlook a checkpoint that follows it.
             return
         while self._in_flight < BATCHES_IN_FLIGHT_MAX:
             due = self._lessor.due_checkpoints(now)
@@ -51,15 +55,11 @@ class LeaseCheckpoints:
             due = [checkpoint for checkpoint in due if checkpoint[0] not in self._clearing]
             if not due:
                 continue
-            if not self._driver.leads_surely:
-                # They are due again after the next interval, when the new leader is known.
-                log.warning("Ignore the checkpoint request because current member isn't a leader")
-                return
             before = self._in_flight
             self._in_flight += 1
             self._propose(due, self._on_recorded)
             if self._in_flight == before:
-                return  # refused: too many requests
+                return  # refused
 
     def clear(self, lease_id: int, done: Callable[[RequestError | None], None]) -> None:
         """Clear the record of a lease that is being renewed; calls `done(None)` when that is applied here."""
@@ -68,6 +68,8 @@ class LeaseCheckpoints:
             self._clearing[lease_id] -= 1
             if not self._clearing[lease_id]:
                 del self._clearing[lease_id]
+            if isinstance(result, RequestError):
+                self._unsettled = (self._driver.node.term, self._driver.node.raft.log.last_index())
             done(result if isinstance(result, RequestError) else None)
 
         self._clearing[lease_id] += 1

@@ -9,7 +9,7 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from balsad.errors import RequestError, StoppedError, TooManyRequestsError
+from balsad.errors import RequestError, StoppedError
 from balsad.server.membership import format_id
 from balsad.server.proto import rpc_pb2
 
@@ -72,6 +72,5 @@ class LeaseExpiry:
             self._audit.on_expired(lease_id, result)
         if isinstance(result, RequestError) and not isinstance(result, StoppedError):
             log.warning("failed to revoke lease", extra={"lease-id": format_id(lease_id), "error": result.text})
-        # After a refusal the lessor reports the lease again in a few seconds.
-        if not isinstance(result, (StoppedError, TooManyRequestsError)):
+        if not isinstance(result, StoppedError):
             self._propose()

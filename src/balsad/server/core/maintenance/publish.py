@@ -13,7 +13,7 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from balsad.errors import RequestError, StoppedError, TooManyRequestsError
+from balsad.errors import RequestError, StoppedError
 from balsad.server.membership import (
     Attributes,
     attributes_path,
@@ -35,6 +35,8 @@ log = logging.getLogger(__name__)
 CHECK_INTERVAL_S: Final = 0.02
 VERSIONS_S_MAX: Final = 1.0
 """How long a member waits, once there is a leader, for the versions of the others before it publishes."""
+UNAPPLIED_MAX: Final = 5000
+"""With more committed entries still to apply, the request would time out."""
 BEHIND_S: Final = 1.0
 """The pause between attempts while the member is too far behind to accept requests, which can last for minutes."""
 
@@ -97,6 +99,9 @@ class Publisher:
             self._again(CHECK_INTERVAL_S)
             return
         proposals, cluster, versions = self._proposals, self._cluster, self._versions
+        if self._driver.committed_index > self._driver.applier.applied_index + UNAPPLIED_MAX:
+            self._again(BEHIND_S)
+            return
         path = attributes_path(cluster.local_id)
 
         def done(result: Result) -> None:
@@ -104,7 +109,7 @@ class Publisher:
                 return
             if isinstance(result, RequestError):
                 log.warning("failed to publish local member to cluster through raft", extra={"error": result.text})
-                self._again(BEHIND_S if isinstance(result, TooManyRequestsError) else 0.1)
+                self._again(0.1)
                 return
             log.info(
                 "published local member to cluster through raft",

@@ -286,6 +286,7 @@ class SnapshotExchange:
         parts = self._parts
         store, cluster = parts.store, parts.booted.cluster
         check_snapshot(self._backend, store, prepared.backend, prepared.store)
+        store.prepare_replacement()
         retired = self._backend.replace_by(prepared.backend)
         if retired is not None:
             # In a thread: unmapping a large file takes a while.

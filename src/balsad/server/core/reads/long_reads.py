@@ -1,0 +1,246 @@
+"""Long reads in progress: they are planned in slices, and sent in pieces as their clients read.
+
+    request --> queued --(memory for its keys)--> planned, one slice in each iteration --> sent to each of its calls
+       |                                            ^
+       +--(the same, and nothing was written since)-+
+
+A read is ended early only if it harms others: its client has stopped reading while other reads are queued or the
+database is pinned for it, or the pinned database grows towards its quota.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from balsad.errors import RequestError
+from balsad.server.config.budgets import budgets_of
+from balsad.server.core.reads.response_plan import SLICE_BYTES, Allowance, ResponsePlan
+from balsad.server.observe.limit_log import Limit
+
+if TYPE_CHECKING:
+    from balsad.server.core.service import Service
+    from balsad.server.transport import Call, RpcServer
+
+ROW_BYTES: Final = 32
+"""Memory of a plan for each of its keys."""
+FEW_ROWS: Final = 64
+"""Reads of up to this many keys are never queued."""
+WHOLE_BYTES_MAX: Final = 8 << 20
+CROWDED_WHOLE_BYTES_MAX: Final = 16 << 10
+STALL_S: Final = 60.0
+CHECK_S: Final = 1.0
+_PIECE_COST_MIN: Final = 16 << 10
+
+Start = Callable[[], tuple[ResponsePlan, Iterator[None]]]
+"""Begins a read at the present revision: returns its plan and the work that completes it. Raises: RequestError."""
+
+
+@dataclass(slots=True, eq=False)
+class Read:
+    raw: bytes
+    """The request, if equal ones may share its response."""
+    rows: int
+    start: Start
+    on_whole: Callable[[bytes], None] | None = None
+    """Gets a response that is small and still current."""
+
+
+@dataclass(slots=True, eq=False)
+class _Running:
+    read: Read
+    plan: ResponsePlan
+    work: Iterator[None] | None
+    senders: dict[_Sender, None] = field(default_factory=dict)
+
+
+@dataclass(slots=True, eq=False)
+class _Sender:
+    call: Call
+    running: _Running
+    piece: int = 0
+    offset: int = 0
+    idle_s: float = 0.0
+    pending_bytes: int = 0
+
+
+class LongReads:
+    def __init__(self, service: Service) -> None:
+        budget_bytes = budgets_of(service.parts.config).clients
+        self.allowance = Allowance(budget_bytes // 8)
+        self.server: RpcServer | None = None
+        self._whole_bytes_max = min(WHOLE_BYTES_MAX, budget_bytes // 32)
+        self.rows_max = self._rows_left = budget_bytes // 4 // ROW_BYTES
+        self._store = service.parts.store
+        self._driver = service.driver
+        self._loop = asyncio.get_running_loop()
+        self._queued: dict[Call, Read] = {}
+        self._running: dict[_Running, None] = {}
+        self._joinable: dict[bytes, _Running] = {}
+        self._planning: deque[_Running] = deque()
+        self._sending: dict[_Sender, None] = {}
+        self._is_step_due = False
+        self._is_check_due = False
+
+    def whole_bytes_max(self) -> int:
+        """The size up to which a response is made in one piece."""
+        return CROWDED_WHOLE_BYTES_MAX if self.server is not None and self.server.is_crowded else self._whole_bytes_max
+
+    def submit(self, call: Call, read: Read) -> None:
+        """Respond to `call` later."""
+        call.release_if_small()
+        if call.closed:
+            call.release()
+        elif not self._start(call, read, may_plan=not self._queued):
+            self._queued[call] = read
+            call.on_cancel = partial(self._dequeue, call)
+
+    def _dequeue(self, call: Call) -> None:
+        del self._queued[call]
+        self._schedule()
+
+    def _charge(self, read: Read) -> int:
+        # However large a read is, a few slow clients must leave space for others.
+        return 0 if read.rows <= FEW_ROWS else min(read.rows, self.rows_max // 4)
+
+    def _start(self, call: Call, read: Read, *, may_plan: bool) -> bool:
+        """Begin a read, or join an equal one; False if it has to wait."""
+        running = self._joinable.get(read.raw)
+        if running is None or not self._is_current(running.plan):
+            if self._charge(read) > (self._rows_left if may_plan else 0):
+                return False
+            try:
+                running = _Running(read, *read.start())
+            except RequestError as refusal:
+                call.fail(refusal.code, refusal.text)
+                return True
+            self._rows_left -= self._charge(read)
+            self._running[running] = None
+            self._planning.append(running)
+            if read.raw:
+                self._joinable[read.raw] = running
+        sender = _Sender(call, running)
+        running.senders[sender] = None
+        call.on_cancel = partial(self._remove, sender)
+        if running.work is None:
+            self._begin_sending(sender)
+        self._schedule()
+        return True
+
+    def _is_current(self, plan: ResponsePlan) -> bool:
+        return plan.revision == self._store.current_revision and plan.view.pinned is None
+
+    def _remove(self, sender: _Sender) -> None:
+        running = sender.running
+        if sender not in running.senders:
+            return
+        sender.call.on_cancel = sender.call.on_drained = None
+        del running.senders[sender]
+        self._sending.pop(sender, None)
+        if running.senders:
+            return
+        running.work = None
+        running.plan.close()
+        del self._running[running]
+        self._rows_left += self._charge(running.read)
+        if self._joinable.get(running.read.raw) is running:
+            del self._joinable[running.read.raw]
+        if self._queued:
+            self._schedule()
+
+    def _schedule(self) -> None:
+        if not self._is_step_due:
+            self._is_step_due = True
+            self._loop.call_soon(self._step)
+
+    def _step(self) -> None:
+        self._is_step_due = False
+        while self._queued:
+            call, read = next(iter(self._queued.items()))
+            if not self._start(call, read, may_plan=True):
+                break
+            del self._queued[call]
+        if self._planning or self._sending:
+            self._schedule()
+        if self._planning:
+            self._plan(self._planning.popleft())
+        work_bytes = 0
+        while self._sending and work_bytes < SLICE_BYTES:
+            work_bytes += self._send(next(iter(self._sending)))
+        self._driver.flush()
+
+    def _plan(self, running: _Running) -> None:
+        if running.work is None:
+            return
+        for _ in running.work:
+            self._planning.append(running)
+            return
+        running.work = None
+        plan = running.plan
+        if plan.size > self.whole_bytes_max() or not all(isinstance(piece, bytes) for piece in plan.pieces):
+            for sender in list(running.senders):
+                self._begin_sending(sender)
+            return
+        response = b"".join(map(plan.encode, plan.pieces))
+        if running.read.on_whole is not None and self._is_current(plan):
+            running.read.on_whole(response)
+        for sender in list(running.senders):
+            self._remove(sender)
+            sender.call.respond(response)
+
+    def _begin_sending(self, sender: _Sender) -> None:
+        sender.call.begin_pieces(sender.running.plan.size)
+        sender.call.on_drained = partial(self._on_drained, sender)
+        self._sending[sender] = None
+        self._check_later()
+
+    def _on_drained(self, sender: _Sender) -> None:
+        self._sending[sender] = None
+        self._schedule()
+
+    def _send(self, sender: _Sender) -> int:
+        """Send as much of the next piece as the client takes; returns the cost in bytes."""
+        del self._sending[sender]
+        call, plan = sender.call, sender.running.plan
+        if call.pending_bytes:
+            return _PIECE_COST_MIN
+        sender.idle_s = 0.0
+        data = plan.encode(plan.pieces[sender.piece])
+        while sender.offset < len(data) and not call.pending_bytes:
+            sender.offset = call.send_piece(data, sender.offset)
+        if sender.offset == len(data):
+            sender.piece += 1
+            sender.offset = 0
+        if sender.piece == len(plan.pieces):
+            call.omitted = (plan.size - len(plan.summary), plan.row_counts)
+            self._remove(sender)
+            call.end_pieces(plan.summary)
+        elif not call.pending_bytes and not call.closed:
+            self._sending[sender] = None
+        return max(len(data), _PIECE_COST_MIN)
+
+    def _check_later(self) -> None:
+        if self._running and not self._is_check_due:
+            self._is_check_due = True
+            self._loop.call_later(CHECK_S, self._check)
+
+    def _check(self) -> None:
+        """End the reads that harm others."""
+        self._is_check_due = False
+        for running in [running for running in self._running if running.work is None]:
+            pinned = running.plan.view.pinned
+            fills_quota = pinned is not None and pinned.grown_bytes > self._driver.applier.quota.bytes_left
+            is_in_the_way = pinned is not None or bool(self._queued and self._charge(running.read))
+            for sender in list(running.senders):
+                pending_bytes = sender.call.pending_bytes
+                sender.idle_s = sender.idle_s + CHECK_S if pending_bytes == sender.pending_bytes else 0.0
+                sender.pending_bytes = pending_bytes
+                if fills_quota or (is_in_the_way and sender.idle_s >= STALL_S):
+                    self._driver.limit_log.exceeded(Limit.SLOW_READER, STALL_S, sender.call.peer_address)
+                    self._remove(sender)
+                    sender.call.abort_pieces("etcdserver: the response was read too slowly")
+        self._check_later()

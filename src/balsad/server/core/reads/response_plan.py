@@ -1,0 +1,218 @@
+"""Response plans: the length and the pieces of a large response, without its values in memory.
+
+    scan the index --> filter --> sort --> limit --> measure the values
+
+    | header | rows, encoded | rows, encoded | rows by key | rows by key | ... | more, count |
+
+gRPC needs the length first, so all values are read once to measure them. As many as a shared allowance permits stay
+encoded; the others are read again when they are sent. The generators here yield after each slice of work.
+"""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Generator, Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from balsad.server.core.kv.ranges import BY_KEY, DESCEND, fetched, order_of, pass_filters, sort_keys_of
+from balsad.server.core.kv.responses import RANGE_TAG, inner_header, range_response, range_rows, response_head
+from balsad.server.mvcc import RangeJob, value_of, without_value
+from balsad.server.proto import rpc_pb2
+
+if TYPE_CHECKING:
+    from balsad.server.core.reads.read_views import ReadViews
+    from balsad.server.mvcc import KeyMeta, Store
+
+PIECE_BYTES: Final = 128 << 10
+SLICE_BYTES: Final = 4 << 20
+_SCANNED_PER_READ: Final = 4
+"""Number of keys that are scanned in the time of reading one."""
+_MERGED_RUNS: Final = 8
+
+
+@dataclass(slots=True)
+class Rows:
+    keys: list[bytes]
+    metas: list[KeyMeta]
+    keys_only: bool
+
+
+@dataclass(slots=True)
+class Allowance:
+    """Bytes that all plans together may still keep encoded."""
+
+    bytes_left: int
+
+
+class ResponsePlan:
+    """The response to one range, or to the ranges of a txn, all at the present revision. Close it."""
+
+    def __init__(
+        self, store: Store, views: ReadViews, allowance: Allowance, requests: list[rpc_pb2.RangeRequest], at_once: int
+    ) -> None:
+        """`at_once`: the number of rows in a slice. Raises: CompactedError, FutureRevError."""
+        self.revision = store.current_revision
+        self.pieces: list[bytes | Rows] = []
+        self.size = 0
+        self.summary = b""
+        """The response without its rows."""
+        self.row_counts: list[int] = []
+        self._views = views
+        self._allowance = allowance
+        self._kept_bytes = 0
+        self._at_once = at_once
+        self._slice_rows = self._slice_bytes = 0
+        self._ranges = [(request, _scan(store, request)) for request in requests]
+        self.view = views.open(min([job.read_at for _, job in self._ranges], default=self.revision))
+
+    def close(self) -> None:
+        for _, job in self._ranges:
+            job.close()
+        self._views.close(self.view)
+        self._allowance.bytes_left += self._kept_bytes
+        self._kept_bytes = 0
+        self.pieces = []
+
+    def encode(self, piece: bytes | Rows) -> bytes:
+        if isinstance(piece, bytes):
+            return piece
+        kvs = map(self.view.load, piece.keys, piece.metas)
+        return range_rows(list(map(without_value, kvs) if piece.keys_only else kvs))
+
+    def plan_range(self, header: bytes) -> Iterator[None]:
+        """Plan a RangeResponse."""
+        self.summary = yield from self._add_range(*self._ranges[0], header)
+
+    def plan_txn(self, head: bytes) -> Iterator[None]:
+        """Plan a TxnResponse that begins with `head`."""
+        self._add(head)
+        self.summary = head
+        for request, job in self._ranges:
+            yield
+            position, size_before = len(self.pieces), self.size
+            summary = yield from self._add_range(request, job, inner_header(self.revision))
+            operation_head = response_head(RANGE_TAG, self.size - size_before)
+            self.pieces.insert(position, operation_head)
+            self.size += len(operation_head)
+            self.summary += response_head(RANGE_TAG, len(summary)) + summary
+
+    def _add(self, data: bytes) -> None:
+        self.pieces.append(data)
+        self.size += len(data)
+
+    def _add_range(self, request: rpc_pb2.RangeRequest, job: RangeJob, header: bytes) -> Generator[None, None, bytes]:
+        """Add the pieces of a RangeResponse; returns it without its rows."""
+        rows = yield from self._select(request, job)
+        if request.sort_target != BY_KEY:
+            rows = yield from self._sort(request, rows)
+        elif order_of(request) == DESCEND:
+            rows.keys.reverse()
+            rows.metas.reverse()
+        more = 0 < request.limit < len(rows.keys)
+        if more:
+            del rows.keys[request.limit :], rows.metas[request.limit :]
+        self.row_counts.append(len(rows.keys))
+        tail = range_response(b"", [], more=more, count=job.count)
+        self._add(header)
+        yield from self._measure(rows)
+        self._add(tail)
+        return header + tail
+
+    def _select(self, request: rpc_pb2.RangeRequest, job: RangeJob) -> Generator[None, None, Rows]:
+        at_once = self._at_once * _SCANNED_PER_READ
+        while not job.step(at_once):
+            yield
+        rows = Rows([], [], request.keys_only)
+        for start in range(0, len(job.keys), at_once):
+            if start:
+                yield
+            keys, metas = pass_filters(request, job.keys[start : start + at_once], job.metas[start : start + at_once])
+            rows.keys += keys
+            rows.metas += metas
+        job.keys, job.metas = [], []
+        return rows
+
+    def _ends_slice(self, rows: int) -> bool:
+        """Count rows as processed; returns whether it is time to yield."""
+        self._slice_rows += rows
+        if self._slice_rows < self._at_once and self._slice_bytes < SLICE_BYTES:
+            return False
+        self._slice_rows = self._slice_bytes = 0
+        return True
+
+    def _sort(self, request: rpc_pb2.RangeRequest, rows: Rows) -> Generator[None, None, Rows]:
+        """A stable merge sort of positions, which has only a few values in memory."""
+        target, is_descending = request.sort_target, order_of(request) == DESCEND
+
+        def sort_key(at: int) -> Any:
+            if target != rpc_pb2.RangeRequest.VALUE:
+                return sort_keys_of(target, [], [rows.metas[at]]) or []
+            kv = self.view.load(rows.keys[at], rows.metas[at])
+            self._slice_bytes += len(kv)
+            return value_of(kv)
+
+        runs: list[list[int]] = []
+        batch: dict[int, Any] = {}
+        for at in range(len(rows.keys)):
+            batch[at] = sort_key(at)
+            if self._ends_slice(1) or at + 1 == len(rows.keys):
+                runs.append(sorted(batch, key=batch.__getitem__, reverse=is_descending))
+                batch = {}
+                yield
+        width = _MERGED_RUNS if target == rpc_pb2.RangeRequest.VALUE else len(runs)
+        while len(runs) > width:
+            groups, runs = [runs[start : start + width] for start in range(0, len(runs), width)], []
+            for group in groups:
+                runs.append([])
+                for at in heapq.merge(*group, key=sort_key, reverse=is_descending):
+                    runs[-1].append(at)
+                    if self._ends_slice(1):
+                        yield
+        ordered = Rows([], [], rows.keys_only)
+        for at in heapq.merge(*runs, key=sort_key, reverse=is_descending):
+            ordered.keys.append(rows.keys[at])
+            ordered.metas.append(rows.metas[at])
+            if 0 < request.limit < len(ordered.keys):
+                break
+            if self._ends_slice(1):
+                yield
+        return ordered
+
+    def _measure(self, rows: Rows) -> Iterator[None]:
+        start = 0
+        while start < len(rows.keys):
+            count = self._add_piece(rows, start)
+            start += count
+            if self._ends_slice(count):
+                yield
+
+    def _add_piece(self, rows: Rows, start: int) -> int:
+        """Add the piece that begins with this row; returns its number of rows."""
+        kvs: list[bytes] = []
+        loaded_bytes = 0
+        for at in range(start, min(len(rows.keys), start + self._at_once)):
+            kv = self.view.load(rows.keys[at], rows.metas[at])
+            kvs.append(without_value(kv) if rows.keys_only else kv)
+            loaded_bytes += len(kv)
+            if loaded_bytes >= PIECE_BYTES:
+                break
+        self._slice_bytes += loaded_bytes
+        data = range_rows(kvs)
+        self._add(data)
+        if len(data) <= self._allowance.bytes_left:
+            self._allowance.bytes_left -= len(data)
+            self._kept_bytes += len(data)
+        else:
+            stop = start + len(kvs)
+            self.pieces[-1] = Rows(rows.keys[start:stop], rows.metas[start:stop], rows.keys_only)
+        return len(kvs)
+
+
+def _scan(store: Store, request: rpc_pb2.RangeRequest) -> RangeJob:
+    end = request.range_end or request.key + b"\0"
+    job = RangeJob(
+        store, request.key, end, revision=request.revision, limit=fetched(request), count_only=request.count_only
+    )
+    job.loads_values = False
+    return job
