@@ -569,7 +569,7 @@ def test_close_lets_responses_in_progress_finish(run_once: Run, tmp_path: Path) 
 
         async with end(1, tmp_path) as ours, client(ours) as one, client(ours) as idle:
             ours.pages.applied = wait
-            one.writer.write(RENEW)
+            one.writer.write(TIMES)
             await until(lambda: len(ours.transport.tasks._tasks) == 1)
             ours.listener.close()
             assert await idle.is_closed()
