@@ -432,8 +432,9 @@ class Http2Base:
             return
         if is_throttled:
             self.sink.pause_reading()
-        elif not self.paused and not self.is_waiting:
-            self.sink.resume_reading()
+        else:
+            # Frames that were read already have waited, too: compressed messages take much more memory once parsed.
+            self._yield_to_loop()
 
     def narrow_windows(self) -> None:
         """Shrink the windows of all streams, open or not. The connection's own would also hold up small calls."""
@@ -499,9 +500,8 @@ class Http2Base:
     def _resume(self) -> None:
         self.is_waiting = False
         self._count_busy(-1)
-        if self.state != CLOSED and not self.paused:
-            if not self.is_throttled:
-                self.sink.resume_reading()
+        if self.state != CLOSED and not self.paused and not self.is_throttled:
+            self.sink.resume_reading()
             self.data_received(b"")
 
     # Budgets.
