@@ -169,7 +169,7 @@ def ask_again_under_one_context(world: World, machine: Machine, member: Member) 
     def send_again(current: Any, now: float) -> None:
         if current.contexts:
             current.asked_at = now
-            member.driver.node.read_index(current.contexts[0])
+            member.driver.node.read_index(next(iter(current.contexts)))
             member.driver.wake()
         else:
             send(current, now)

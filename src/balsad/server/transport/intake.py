@@ -6,7 +6,8 @@
     above 3/8   Connections that still add to the total are no longer read: HTTP/1, and data that was sent before.
 
 Incomplete messages alone may fill the budget, and only reading more can free them. So while few complete requests are
-delayed, windows are granted regardless of the total, and one throttled connection at a time is read.
+delayed, windows are granted regardless of the total, and one throttled connection at a time is read: the one that holds
+the most, because each further one may add a whole connection window before it completes a request.
 """
 
 from __future__ import annotations
@@ -26,9 +27,10 @@ ALLOWANCE_BYTES: Final = 16 << 10
 """What a connection may add before it is throttled."""
 RESERVATION_S: Final = 1.0
 """How long space is kept for a message whose window was granted."""
-TURN_S: Final = 2.0
+TURN_S: Final = 10.0
 """How long the other throttled connections wait for the one that is read to complete a request."""
-SILENCE_S: Final = 0.1
+SILENCE_S: Final = 0.5
+CLOSING_SILENCE_S: Final = 2.0
 
 
 class Intake:
@@ -71,7 +73,8 @@ class Intake:
     def after_read(self, connection: ChargedConnection, partial_before: int, delayed_before: int) -> None:
         """Throttle a connection if its read has added too much. The arguments are the totals before that read."""
         partial, delayed = self.partial_bytes - partial_before, self.delayed_bytes - delayed_before
-        if connection is self._favored:
+        was_favored = connection is self._favored
+        if was_favored:
             if partial >= 0 and delayed <= 0:
                 return
             self._favored = None
@@ -79,7 +82,7 @@ class Intake:
         if not self._is_full():
             return
         added = self._added[connection] = max(0, self._added.get(connection, 0) + partial + delayed)
-        if added > ALLOWANCE_BYTES:
+        if added > ALLOWANCE_BYTES or (was_favored and connection.partial_bytes > ALLOWANCE_BYTES):
             self._throttled[connection] = None
             connection.throttle(True)
             for stream in list(self._reservations):
@@ -104,17 +107,17 @@ class Intake:
         has_space = self.delayed_bytes <= self._limit_bytes >> 3
         if self._throttled and not self._is_full():
             # One in each iteration: together they would overshoot.
-            self._resume_next()
+            self._resume(next(iter(self._throttled)))
             self._budget.wake()
         elif self._throttled and has_space and self._favored is None:
-            self._favored, self._favored_at = self._resume_next(), self._budget.now()
+            largest = max(self._throttled, key=lambda connection: connection.partial_bytes)
+            self._resume(largest)
+            self._favored, self._favored_at = largest, self._budget.now()
         self._grant_windows()
 
-    def _resume_next(self) -> ChargedConnection:
-        connection = next(iter(self._throttled))
+    def _resume(self, connection: ChargedConnection) -> None:
         self.forget(connection)
         connection.throttle(False)
-        return connection
 
     def _grant_windows(self) -> None:
         """Grant windows to one stream of each connection in turn."""
@@ -122,7 +125,9 @@ class Intake:
         while skipped < len(self.narrowed) and self.delayed_bytes + self._reserved_bytes <= self._limit_bytes >> 3:
             connection = next(iter(self.narrowed))
             self.narrowed.move_to_end(connection)
-            if not connection.starved or connection.is_throttled or connection.deferred:
+            # While the intake is full, a connection must complete one message before it continues the next.
+            is_busy = self._is_full() and any(reserved.connection is connection for reserved in self._reservations)
+            if not connection.starved or connection.is_throttled or connection.deferred or is_busy:
                 skipped += 1
                 continue
             skipped = 0
@@ -149,11 +154,13 @@ class Intake:
         connection = self._favored
         if connection is None:
             return
+        if self.delayed_bytes + self._reserved_bytes > self._limit_bytes >> 3 and connection.awaits_server:
+            self._favored_at = connection.last_read_at = now
         is_late = now - self._favored_at > TURN_S
         if self.partial_bytes <= self._limit_bytes or not connection.partial_bytes:
             if is_late or now - connection.last_read_at > SILENCE_S:
                 self._favored = None
-        elif is_late:
+        elif is_late or now - connection.last_read_at > CLOSING_SILENCE_S:
             # Connections that never complete a request would add to the total in every turn.
             self._favored = None
             self._budget.close(connection, Limit.PARTIAL_REQUESTS)

@@ -74,6 +74,24 @@ def test_a_burst_of_many_times_the_budget_completes_within_it(toy: Toy, seed: in
     assert (toy.server.budget.used_bytes(), toy.server.budget.intake.is_tight) == (0, False)
 
 
+def test_connections_that_begin_many_messages_before_they_end_one_are_read_in_turn() -> None:
+    toy = Toy(Limits(held_bytes_max=16 * BUDGET))
+    clients = [FlowClient(toy) for _ in range(8)]
+    for client in clients:
+        client.exchange()
+        for _ in range(5):
+            client.call(HOLD, 1_100_000)  # more than a stream's window
+    for step in range(4000):
+        for client in clients:
+            client.exchange()
+        if toy.held and step % 50 == 0:
+            toy.held.pop(0).respond(b"")
+        toy.loop.advance(0.01)
+        assert toy.server.budget.intake.partial_bytes < 16 * BUDGET
+
+    assert [code for client in clients for code in client.codes] == [0] * 40
+
+
 def test_small_calls_pass_the_delayed_ones_on_the_same_connection(toy: Toy) -> None:
     client = FlowClient(toy)
     for size in [15_000] * 80 + [10] * 20:
