@@ -47,6 +47,10 @@ class Pusher(Connection):
         self.left = 0
         self._errors[f"connection: {reason}"] += 1
 
+    def abort(self) -> None:
+        """Close without waiting for the member to read the rest."""
+        self._transport.abort()
+
     def _check_trailers(self, block: bytes) -> bool:
         for text in (*TIMEOUTS, TooManyRequestsError.message):
             if text.encode() in block:
@@ -81,7 +85,8 @@ async def push(member: Member, path: str, request: bytes) -> tuple[Counter[str],
     await async_wait_until(lambda: samples.append(resident_mib(member)) or errors, "a call ends", interval_s=0.05)
     seen = errors.copy()
     for pusher in pushers:
-        pusher.close()
+        pusher.abort()
+    await asyncio.sleep(0)
     return seen, max(samples)
 
 
