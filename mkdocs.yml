@@ -31,6 +31,7 @@ nav:
       - guides/web-ui.md
   - Maintain:
       - guides/certificates.md
+      - guides/operations.md
       - guides/membership.md
       - guides/change-addresses.md
       - guides/hosts.md

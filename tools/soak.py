@@ -199,6 +199,7 @@ PARTS: Final = (
     )),
     Part("lifecycle", "certificate renewals and rolling restarts on systemd hosts, for each layout and server", 60, (
         "tests/operator/test_operator_lifecycle.py",
+        "tests/operator/test_operator_guarantees.py",
     ), workers=1),
     Part("membership", "creating, growing, shrinking and moving clusters on systemd hosts, for each server", 45, (
         "tests/operator/test_operator_membership.py",

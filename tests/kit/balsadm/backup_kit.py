@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.packing import make_packer
-from balsad.balsadm.backup.run import BackupRun, Options, Outcome, Progress
+from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress
 from balsad.balsadm.backup.source import Source
 from balsad.balsadm.backup.spool import Spool
 from balsad.balsadm.backup.targets import Target
@@ -80,7 +80,7 @@ def back_up(
     archive: Archive | None = None,
     progress: Progress | None = None,
     **changes: Any,
-) -> Outcome:
+) -> BackupOutcome:
     """Run one backup, by default with a restore test."""
     with source_of(endpoints, user, password) as source:
         place = archive or Archive(target)

@@ -20,7 +20,7 @@ from balsad.balsadm.backup.changes.restore import build
 from balsad.balsadm.backup.changes.scheduler import BackupActions
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.packing import make_packer
-from balsad.balsadm.backup.run import Outcome
+from balsad.balsadm.backup.run import BackupOutcome
 from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory
 from balsad.balsadm.backup.timelines.outcomes import (
@@ -72,7 +72,7 @@ class Archiving:
     def _connect(self, loop: SmallLoop) -> Client:
         return Client(self._endpoints, loop=loop, dial_timeout_s=5)
 
-    def take_backup(self) -> Outcome:
+    def take_backup(self) -> BackupOutcome:
         """A full backup without a restore test, by the archiver's clock."""
         loop = SmallLoop()
         client = self._connect(loop)

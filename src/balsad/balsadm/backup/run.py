@@ -70,7 +70,7 @@ class Options:
 
 
 @dataclass(slots=True)
-class Outcome:
+class BackupOutcome:
     """The outcome of a run. Without a manifest another runner makes the backup, or has made it."""
 
     manifest: Manifest | None = None
@@ -128,10 +128,10 @@ class BackupRun:
         self._options = options
         self._progress = progress
         self._clock = clock
-        self._outcome = Outcome()
+        self._outcome = BackupOutcome()
         self._cluster = ClusterIdentity(options.cluster, options.cluster_id, options.addresses)
 
-    def run(self) -> Outcome:
+    def run(self) -> BackupOutcome:
         """Raises Problem, RequestError; what was sent by then is used by the next run."""
         outcome, target = self._outcome, self._archive.target
         target.check(is_new=self._spool.is_new, was_used=self._spool.was_used)

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.claims import probe_target
-from balsad.balsadm.backup.run import Outcome
+from balsad.balsadm.backup.run import BackupOutcome
 from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.config import cluster_file
@@ -40,7 +40,7 @@ def is_scheduled(context: Context) -> bool:
     return bool(context.flag("once-per") or context.flag("every"))
 
 
-def save_settings(context: Context, archive: Archive, made: Outcome) -> None:
+def save_settings(context: Context, archive: Archive, made: BackupOutcome) -> None:
     """Write the target and a retention into the cluster file, unless it has them."""
     cluster = context.session.connection.cluster
     if cluster is None:

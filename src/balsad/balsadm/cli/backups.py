@@ -17,7 +17,7 @@ from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, make_packer
 from balsad.balsadm.backup.retention import expired_backups, remove_expired_segments
-from balsad.balsadm.backup.run import BackupRun, Options, Outcome, Progress
+from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress
 from balsad.balsadm.backup.source import Source
 from balsad.balsadm.backup.target_setup import check_new_target, is_target_full, spool_of
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
@@ -78,7 +78,7 @@ def _run_once(context: Context, once_per_s: int = 0) -> None:
     _write_metrics(context, outcome, time.monotonic() - begin)
 
 
-def _take_backup(context: Context, archive: Archive, once_per_s: int) -> Outcome:
+def _take_backup(context: Context, archive: Archive, once_per_s: int) -> BackupOutcome:
     session, spool = context.session, spool_of(context.backups, archive)
     try:
         check_new_target(context.output, archive, spool)
@@ -140,7 +140,7 @@ class _Progress(Progress):
             self._output.note("backup.progress-saved", name=manifest.name, size=humanize_bytes(manifest.stored_bytes))
 
 
-def _report(context: Context, archive: Archive, outcome: Outcome) -> None:
+def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
     manifest, verdict = outcome.manifest, outcome.verdict
     assert manifest is not None
     context.output.result.update(
@@ -184,7 +184,7 @@ def _report(context: Context, archive: Archive, outcome: Outcome) -> None:
         context.output.find("backup-same-disk", remedy=remedy, path=archive.target.url)
 
 
-def _report_target(context: Context, archive: Archive, outcome: Outcome) -> None:
+def _report_target(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
     assert outcome.manifest is not None
     timeline, about = outcome.manifest.timeline, context.session.connection.title
     if timeline is not None and outcome.has_started_timeline and timeline.has_diverged:
@@ -208,11 +208,11 @@ def _report_target(context: Context, archive: Archive, outcome: Outcome) -> None
         context.output.find("not-removed", severity="info", url=archive.target.url, reason=why)
 
 
-def _step_duration(outcome: Outcome, step: str) -> str:
+def _step_duration(outcome: BackupOutcome, step: str) -> str:
     return f"{outcome.seconds.get(step, 0):.0f} s"
 
 
-def _write_metrics(context: Context, outcome: Outcome | None, seconds: float) -> None:
+def _write_metrics(context: Context, outcome: BackupOutcome | None, seconds: float) -> None:
     path = context.backups.text("metrics-file")
     if not path:
         return

@@ -20,6 +20,7 @@ from balsad.balsadm.operations.certs import pem, planning
 from balsad.balsadm.operations.certs.defects import file_defects
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, take_inventory
 from balsad.balsadm.operations.certs.keys import parse_key_file
+from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
 from balsad.balsadm.operations.certs.renewal import Renewal, RenewalPlan, Replacement
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
@@ -46,6 +47,9 @@ def list_all(context: Context) -> None:
     if not inventory.files and not inventory.failures:
         context.output.say("problem.no-certificates")
     context.output.report(*(finding for findings in defects for finding in findings))
+    for name, cas in outdated_cas(inventory).items():
+        date, remedy = f"{min(map(pem.expiry, cas)):%Y-%m-%d}", "balsadm certs renew --ca --within 30d"
+        context.output.find("ca-outdated", severity="error", about=name, remedy=remedy, date=date)
     _report_failures(context, inventory)
 
 
@@ -76,7 +80,9 @@ def renew(context: Context) -> None:
 
 def install(context: Context) -> None:
     timeout_s = parse_duration(context.flags.text("timeout"))
-    _replace(context, Task.RENEW, lambda found: planning.installations(context, found, context.args[0]), timeout_s)
+    _replace(
+        context, Task.RENEW, lambda found: planning.installations(context.output, found, context.args[0]), timeout_s
+    )
 
 
 def _inspect(context: Context, cluster: ClusterClient) -> Inventory:
@@ -103,11 +109,14 @@ def _report_failures(context: Context, inventory: Inventory) -> None:
 
 def _replace(context: Context, task: Task, select: Callable[[Inventory], list[Replacement]], timeout_s: float) -> None:
     runner, cluster = start(context), connect(context.session, may_be_down=True)
+    may_restart = task is Task.RENEW_CA or context.name == "certs install"
 
     def make_plan() -> RenewalPlan | None:
         inventory = _editable(context, cluster, task)
         replacements = select(inventory)
-        return planning.plan_replacement(context, cluster, inventory, replacements, timeout_s) if replacements else None
+        return planning.plan_replacement(
+            context.output, cluster, inventory, replacements, timeout_s, may_restart=may_restart
+        )
 
     with runner.prepared() as journal:
         if not runner.carry_out(cluster, journal, Renewal, make_plan):

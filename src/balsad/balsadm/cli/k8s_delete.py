@@ -18,7 +18,7 @@ from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history import FileState, LiveState, State, differences
 from balsad.balsadm.history.copies import keep_copy, read_copy
 from balsad.balsadm.history.objects import Object, below, in_directory, is_kind
-from balsad.balsadm.history.rollback import Step, live_leases, plan_rollback, write_steps
+from balsad.balsadm.history.rollback import KeyWrite, live_leases, plan_rollback, write_steps
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import (
     How,
@@ -160,7 +160,7 @@ def _write(
     left, changed = list(kvs), set[bytes]()
     for _ in range(_TRIES):
         conflicts = context.session.call(
-            write_steps(context.session.client, [Step(kv.key, kv.mod_revision, change(kv)) for kv in left])
+            write_steps(context.session.client, [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in left])
         )
         if not conflicts:
             return changed
@@ -325,7 +325,7 @@ def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about:
     context.output.say("k8s.undone", count=len(steps) - len(conflicts))
 
 
-def _only_terminating(context: Context, now: LiveState, changed: Sequence[Step]) -> list[Step]:
+def _only_terminating(context: Context, now: LiveState, changed: Sequence[KeyWrite]) -> list[KeyWrite]:
     """The changed objects that only lost their finalizers, or are being deleted and were not then."""
     kvs = context.session.call(now.load([step.key for step in changed]))
     steps = []
@@ -344,6 +344,6 @@ def _is_freed(old: bytes, new: bytes) -> bool:
         return False
 
 
-def _object(step: Step) -> KeyValue:
+def _object(step: KeyWrite) -> KeyValue:
     assert isinstance(step.request, PutRequest), "undo deletes nothing"
     return KeyValue(key=step.key, value=step.request.value)

@@ -26,7 +26,6 @@ from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.journal import Journal, new_stamp
 from balsad.balsadm.operations.engine.runner import Runner
-from balsad.balsadm.operations.membership.relocation import plan_relocation
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.balsadm.operations.recover.new_data import members_and_zombies, write_archives
 from balsad.balsadm.operations.recover.rebuild import RebuildPlanner, RebuildRequest, refuse_serving, wanted_members
@@ -119,6 +118,7 @@ def _request(context: Context) -> RebuildRequest:
         gone=context.flags.texts("gone"),
         source=context.flag("from"),
         origin=_origin(context),
+        ca_keys=[parse_key_file(text) for text in context.flags.texts("ca-key")],
         needs_outage=context.name in ("recover quorum", "recover data"),
     )
 
@@ -136,14 +136,12 @@ def _origin(context: Context) -> RestoreOrigin:
 
 
 def _planner(context: Context, cluster: ClusterClient, journal: Journal) -> RebuildPlanner:
-    ca_keys = [parse_key_file(text) for text in context.flags.texts("ca-key")]
     return RebuildPlanner(
         session=context.session,
         output=context.output,
         cluster=cluster,
         journal=journal,
         request=_request(context),
-        relocate=partial(plan_relocation, context.session, context.output, journal, ca_keys),
         check_certificates=lambda members: refuse_expired_certificates(context, cluster.client, members),
         salvage=lambda host: salvage_member(context, host, journal),
     )

@@ -27,8 +27,10 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import find_host, host_for_script
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.release import series_name
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
+from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
 from balsad.balsadm.operations.engine.journal import Journal, unfinished
 from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
@@ -90,9 +92,11 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
         host=host,
         stamp=journal.stamp,
         print=os.path.abspath(script_dir) if script_dir else "",
+        data_version=series_name(oldest_series(others)),
         was_healthy=old.is_healthy,
         old_hosts=_old_hosts(context, others),
     )
+    report_finalizing(context.output, cluster, old, others)
     _report_member(context, old, others, host)
     return plan
 

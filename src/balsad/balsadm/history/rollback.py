@@ -23,7 +23,7 @@ TXN_BYTES: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class KeyWrite:
     """A write, and the revision that its key must still have: 0 where it must not be there."""
 
     key: bytes
@@ -39,22 +39,22 @@ class Step:
 class Plan:
     """The writes of a rollback, and the keys that are left out."""
 
-    puts: list[Step] = field(default_factory=list)
-    deletes: list[Step] = field(default_factory=list)
+    puts: list[KeyWrite] = field(default_factory=list)
+    deletes: list[KeyWrite] = field(default_factory=list)
     leased: list[bytes] = field(default_factory=list)
     """Keys that had a lease, which is gone: without it they would stay for ever."""
 
     @property
-    def missing(self) -> list[Step]:
+    def missing(self) -> list[KeyWrite]:
         """Keys that are not there any more."""
         return [step for step in self.puts if not step.guard]
 
     @property
-    def changed(self) -> list[Step]:
+    def changed(self) -> list[KeyWrite]:
         return [step for step in self.puts if step.guard]
 
     @property
-    def steps(self) -> list[Step]:
+    def steps(self) -> list[KeyWrite]:
         return [*self.puts, *self.deletes]
 
 
@@ -67,7 +67,7 @@ async def plan_rollback(found: AsyncIterable[Difference], *, without_lease: bool
     async for one in found:
         guard = 0 if one.new is None else one.new.mod_revision
         if one.old is None:
-            plan.deletes.append(Step(one.key, guard, delete_request(one.key)))
+            plan.deletes.append(KeyWrite(one.key, guard, delete_request(one.key)))
             continue
         lease = 0
         if one.old.lease and not without_lease:
@@ -75,7 +75,7 @@ async def plan_rollback(found: AsyncIterable[Difference], *, without_lease: bool
                 plan.leased.append(one.key)
                 continue
             lease = one.old.lease
-        plan.puts.append(Step(one.key, guard, put_request(one.key, one.old.value, lease=lease)))
+        plan.puts.append(KeyWrite(one.key, guard, put_request(one.key, one.old.value, lease=lease)))
     return plan
 
 
@@ -88,7 +88,7 @@ async def live_leases(client: Client) -> frozenset[int]:
     return frozenset(lease.ID for lease in found.leases)
 
 
-async def write_steps(client: Client, steps: Sequence[Step], txn_ops: int = TXN_OPS) -> list[bytes]:
+async def write_steps(client: Client, steps: Sequence[KeyWrite], txn_ops: int = TXN_OPS) -> list[bytes]:
     """Write the steps, at most `txn_ops` per transaction. Returns the keys that were changed concurrently."""
     conflicts: list[bytes] = []
     for batch in batches(steps, txn_ops):
@@ -96,7 +96,7 @@ async def write_steps(client: Client, steps: Sequence[Step], txn_ops: int = TXN_
     return conflicts
 
 
-async def _write(client: Client, batch: Sequence[Step]) -> list[bytes]:
+async def _write(client: Client, batch: Sequence[KeyWrite]) -> list[bytes]:
     """Write a batch, splitting it in halves if it fails as a whole; returns the keys that had changed."""
     guards = [compare(step.key, "mod_revision", "=", step.guard) for step in batch]
     try:
@@ -115,9 +115,9 @@ async def _write(client: Client, batch: Sequence[Step]) -> list[bytes]:
     return await _write(client, batch[:half]) + await _write(client, batch[half:])
 
 
-def batches(steps: Sequence[Step], txn_ops: int) -> Iterator[list[Step]]:
+def batches(steps: Sequence[KeyWrite], txn_ops: int) -> Iterator[list[KeyWrite]]:
     """Steps in order, as many together as a transaction takes."""
-    batch: list[Step] = []
+    batch: list[KeyWrite] = []
     size = 0
     for step in steps:
         if batch and (len(batch) >= txn_ops or size + step.size > TXN_BYTES):

@@ -10,7 +10,7 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.history import Difference, LiveState, State, Version, differences
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
-from balsad.balsadm.history.rollback import TXN_OPS, Plan, Step, batches, live_leases, plan_rollback, write_steps
+from balsad.balsadm.history.rollback import TXN_OPS, KeyWrite, Plan, batches, live_leases, plan_rollback, write_steps
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.layout import field, grouped, notice, sub, table, titled
 from balsad.balsadm.ui.markup import Child, Markup, hidden, join, key_text, link, plain, tag
@@ -120,7 +120,7 @@ def show(visit: Visit, shown: Shown, refused: str = "") -> Page:
     )
 
 
-def _row(visit: Visit, shown: Shown, step: Step, kind: str, *, is_compared: bool) -> list[Child]:
+def _row(visit: Visit, shown: Shown, step: KeyWrite, kind: str, *, is_compared: bool) -> list[Child]:
     texts = visit.texts
     what: Child = texts(f"restore.is-{kind}" if shown.to else "ui.edit.new")
     if kind == "changed" and is_compared and step.key in shown.present and isinstance(step.request, PutRequest):

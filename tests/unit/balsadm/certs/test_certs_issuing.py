@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import shutil
-from datetime import UTC, datetime
+import time
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -16,7 +17,7 @@ from balsad.balsadm.hosts.machine import Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import file_defects, require_replaceable, require_startable
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use, read_certificates
-from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, signing_request
+from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, require_same_clock, signing_request
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.certs.planning import RenewOptions, installations, renewals
 from tests.kit.certs.pki import CLIENT, KEY_TYPES, SERVER, Pki, days_left, key_pem
@@ -190,3 +191,57 @@ def test_install_refuses_a_chain_that_members_would_reject(problem: str, tmp_pat
     (signed / "new.pem").write_text(chain)
     with pytest.raises(Problem, match=problem):
         installations(Mock(), inventory, str(signed))
+
+
+def test_a_retired_ca_is_no_error_and_gets_no_advice_to_renew(tmp_path: Path) -> None:
+    pki = Pki()
+    inventory = inventory_of(tmp_path, pki.ca() + Pki("retired").ca(-30), pki.leaf("etcd", pki.new_key()))
+    (finding,) = file_defects(inventory, inventory.files[1], datetime.now(UTC))
+    assert (finding.id, finding.severity, finding.remedy) == ("ca-unused", "warning", "")
+
+
+def test_a_root_and_the_intermediate_below_it_are_extended(tmp_path: Path) -> None:
+    root, issuing = Pki("root"), Pki("issuing")
+    signer = Issuer(root.ca(20), key_file(tmp_path / "ca-key.pem", root.key))
+    intermediate = signer.issue(pem.parse(issuing.ca())[0], days=25)
+    leaf = issuing.leaf("etcd", issuing.new_key())
+    inventory = inventory_of(tmp_path, pem.encode([intermediate]) + signer.certificate_pem, leaf)
+
+    planned = renewals(inventory, RenewOptions(extends_ca=True, within=timedelta(days=30)))
+
+    assert [(item.old, item.issuer) for item in planned] == [
+        (pem.encode([intermediate]), signer),
+        (signer.certificate_pem, signer),
+    ]
+    assert pem.is_trusted([*pem.parse(leaf), signer.extend(intermediate)], [signer.extend()])
+
+
+@pytest.mark.filterwarnings("error")
+@pytest.mark.parametrize("option", ["-sha1", "-set_serial 0"])
+def test_old_forms_of_a_root_are_extended(option: str, tmp_path: Path) -> None:
+    pki = Pki(key_type="rsa")
+    key = key_file(tmp_path / "ca-key.pem", pki.key)
+    ca = Machine("", "-").run(f"openssl req -x509 -key {key.path} -days 20 -subj /CN=etcd-ca {option}")
+    inventory = inventory_of(tmp_path, ca, pki.leaf("etcd", pki.new_key()))
+
+    (planned,) = renewals(inventory, RenewOptions(extends_ca=True, within=timedelta(days=30)))
+
+    assert pem.is_trusted(inventory.files[0].certificates, [planned.issuer.extend()])
+
+
+def test_a_clock_that_is_ahead_of_a_host_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+    require_same_clock(Machine("", "-"))
+    ahead = time.time() + 8 * 3600
+    monkeypatch.setattr(time, "time", lambda: ahead)
+    with pytest.raises(Problem, match="clocks-differ"):
+        require_same_clock(Machine("", "-"))
+
+
+def test_a_certificate_that_is_its_own_ca_is_renewed_only_as_a_ca(tmp_path: Path) -> None:
+    pki = Pki()
+    key_file(tmp_path / "key.pem", pki.key)
+    certificate = pki.ca(20)
+    inventory = inventory_of(tmp_path, certificate, certificate)
+    with pytest.raises(Problem, match="cert-is-ca"):
+        renewals(inventory, RenewOptions())
+    assert [item.is_ca for item in renewals(inventory, RenewOptions(extends_ca=True))] == [True]

@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import shlex
+
 import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.operations.engine.member_hosts import refuse_host_of_another
 from balsad.balsadm.operations.recover.replace_member import find_member
+from balsad.balsadm.texts.commands import commands_in
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 
 
@@ -61,3 +65,29 @@ def test_a_member_that_responds_but_is_cut_off_does_not_count_for_the_quorum() -
 
     with pytest.raises(Problem, match=r"quorum-would-be-lost.*silent=m2"):
         find_member(seen, "m3")
+
+
+def test_a_name_that_two_members_share_selects_neither() -> None:
+    seen = members(5, 4)
+    seen[3].member.name = "m3"
+
+    with pytest.raises(Problem, match="member-ambiguous"):
+        find_member(seen, "m3")
+    assert find_member(seen, "4")[0] is seen[3]
+
+
+def test_the_member_that_holds_back_an_upgrade_is_neither_replaced_nor_removed() -> None:
+    seen = members(3)
+    seen[0].status.version = "3.5.36"
+
+    with pytest.raises(Problem, match="member-held-back"):
+        find_member(seen, "m1")
+    with pytest.raises(Problem, match="member-held-back"):
+        require_quorum(seen, Disruption(name="m1", removes=True))
+    assert find_member(seen, "m2")
+
+
+def test_a_name_stays_one_argument_of_the_next_command() -> None:
+    (command,) = commands_in("problem.restart-without-data", {"member": "a `balsadm b`; c"})
+
+    assert shlex.split(command) == ["balsadm", "recover", "member", "a `balsadm b`; c"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Final
 from urllib.parse import urlsplit
@@ -38,7 +39,7 @@ def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> 
     if label := _foreign_block(file):
         defects.append(Finding(id="ca-file-invalid", severity="error", about=about, remedy="", facts={"label": label}))
     if not file.key_path:
-        return [*defects, *bundle_defects(about, file.certificates, now)]
+        return [*defects, *ca_file_defects(inventory, file, now)]
     defects += leaf_defects(inventory, file, file.certificates, now)
     defects += bundle_defects(about, file.certificates[1:], now)
     try:
@@ -70,6 +71,15 @@ def require_replaceable(file: CertificateFile) -> None:
     """Raises Problem unless the directories of a file and of its symlink target are writable."""
     if directories := file.machine.run(_UNWRITABLE.format(path=shlex.quote(file.path))):
         raise Problem("cert-read-only", code=REFUSED, file=str(file), path=directories.splitlines()[0])
+
+
+def ca_file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> Iterator[Finding]:
+    """A CA that has issued no known certificate is probably retired, and `certs renew --ca` does not extend it."""
+    chains = [(leaf.certificates[0], *inventory.cas_above(leaf)) for leaf in inventory.leaves]
+    used = [ca for ca in file.certificates if any(pem.have_same_key(ca, link) for chain in chains for link in chain)]
+    yield from bundle_defects(str(file), used, now)
+    for finding in bundle_defects(str(file), [ca for ca in file.certificates if ca not in used], now):
+        yield replace(finding, id="ca-unused", severity="warning", remedy="") if used else replace(finding, remedy="")
 
 
 def bundle_defects(about: str, cas: Sequence[x509.Certificate], now: datetime) -> Iterator[Finding]:

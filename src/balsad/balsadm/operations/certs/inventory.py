@@ -118,8 +118,16 @@ class Inventory:
 
     def issuer_of(self, file: CertificateFile) -> x509.Certificate | None:
         """The certificate of the CA that signed a leaf; the leaf itself if it is self-signed."""
-        bundles = [ca for other in self.files if Role.CA in other.roles for ca in other.certificates]
-        return pem.issuer_of(file.certificates[0], [*bundles, *file.certificates])
+        leaf = file.certificates[0]
+        return leaf if pem.is_root(leaf) else next(iter(self.cas_above(file)), None)
+
+    def cas_above(self, file: CertificateFile) -> list[x509.Certificate]:
+        """The issuer of a leaf, that CA's issuer, and so on, as far as the cluster's files have them."""
+        known = [ca for other in self.files if Role.CA in other.roles or other is file for ca in other.certificates]
+        chain = [file.certificates[0]]
+        while not pem.is_root(chain[-1]) and (ca := pem.issuer_of(chain[-1], known)) and ca not in chain:
+            chain.append(ca)
+        return chain[1:]
 
     def verifiers_of(self, file: CertificateFile) -> list[CertificateFile]:
         """The CA files that must trust a leaf."""

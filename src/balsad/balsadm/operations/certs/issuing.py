@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import os
+import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -21,6 +22,7 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPri
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.machine import Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -81,11 +83,11 @@ class Issuer:
             builder = builder.add_extension(authority, False)
         return self._sign(builder)
 
-    def extend(self, *, days: int = 0) -> x509.Certificate:
-        """This self-signed CA with a later expiry. All certificates that it has issued stay valid. Raises Problem."""
-        ca = self.certificate
+    def extend(self, intermediate: x509.Certificate | None = None, *, days: int = 0) -> x509.Certificate:
+        """This root CA, or one below it, with a later expiry. All that it has issued stays valid. Raises Problem."""
+        ca = intermediate or self.certificate
         builder = x509.CertificateBuilder(
-            issuer_name=ca.subject,
+            issuer_name=self.certificate.subject,
             subject_name=ca.subject,
             public_key=ca.public_key(),
             # Certificates made with openssl may identify their CA by its serial number.
@@ -133,6 +135,13 @@ def _require_keys_of_other_cas(inventory: Inventory, given: Sequence[KeyFile]) -
         public_key = key.public_key()
         if public_key is None or pem.key_der(public_key) not in known:
             raise Problem("ca-key-unrelated", code=REFUSED, key=str(key))
+
+
+def require_same_clock(machine: Machine) -> None:
+    """Raises Problem if a host might reject a certificate that is dated by this machine's clock."""
+    difference_s = abs(int(machine.run("date +%s")) - time.time())
+    if difference_s > _BACKDATE.total_seconds() / 2:
+        raise Problem("clocks-differ", code=REFUSED, host=machine.place, minutes=round(difference_s / 60))
 
 
 def signing_request(template: x509.Certificate, key: KeyFile) -> x509.CertificateSigningRequest:

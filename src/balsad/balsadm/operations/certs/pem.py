@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -11,7 +12,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from cryptography.x509.oid import ExtendedKeyUsageOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, SignatureAlgorithmOID
 
 from balsad.base.tls.certificate import Certificate as ParsedCertificate
 from balsad.base.tls.names import is_for_host
@@ -20,12 +21,19 @@ E = TypeVar("E", bound=x509.ExtensionType)
 SERVER_AUTH: Final = "serverAuth"
 CLIENT_AUTH: Final = "clientAuth"
 USAGES: Final = {SERVER_AUTH: ExtendedKeyUsageOID.SERVER_AUTH, CLIENT_AUTH: ExtendedKeyUsageOID.CLIENT_AUTH}
+_OBSOLETE: Final = (
+    SignatureAlgorithmOID.RSA_WITH_MD5,
+    SignatureAlgorithmOID.RSA_WITH_SHA1,
+    SignatureAlgorithmOID.ECDSA_WITH_SHA1,
+)
 SED_RANGE: Final = "/-----BEGIN CERTIFICATE-----/,/-----END CERTIFICATE-----/"
 """Selects the certificates of a file, which may also hold a private key."""
 
 
 def parse(text: str) -> tuple[x509.Certificate, ...]:
     """All certificates of a PEM text. Raises ValueError if there is none, or one is damaged."""
+    # Go accepts the serial number 0, which kubeadm gave its CAs until 2023.
+    warnings.filterwarnings("ignore", "Parsed a (negative )?serial number")
     return tuple(x509.load_pem_x509_certificates(text.encode()))
 
 
@@ -72,6 +80,13 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
         certificate.verify_directly_issued_by(issuer)
         return True
     return False
+
+
+def is_root(certificate: x509.Certificate) -> bool:
+    """Whether it is self-signed. Go does not check a root's own signature, so it may use a hash that is obsolete."""
+    if certificate.subject != certificate.issuer:
+        return False
+    return certificate.signature_algorithm_oid in _OBSOLETE or is_issued_by(certificate, certificate)
 
 
 def issuer_of(certificate: x509.Certificate, candidates: Iterable[x509.Certificate]) -> x509.Certificate | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -17,22 +17,28 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.hosts.host_script import file_stem
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.certs import pem
-from balsad.balsadm.operations.certs.defects import bundle_defects, leaf_defects, require_replaceable, require_startable
+from balsad.balsadm.operations.certs.defects import (
+    bundle_defects,
+    ca_file_defects,
+    leaf_defects,
+    require_replaceable,
+    require_startable,
+)
 from balsad.balsadm.operations.certs.handshake import connect
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, read_certificates
-from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, signing_request
+from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, require_same_clock, signing_request
 from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.certs.loaded_ca import outdated_cas, reloads_ca
 from balsad.balsadm.operations.certs.renewal import Check, RenewalPlan, Replacement, Target, run_check
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
+from balsad.balsadm.output.printer import Output
 
-_RELOAD_METRIC: Final = "balsad_certificate_expiry_timestamp_seconds"
-"""A server that exports this metric also reloads its CA files."""
 _CLIENT_CA_FILES: Final = """for p in $(grep -ls -e '--etcd-cafil[e]=' /proc/[0-9]*/cmdline); do
     tr '\\0' '\\n' < "$p" | sed -n 's/^--etcd-cafile=//p'
 done 2> /dev/null"""
@@ -76,24 +82,46 @@ def renewals(inventory: Inventory, options: RenewOptions) -> list[Replacement]:
         leaf, ca = file.certificates[0], inventory.issuer_of(file)
         if ca is None:
             raise Problem("cert-issuer-unknown", code=REFUSED, file=str(file), issuer=leaf.issuer.rfc4514_string())
-        if ca != leaf and options.extends_ca:
-            if not pem.is_issued_by(ca, ca):
-                raise Problem("ca-intermediate", code=REFUSED, subject=ca.subject.rfc4514_string())
-            # Hosts may have different versions of the CA after a manual extension.
-            for old in _versions(inventory, ca):
-                if options.selects(old):
-                    _require_longer(old, options.ca_days)
-                    signer = replace(issuer(ca), certificate_pem=pem.encode([ca]))
-                    replacements[old] = Replacement(
-                        old=pem.encode([old]), issuer=signer, is_ca=True, days=options.ca_days
-                    )
-        elif ca != leaf and pem.expiry(ca) < datetime.now(UTC):
-            raise Problem("renew-ca-first", code=REFUSED, subject=ca.subject.rfc4514_string())
+        cas = inventory.cas_above(file)
+        if options.extends_ca:
+            replacements |= _extensions(inventory, cas, options, issuer)
+        elif expired := [above for above in cas if pem.expiry(above) < datetime.now(UTC)]:
+            raise Problem("renew-ca-first", code=REFUSED, subject=expired[0].subject.rfc4514_string())
         if options.selects(leaf):
             own_key = _matching_key(file)
             signer = issuer(ca, own_key) if ca == leaf else issuer(ca)
-            replacements[leaf] = Replacement(old=pem.encode([leaf]), issuer=signer, days=options.days)
+            is_ca = _is_own_ca(inventory, leaf)
+            if is_ca and not options.extends_ca:
+                raise Problem("cert-is-ca", code=REFUSED, file=str(file))
+            replacements[leaf] = Replacement(old=pem.encode([leaf]), issuer=signer, days=options.days, is_ca=is_ca)
     return list(replacements.values())
+
+
+def _extensions(
+    inventory: Inventory,
+    cas: Sequence[x509.Certificate],
+    options: RenewOptions,
+    issuer: Callable[[x509.Certificate], Issuer],
+) -> dict[x509.Certificate, Replacement]:
+    """Each CA of a chain is signed by the next one, and the root by itself."""
+    replacements = {}
+    for ca, parent in zip(cas, [*cas[1:], *cas[-1:]], strict=True):
+        # Hosts may have different versions of the CA after a manual extension.
+        for old in filter(options.selects, _versions(inventory, ca)):
+            if ca == parent and not pem.is_root(ca):
+                raise Problem("ca-intermediate", code=REFUSED, subject=ca.subject.rfc4514_string())
+            _require_longer(old, options.ca_days)
+            replacements[old] = Replacement(
+                old=pem.encode([old]), issuer=issuer(parent), is_ca=True, days=options.ca_days
+            )
+    return replacements
+
+
+def _is_own_ca(inventory: Inventory, certificate: x509.Certificate) -> bool:
+    """Whether a leaf is trusted only because it is in a CA file. Whoever has that file rejects its successor."""
+    is_leaf = any(certificate == file.certificates[0] for file in inventory.leaves)
+    is_trusted = any(Role.CA in file.roles and certificate in file.certificates for file in inventory.files)
+    return is_leaf and is_trusted and pem.is_root(certificate)
 
 
 def _require_longer(ca: x509.Certificate, days: int) -> None:
@@ -137,7 +165,7 @@ def write_request(path: str, file: CertificateFile) -> None:
         Path(path).write_bytes(request.public_bytes(Encoding.PEM))
 
 
-def installations(context: Context, inventory: Inventory, directory: str) -> list[Replacement]:
+def installations(output: Output, inventory: Inventory, directory: str) -> list[Replacement]:
     """Match the certificates in a directory to the cluster's by their keys, and refuse any that would not work."""
     chains, now = _read_directory(directory), datetime.now(UTC)
     replacements: dict[x509.Certificate, Replacement] = {}
@@ -152,7 +180,7 @@ def installations(context: Context, inventory: Inventory, directory: str) -> lis
         old = file.certificates[0]
         fitting = [(path, chain) for path, chain in chains.items() if pem.have_same_key(chain[0], old)]
         if not fitting:
-            context.output.find("cert-not-supplied", about=str(file), path=directory)
+            output.find("cert-not-supplied", about=str(file), path=directory)
             continue
         is_known = True
         path, chain = max(fitting, key=lambda item: (not _lost(old, item[1][0]), pem.expiry(item[1][0])))
@@ -161,7 +189,7 @@ def installations(context: Context, inventory: Inventory, directory: str) -> lis
         defects = [*leaf_defects(inventory, file, chain, now), *bundle_defects(path, chain[1:], now)]
         # A name that the old certificate lacked as well is no reason to refuse the new one.
         if defects := [defect for defect in defects if defect.severity == "error" and defect.id != "cert-missing-name"]:
-            context.output.report(*(replace(defect, about=path, remedy="") for defect in defects))
+            output.report(*(replace(defect, about=path, remedy="") for defect in defects))
             raise Problem("cert-unsuitable", code=REFUSED, path=path, file=str(file))
         if lost := _lost(old, chain[0]):
             raise Problem("cert-loses", code=REFUSED, path=path, file=str(file), lost=", ".join(lost))
@@ -229,43 +257,55 @@ def _require_accepted(inventory: Inventory, file: CertificateFile, chain: Sequen
 
 
 def plan_replacement(
-    context: Context,
+    output: Output,
     cluster: ClusterClient,
     inventory: Inventory,
     replacements: Sequence[Replacement],
     timeout_s: float,
-) -> RenewalPlan:
-    """Decide which files change, which members restart, and how the result is verified."""
+    *,
+    may_restart: bool,
+) -> RenewalPlan | None:
+    """Decide which files change, which members restart, and how the result is verified; None if nothing is due.
+
+    `may_restart`: whether the restarts that an earlier renewal left out are made up for.
+    """
+    outdated = outdated_cas(inventory) if may_restart else {}
+    if not replacements and not outdated:
+        return None
     olds = {pem.parse(item.old)[0] for item in replacements}
     files = [file for file in inventory.files if olds & set(file.certificates)]
     now = datetime.now(UTC)
-    for file in inventory.files:
-        if not file.key_path and file not in files:
-            context.output.report(*bundle_defects(str(file), file.certificates, now))
-    for file in files:
-        require_replaceable(file)
-        if file.key_path:
-            chain = [ca for ca in _next_chain(file, replacements) if ca not in olds]
-            context.output.report(*bundle_defects(str(file), chain, now))
+    _check_files(output, inventory, files, replacements)
     members = [member for member in inventory.members if member.name not in inventory.failures]
+    if any(item.issuer for item in replacements):
+        on_all([member.host.machine for member in members], require_same_clock)
     crashed = [member for member in members if _has_crashed(inventory, member)]
     running = [member for member in members if inventory.is_running(member.name)]
     for member in members:
         if member not in (*running, *crashed):
-            context.output.find("cert-unverified", about=member.name)
+            output.find("cert-unverified", about=member.name)
     bundles = [file for file in files if Role.CA in file.roles]
-    stale = [member for member in running if _needs_restart(inventory, member, bundles)]
+    readers = {name for bundle in bundles for name in bundle.members}
+    stale = [
+        member
+        for member in running
+        if member.name in outdated or (member.name in readers and not reloads_ca(inventory, member.name))
+    ]
     require_startable(inventory, [member.name for member in (*stale, *crashed)])
     for member in stale:
-        check_installed_program(context.output, member.require_control(Task.RENEW_CA))
+        check_installed_program(output, member.require_control(Task.RENEW_CA))
     together, roll = [member.host for member in crashed], []
-    if any(item.is_ca and _has_expired(inventory, item, now) for item in replacements):
+    has_expired = any(item.is_ca and _has_expired(inventory, item, now) for item in replacements)
+    has_expired |= any(pem.expiry(ca) < now for cas in outdated.values() for ca in cas)
+    is_own_ca = any(_is_own_ca(inventory, old) for old in olds)
+    if has_expired or is_own_ca:
         together += [member.require_control(Task.RENEW_CA) for member in stale]
-        if stale:
-            context.output.find("restart-together")
+        if stale or is_own_ca:
+            output.find("self-signed-outage" if is_own_ca else "restart-together")
     elif stale:
-        roll = _plan_roll(context, cluster, inventory, stale, timeout_s)
+        roll = _plan_roll(output, cluster, inventory, stale, timeout_s)
     alive = [*running, *crashed]
+    served = [url for file in files for use in file.uses if use.role is Role.SERVER for url in use.urls]
     return RenewalPlan(
         replacements=tuple(replacements),
         targets=tuple(_target(inventory, file, alive) for file in files),
@@ -274,8 +314,24 @@ def plan_replacement(
         restart_together=tuple(together),
         await_members=tuple(member.host for member in alive if 2 * len(alive) > len(inventory.members)),
         timeout_s=timeout_s,
+        serving=() if has_expired or is_own_ca else tuple(cluster.serving([*cluster.client.endpoints, *served])),
         client_files=tuple(_client_ca_files(members, olds)) if bundles else (),
     )
+
+
+def _check_files(
+    output: Output, inventory: Inventory, files: Sequence[CertificateFile], replacements: Sequence[Replacement]
+) -> None:
+    """Refuse files that cannot be replaced, and report the CAs that expire and are not extended."""
+    now, olds = datetime.now(UTC), {pem.parse(item.old)[0] for item in replacements}
+    for file in inventory.files:
+        if not file.key_path and file not in files:
+            output.report(*ca_file_defects(inventory, file, now))
+    for file in files:
+        require_replaceable(file)
+        if file.key_path:
+            chain = [ca for ca in _next_chain(file, replacements) if ca not in olds]
+            output.report(*bundle_defects(str(file), chain, now))
 
 
 def _next_chain(file: CertificateFile, replacements: Sequence[Replacement]) -> Sequence[x509.Certificate]:
@@ -301,19 +357,8 @@ def _has_crashed(inventory: Inventory, member: Installation) -> bool:
     return bool(host.machine.run(f"ls {shlex.quote(host.data_dir)}/member/snap/db 2> /dev/null || true"))
 
 
-def _needs_restart(inventory: Inventory, member: Installation, bundles: Sequence[CertificateFile]) -> bool:
-    if not any(member.name in bundle.members for bundle in bundles):
-        return False
-    for file in inventory.leaves:
-        for use in file.uses:
-            if use.member == member.name and use.role is Role.SERVER and use.urls:
-                metrics = connect(KeyFile(file.ssh, file.key_path), file.certificates, use.urls[0], "/metrics")
-                return _RELOAD_METRIC not in metrics.output
-    return True
-
-
 def _plan_roll(
-    context: Context, cluster: ClusterClient, inventory: Inventory, stale: Sequence[Installation], timeout_s: float
+    output: Output, cluster: ClusterClient, inventory: Inventory, stale: Sequence[Installation], timeout_s: float
 ) -> list[MemberChange]:
     if inventory.failures:
         problem = next(iter(inventory.failures.values()))
@@ -323,7 +368,7 @@ def _plan_roll(
     if any(pem.expiry(file.certificates[0]) < datetime.now(UTC) for file in inventory.leaves):
         return changes  # the cluster cannot pass the gates yet; they are checked again before each restart
     members = check_ready(cluster)
-    announce(context.output, members, changes)
+    announce(output, members, changes)
     return sorted(changes, key=lambda change: change.host.name == members[-1].name)
 
 

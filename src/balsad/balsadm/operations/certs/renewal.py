@@ -1,6 +1,6 @@
 """The steps that replace a cluster's certificates.
 
-    sign -> replace the files, host by host -> restart members that must load a new CA -> verify with handshakes
+    sign -> replace one host's files and connect -> restart members that must load a new CA -> verify with handshakes
 
 Keys stay the same, so old and new certificates are valid side by side and one file is replaced at a time. A running
 member reads its certificate at every handshake. etcd reads CA files only at start; balsad reloads them.
@@ -18,9 +18,10 @@ from cryptography import x509
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import make_client
+from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import Machine, on_all
+from balsad.balsadm.hosts.machine import HostUnreachable, Machine, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.handshake import connect
 from balsad.balsadm.operations.certs.inventory import Role, read_certificates
@@ -89,6 +90,8 @@ class RenewalPlan:
     await_members: tuple[MemberHost, ...] = ()
     """Members that must be healthy in the end."""
     timeout_s: float = TIMEOUT_S
+    serving: tuple[str, ...] = ()
+    """Client URLs that accepted a new connection from this machine, and must do so after each replacement."""
     client_files: tuple[str, ...] = ()
     """Known CA files of other clients, which the operator must update."""
 
@@ -102,6 +105,10 @@ class RenewalPlan:
             if item and item.has_chain:
                 break
         return content
+
+
+class NotPresentedError(Problem):
+    """A member presents another certificate than the one in its file."""
 
 
 class Renewal(RollingOperation[RenewalPlan]):
@@ -155,7 +162,9 @@ class Renewal(RollingOperation[RenewalPlan]):
             if item.issuer is None:
                 return item
             if item.is_ca:
-                return replace(item, new=pem.encode([item.issuer.extend(days=item.days)]))
+                old = pem.parse(item.old)[0]
+                intermediate = None if pem.have_same_key(old, item.issuer.certificate) else old
+                return replace(item, new=pem.encode([item.issuer.extend(intermediate, days=item.days)]))
             return replace(item, new=pem.encode([item.issuer.issue(pem.parse(item.old)[0], days=item.days)]))
 
         return replace(self.plan, replacements=tuple(map(signed, self.plan.replacements)))
@@ -168,6 +177,39 @@ class Renewal(RollingOperation[RenewalPlan]):
             if current != target.old:
                 raise self.fail(Problem("file-changed", host=target.machine.place, path=target.path))
             write_file(target.machine, target.path, new, self.journal.stamp, retain=f"{pem.SED_RANGE}d")
+        try:
+            self._require_connections(targets)
+        except HostUnreachable:
+            raise
+        except Problem as problem:
+            self._restore_files()
+            raise self.fail(problem) from None
+
+    def _require_connections(self, targets: Sequence[Target]) -> None:
+        """New connections must work with one host's files before the next host gets its own. Raises Problem."""
+        plan = self.plan
+        urls = {check.url for target in targets for check in target.checks}.intersection(plan.serving)
+        if not urls:
+            return  # they did not work before either
+        for failure in on_all(targets, self._check_target):
+            # A member that still presents its old certificate locks out no client. The last step reports it.
+            if failure is not None and not isinstance(failure, NotPresentedError):
+                raise failure
+
+        def connect_all() -> None:
+            with self.cluster.reconnected() as fresh:
+                for url in urls:
+                    fresh.at(url, lambda client: read_linearizably(client, fresh.timeout_s))
+
+        self.cluster.settled(connect_all)
+
+    def _restore_files(self) -> None:
+        """No member has been restarted yet, so the old files take effect at once."""
+        for target in self.plan.targets:
+            is_touched = f"certs-replace:{target.ssh}" in self.journal.begun
+            if is_touched and self._current(target) == pem.encode(self.plan.content(target)):
+                write_file(target.machine, target.path, target.old, self.journal.stamp, retain=f"{pem.SED_RANGE}d")
+        self.runtime.output.note("certs.undone")
 
     def _current(self, target: Target) -> str:
         try:
@@ -218,7 +260,7 @@ def run_check(target: Target, chain: Sequence[x509.Certificate], check: Check) -
             break
     if check.role in (Role.SERVER, Role.PEER):
         if handshake.presented is not None and handshake.presented != chain[0]:
-            return Problem("cert-not-presented", file=str(target), url=check.url)
+            return NotPresentedError("cert-not-presented", file=str(target), url=check.url)
         has_passed = handshake.presented is not None
     elif check.role == Role.PEER_CLIENT:
         has_passed = handshake.has_response

@@ -26,6 +26,7 @@ from balsad.balsadm.cluster.members import (
     single_endpoint,
     without_foreign_endpoints,
 )
+from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.cluster.session import ClusterSession
@@ -176,15 +177,18 @@ class ClusterClient(BlockingClient):
         except RequestError:
             return []
 
+    def metrics(self, member: MemberStatus) -> Metrics:
+        """Empty if its client URL does not serve them."""
+        try:
+            return fetch_metrics(member.endpoint, page_tls(self._session.connection))[0]
+        except (OSError, HTTPException, ValueError):
+            return Metrics("")
+
     def quota_bytes(self, member: MemberStatus) -> int | None:
         """0 without a limit; None if the member does not expose it. Before 3.6, only its metrics do."""
         if member.status is not None and member.status.dbSizeQuota:
             return max(0, member.status.dbSizeQuota)
-        try:
-            metrics = fetch_metrics(member.endpoint, page_tls(self._session.connection))[0]
-        except (OSError, HTTPException, ValueError):
-            return None
-        quota = metrics.value("etcd_server_quota_backend_bytes")
+        quota = self.metrics(member).value("etcd_server_quota_backend_bytes")
         return None if quota is None else max(0, int(quota))
 
     def alarms(self) -> list[tuple[int, str]]:

@@ -13,7 +13,9 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.verdict import Health, quorum_of
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.release import series_name, series_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.output.printer import Output
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -26,7 +28,7 @@ class Disruption:
     removes: bool = False
     """Whether it leaves the member list first, which lowers the quorum."""
     is_planned: bool = False
-    """A planned change can wait, so it needs all other members to be healthy voters, and no alarm."""
+    """A planned change can wait, so it needs all members to be healthy voters, and no alarm."""
     cures: str = ""
     """An alarm that does not block the change, because the change removes its cause."""
     may_pause: bool = False
@@ -44,8 +46,10 @@ def require_quorum(members: Sequence[MemberStatus], disruption: Disruption) -> N
     """Raises Problem unless the cluster survives the disruption."""
     others = [member for member in members if not disruption.affects(member)]
     if disruption.is_planned:
-        require_healthy(others)
+        require_healthy(members)
         _require_no_alarm(members, disruption.cures)
+    if disruption.removes:
+        refuse_finalizing(members, others, disruption.name)
     voters = [member for member in others if not member.member.isLearner]
     down = [member.name for member in voters if not is_in_quorum(member)]
     size = len(voters) if disruption.removes else sum(not member.member.isLearner for member in members)
@@ -99,6 +103,32 @@ def _require_no_alarm(members: Sequence[MemberStatus], cures: str) -> None:
         names = [member.name for member in members if member.member.ID in alarms]
         problem = Problem("roll-alarm", code=REFUSED, members=", ".join(names) or "-")
         raise problem.suggest("balsadm doctor" if "CORRUPT" in alarms.values() else "balsadm recover space")
+
+
+def refuse_finalizing(members: Sequence[MemberStatus], others: Sequence[MemberStatus], name: str) -> None:
+    """The last member of the old series keeps the cluster version from rising. No journal is needed to see that."""
+    if oldest_series(members) < oldest_series(others):
+        raise Problem("member-held-back", code=REFUSED, member=name, version=series_name(oldest_series(others)))
+
+
+def report_finalizing(
+    output: Output, cluster: ClusterClient, leaving: MemberStatus, others: Sequence[MemberStatus]
+) -> None:
+    """Warn if a member that is down was the held-back one. It must be possible to replace or remove it all the same."""
+    source = next((member for member in others if member.is_healthy), None)
+    if leaving.is_alive or source is None:
+        return
+    versions = cluster.metrics(source).by_label("etcd_cluster_version", "cluster_version")
+    current = max((series_of(version) for version, value in versions.items() if value), default=())
+    if () < current < oldest_series(others):
+        output.find("removal-finalizes", about=leaving.name, version=series_name(oldest_series(others)))
+
+
+def oldest_series(members: Sequence[MemberStatus]) -> tuple[int, ...]:
+    """The cluster version that these members would agree on; empty if none responds."""
+    return min(
+        (series_of(member.status.version) for member in members if member.status and member.is_alive), default=()
+    )
 
 
 def is_in_quorum(member: MemberStatus) -> bool:

@@ -14,7 +14,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.release import Release, series_of
+from balsad.balsadm.hosts.release import Release, series_name, series_of
 from balsad.balsadm.output.printer import Output
 
 
@@ -39,6 +39,14 @@ def check_installed_program(output: Output, host: MemberHost, running: str = "")
     if installed.version != running:
         output.find("restart-other-patch", about=host.name, running=running, found=installed.version)
     return installed
+
+
+def require_can_open(host: MemberHost, data_version: str) -> None:
+    """Raises Problem if the member's program is missing, or too old for the data that it is about to get."""
+    installed = _installed_release(reinspect(host))
+    if installed is not None and not installed.balsad and installed.series < series_of(data_version):
+        facts = {"member": host.name, "host": host.place, "found": installed.version}
+        raise Problem("program-too-old", code=REFUSED, version=series_name(series_of(data_version)), **facts)
 
 
 def _installed_release(installation: Installation) -> Release | None:

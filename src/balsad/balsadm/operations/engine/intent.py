@@ -6,14 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.files import FileChange
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.inspection import find_host
+from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 
@@ -47,6 +46,8 @@ class Intent:
     joined: tuple[KnownMember, ...] = ()
     """Members that join, with their peer URLs."""
     restarted: tuple[MemberChange, ...] = ()
+    data_version: str = ""
+    """The oldest release that can open the data that `joined` get; empty for any."""
     clears_alarm: str = ""
     is_new_cluster: bool = False
     """Whether `joined` are all members."""
@@ -54,6 +55,11 @@ class Intent:
     """Members of the old cluster that cannot be stopped. They must not serve beside the new one."""
     is_manual: bool = False
     """Whether the operator starts `joined` later (--print). No host is contacted."""
+
+    @property
+    def started(self) -> set[str]:
+        """The names of the members that it starts."""
+        return {member.name for member in self.joined} | {change.host.name for change in self.restarted}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,10 +86,9 @@ def take_baseline(cluster: ClusterClient, connection: Connection, intent: Intent
     ]
 
     def inspect(member: MemberStatus) -> MemberHost | None:
-        try:
-            return find_host(member.name, member.member.peerURLs, connection.host_settings(member.name))
-        except Problem:
-            return None  # the operation does not change this host, so it needs no access to it
+        installation = inspect_installation(known_member(member), connection.host_settings(member.name))
+        # The operation does not change this host, so it does not depend on access to it.
+        return installation.host if installation.host.data_dir and installation.problem is None else None
 
     return Baseline(
         members=tuple(map(known_member, members)),

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
@@ -22,9 +25,15 @@ def observe(cluster: ClusterClient, change: MemberChange, duration_s: float) -> 
     pid = host.supervisor.pid()
     while (remaining_s := began + duration_s - time.monotonic()) > 0:
         time.sleep(min(remaining_s, 8 * TIMING.poll_s))
-        if host.supervisor.pid() != pid:
+        # The process of a member that a `start` command runs elsewhere is not visible.
+        is_running = host.supervisor.pid() == pid if pid else _responds(cluster, host.name)
+        if not is_running:
             raise Problem("member-crashed", member=host.name, seconds=int(time.monotonic() - began))
     await_healthy(cluster, replace(change, timeout_s=min(change.timeout_s, TIMING.settle_s)))
+
+
+def _responds(cluster: ClusterClient, name: str) -> bool:
+    return any(member.name == name and member.is_alive for member in cluster.probe_if_up())
 
 
 def await_healthy(cluster: ClusterClient, change: MemberChange) -> None:
@@ -53,3 +62,22 @@ def require_applied(change: MemberChange, member: MemberStatus) -> None:
     assert member.status is not None
     if change.version and not f"{member.status.version}.".startswith(f"{change.version}."):
         raise Problem("roll-version", member=member.name, found=member.status.version, expected=change.version)
+    if change.files or change.settings:
+        installation = reinspect(change.host)
+        if installation.running is None:
+            raise installation.problem or Problem("no-server", member=member.name, host=change.host.place)
+        remaining = [
+            name for name, value in change.settings.items() if value is None and name in installation.running.flags
+        ]
+        if names := [*installation.unapplied_settings(), *remaining]:
+            raise Problem("settings-not-applied", member=member.name, names=", ".join(dict.fromkeys(names)))
+
+
+def await_dependents(host: MemberHost) -> None:
+    """Wait until the services that ran before the member was stopped run again."""
+    deadline = time.monotonic() + TIMING.wait_s
+    while stopped := host.supervisor.stopped_dependents():
+        if time.monotonic() > deadline:
+            command = host.command_from_here(shlex.join(["systemctl", "start", *stopped]))
+            raise Problem("dependents-stopped", host=host.place, units=", ".join(stopped), command=command)
+        time.sleep(4 * TIMING.poll_s)

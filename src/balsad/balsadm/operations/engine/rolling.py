@@ -223,6 +223,7 @@ class RollingOperation(Operation[P]):
                 raise
             self._recover_from(change)
             raise self.fail(problem) from None
+        observation.await_dependents(change.host)  # before the next host's are stopped too
 
     def _revive(self, changes: Sequence[MemberChange]) -> None:
         for change in changes:

@@ -32,7 +32,8 @@ from balsad.balsadm.operations.engine.cluster_client import ClusterClient, conne
 from balsad.balsadm.operations.engine.cluster_record import record_cluster
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
-from balsad.balsadm.operations.engine.intent import Baseline, take_baseline
+from balsad.balsadm.operations.engine.installed_program import require_can_open
+from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
 from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, refuse_second, unfinished
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.steps import (
@@ -112,7 +113,9 @@ class Runner:
             if planned is None:
                 return None
             journal.facts = {"kind": kind.KIND, "cluster": self.session.connection.title, **facts_of(planned)}
-            return kind(cluster, journal)
+            operation = kind(cluster, journal)
+            _check_hosts(self.output, operation.intent())
+            return operation
 
         # First, because a planner would report the effects of a running operation as faults.
         cluster_lock.await_free_lease()
@@ -220,7 +223,7 @@ class Runner:
             began = time.monotonic()
             output.note("recover.begins", number=number, step=self._describe(step))
             cluster_lock.require_held()
-            if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts)):
+            if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts, baseline)):
                 pass_gate(step.disrupts)
 
         operation.runtime = Runtime(
@@ -272,6 +275,18 @@ class Runner:
             raise problem from problem.__cause__
 
 
+def _check_hosts(output: Output, intent: Intent) -> None:
+    """Refuse programs that cannot open their new data, and name the services that are stopped with the members."""
+    started = [host for host in intent.hosts if host.name in intent.started]
+    if intent.data_version:
+        on_all(started, lambda host: require_can_open(host, intent.data_version))
+    for host in intent.hosts:
+        is_retired = host not in started and bool(intent.removed or intent.is_new_cluster)
+        if host.dependents and (host in started or is_retired):
+            finding = "dependents-stay-stopped" if is_retired else "dependents-restart"
+            output.find(finding, about=host.name, host=host.place, units=", ".join(host.dependents))
+
+
 def plan_again(output: Output, confirmed: Operation[P], plan: Callable[[], Operation[P] | None]) -> Operation[P]:
     """Plan under the lock, because the cluster may have changed at the prompt. Raises Problem if the plan differs."""
     before = _summary(confirmed, output)
@@ -305,12 +320,13 @@ def kind_of(journal: Journal) -> type[Operation[Any]]:
     return kind
 
 
-def _is_down(cluster: ClusterClient, disruption: Disruption) -> bool:
+def _is_down(cluster: ClusterClient, disruption: Disruption, baseline: Baseline) -> bool:
     """Whether an interrupted step has already taken the member out of service, so that it can only bring it back."""
     if disruption.host is None:
         return False
     members = cluster.probe_if_up()
-    return not cluster_health(members).has_quorum or gate.is_out_of_service(disruption.host, members)
+    is_planned_outage = len(baseline.members) < 3 and not cluster_health(members).has_quorum
+    return is_planned_outage or gate.is_out_of_service(disruption.host, members)
 
 
 def _refuse_overtaken(journal: Journal) -> None:

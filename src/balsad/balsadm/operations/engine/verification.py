@@ -2,7 +2,7 @@
 
 members     the member list is the intended one; changed members, and all that were healthy, are healthy
 writes      no alarm is active, a write commits, and the database has space for more
-processes   restarted members run the intended version and settings
+processes   restarted members run the intended version and settings, and their dependent services run
 peers       the members reach the peer ports of those that changed, and the reverse
 old members no other cluster serves at the addresses of members that were left behind
 """
@@ -23,7 +23,7 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
-from balsad.balsadm.operations.engine.observation import require_applied
+from balsad.balsadm.operations.engine.observation import await_dependents, require_applied
 from balsad.balsadm.output.printer import Output
 
 _FULL_SHARE: Final = 0.95
@@ -50,13 +50,10 @@ def verify(cluster: ClusterClient, output: Output, intent: Intent, baseline: Bas
         _require_space(fresh, output, healthy, is_goal=intent.clears_alarm == "NOSPACE")
     for change in intent.restarted:
         require_applied(change, next(member for member in members if member.name == change.host.name))
+    on_all([host for host in intent.hosts if host.name in intent.started], await_dependents)
     urls = {member.name: tuple(member.member.peerURLs) for member in healthy}
     hosts = [host for host in baseline.hosts if host.name in urls]
-    require_peer_ports(output, hosts, urls, _started_names(intent))
-
-
-def _started_names(intent: Intent) -> set[str]:
-    return {member.name for member in intent.joined} | {change.host.name for change in intent.restarted}
+    require_peer_ports(output, hosts, urls, intent.started)
 
 
 def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:
@@ -74,7 +71,7 @@ def _describe(members: Iterable[KnownMember]) -> str:
 
 
 def _require_health(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:
-    started = set() if intent.is_manual else _started_names(intent)
+    started = set() if intent.is_manual else intent.started
     if missing := started - {member.name for member in members}:
         raise Problem("member-unhealthy-after", member=min(missing), state=Health.UNSTARTED.value)
     has_quorum = cluster_health(members).has_quorum

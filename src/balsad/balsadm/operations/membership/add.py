@@ -20,6 +20,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Installer, Task
 from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable
+from balsad.balsadm.hosts.release import numbers
 from balsad.balsadm.hosts.static_pods import is_stacked
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -115,13 +116,19 @@ def _choose_model(output: Output, members: Sequence[Installation], request: AddR
         if member.installer is Installer.KUBEADM:
             _print_kubeadm_steps(output, member, request)
             raise Problem("kubeadm-joins", code=REFUSED, name=request.name)
-    model = next(filter(can_be_model, members), None)
+    model = min(filter(can_be_model, members), key=_novelty, default=None)
     if model is None:
         unreachable = [member.problem for member in members if member.problem and member.problem.id != "no-service"]
         problem = next(iter(unreachable), Problem("no-model"))
         problem.code = REFUSED
         raise problem
     return model
+
+
+def _novelty(member: Installation) -> tuple[bool, tuple[int, ...]]:
+    """A new member gets the established release, not one that is on trial: a rollback would not cover it."""
+    release = member.installed_release()
+    return (True, ()) if release is None else (bool(release.balsad), numbers(release.version))
 
 
 def _print_kubeadm_steps(output: Output, member: Installation, request: AddRequest) -> None:

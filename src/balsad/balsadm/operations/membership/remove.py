@@ -20,6 +20,7 @@ from balsad.balsadm.hosts.installers import Installer, Task
 from balsad.balsadm.hosts.machine import HostUnreachable
 from balsad.balsadm.hosts.static_pods import is_stacked
 from balsad.balsadm.operations.engine import gate
+from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.member_hosts import inspect_member, refuse_host_of_another, select_member
@@ -55,6 +56,7 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
     gate.require_quorum(members, Disruption(name=member.name, member_id=member.member.ID, removes=True))
     if is_gone and member.is_alive:
         raise Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
+    gate.report_finalizing(output, connect(session), member, others)
     host = None if is_gone or not member.member.name else _find_host(session, output, member, others)
     return RemovePlan(
         member=member.name,
@@ -77,8 +79,6 @@ def _find_host(
         raise Problem("remove-unreachable", code=REFUSED, **inspected.problem.facts)
     host = inspected.require_control(Task.REMOVE_MEMBER)
     refuse_host_of_another(host, member, others)
-    if host.dependents:
-        output.find("dependents-stay-stopped", about=member.name, host=host.place, units=", ".join(host.dependents))
     if inspected.installer is Installer.KUBEADM and is_stacked(host):
         output.find("kubeadm-node-remains", about=member.name, host=host.place)
     elif inspected.installer.reverts_settings:

@@ -34,7 +34,7 @@ from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
-from balsad.balsadm.operations.recover.new_data import write_archives
+from balsad.balsadm.operations.recover.new_data import storage_version, write_archives
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import choose, db_of, survey
 from balsad.balsadm.texts import Note
@@ -68,6 +68,7 @@ class ClusterPlan:
     reached: int = 0
     """The highest revision that the old cluster is known to have had."""
     revision: int = 0
+    data_version: str = ""
     made_id: str = ""
     """The id of the new cluster, once its data is made."""
     new_cluster_id: str = ""
@@ -87,6 +88,7 @@ def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str) -> Cl
     quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=0)
     # A survivor's data was within reach of the quota before; a full cluster is better than none.
     with prepared_source(snapshot, name, 0 if plan.source else quota_bytes) as source:
+        plan = replace(plan, data_version=storage_version(snapshot))
         on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
         restored = write_archives(source, hosts, directory, plan.token, plan.reached)
     return replace(plan, revision=restored.revision, made_id=f"{restored.cluster_id:x}")
@@ -105,7 +107,13 @@ class NewCluster(Operation[ClusterPlan]):
 
     def intent(self) -> Intent:
         joined = tuple(KnownMember(name=work.name, peer_urls=work.host.peer_urls) for work in self._hosts)
-        return Intent(hosts=self.plan.hosts, joined=joined, is_new_cluster=True, left_behind=self.plan.gone)
+        return Intent(
+            hosts=self.plan.hosts,
+            joined=joined,
+            data_version=self.plan.data_version,
+            is_new_cluster=True,
+            left_behind=self.plan.gone,
+        )
 
     def check_resumable(self) -> None:
         require_silent(self.cluster, self.plan.gone)

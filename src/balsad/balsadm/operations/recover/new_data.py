@@ -12,7 +12,7 @@ import os
 import shutil
 import tarfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import replace
 from typing import Final
 
@@ -22,13 +22,14 @@ from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, member_of_json
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
+from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import Restored, RestoreOptions, snapshot_restore
 from balsad.server.raft.messages import ConfState
-from balsad.server.storage import schema
+from balsad.server.storage import Backend, schema
 
 REVISIONS_AHEAD: Final = 1_000_000_000
 
@@ -57,6 +58,21 @@ def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
     return Membership(index=index, members=members, source=path), zombies
 
 
+def storage_version(path: str) -> str:
+    """The oldest release that opens a verified db file. Before 3.6, it has no such version."""
+    with open_buckets(path) as buckets:
+        return schema.read_storage_version(buckets) or "3.0"
+
+
+def remove_locks(path: str) -> None:
+    """A snapshot that was saved during an operation has its lock, which would block the restored cluster."""
+    with closing(Backend.open(UnsyncedDisk(), path, sync=False)) as backend:
+        first, end = (lease_id.to_bytes(8) for lease_id in (LOCK_IDS.start, LOCK_IDS.stop))
+        for key, _ in list(backend.scan(schema.LEASE, first, end)):
+            backend.delete(schema.LEASE, key)
+        backend.commit()
+
+
 def restore_options(snapshot: str, name: str, members: Mapping[str, Sequence[str]], data_dir: str) -> RestoreOptions:
     """The options for one of the members, whose peer URLs are given by name."""
     return RestoreOptions(
@@ -83,6 +99,7 @@ def write_archives(
     `reached` is the highest revision that the old cluster is known to have had.
     """
     members = {host.name: host.peer_urls for host in hosts}
+    remove_locks(snapshot)
     require_space(directory, (len(hosts) + 1) * os.path.getsize(snapshot))
     try:
         with open_view(snapshot) as view:

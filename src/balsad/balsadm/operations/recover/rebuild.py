@@ -21,11 +21,12 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.machine import HostUnreachable, on_all
+from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import has_data, report_data_dir
 from balsad.balsadm.operations.engine.verification import require_silent
-from balsad.balsadm.operations.membership.relocation import Relocation
+from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data
 from balsad.balsadm.operations.recover.search import HostSearch, is_outdated, newest_log, with_strays
 from balsad.balsadm.operations.recover.source_choice import show_logs, verified_survivor
@@ -42,6 +43,7 @@ class RebuildRequest:
     gone: Sequence[str]
     source: str
     origin: RestoreOrigin = field(default_factory=RestoreOrigin)
+    ca_keys: Sequence[KeyFile]
     needs_outage: bool
     """Whether the command is refused while the cluster has a quorum."""
 
@@ -55,7 +57,6 @@ class RebuildPlanner:
     cluster: ClusterClient
     journal: Journal
     request: RebuildRequest
-    relocate: Callable[..., tuple[list[MemberHost], Relocation]]
     check_certificates: Callable[[Sequence[MemberStatus]], None]
     salvage: Callable[[HostWork], str]
     """Reports what can be saved of a member's data, and returns the db file."""
@@ -115,7 +116,9 @@ class RebuildPlanner:
         if request.needs_outage and len(intact) > len(known.members) // 2 and not plan.relocation.changes:
             commands = dict.fromkeys(host.start_command for host in plan.hosts if host.name in intact)
             self.output.say("quorum.startable", members=", ".join(intact), command="; ".join(commands))
-        return replace(plan, source=chosen.name, is_fixed=bool(request.source))
+        return replace(
+            plan, source=chosen.name, is_fixed=bool(request.source), data_version=search.data_versions[chosen.name]
+        )
 
     def from_damaged_data(self) -> ClusterPlan:
         known = self.find_members()
@@ -184,7 +187,9 @@ class RebuildPlanner:
         wanted = wanted_members(self.output, request, known)
         present = [member for member in known.members if member.name not in request.gone]
         if request.members.members:
-            hosts, relocation = self.relocate(present, wanted, self._find_host)
+            hosts, relocation = plan_relocation(
+                self.session, self.output, self.journal, request.ca_keys, present, wanted, self._find_host
+            )
         else:
             hosts, relocation = on_all(present, self._find_host), Relocation()
         for host in hosts:

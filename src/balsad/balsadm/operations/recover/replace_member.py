@@ -57,6 +57,7 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
         if peer_url.partition("://")[2] in (url.partition("://")[2] for url in other.member.peerURLs):
             raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=other.name)
     gate.require_quorum(seen, Disruption(name=member.name, member_id=member.member.ID))
+    gate.refuse_finalizing(seen, others, member.name)
     silent = [other for other in rest if not is_in_quorum(other) and not other.member.isLearner]
     if silent and (old := next((other for other in others if _adds_only_if_all_respond(other)), None)):
         facts = {"version": _version(old), "other": silent[0].name, "other_id": f"{silent[0].member.ID:x}"}
@@ -96,6 +97,8 @@ class MemberPlan:
     """A directory: the host's archive and script go there, for the operator to copy there."""
     old_hosts: tuple[MemberHost, ...] = ()
     """Hosts of members whose snapshots do not hold all that a data dir needs."""
+    data_version: str = ""
+    """The cluster version once the old member has left."""
     was_healthy: bool = False
     new_id: int = 0
     """The id of the new member, once it is added."""
@@ -122,6 +125,7 @@ class ReplaceMember(Operation[MemberPlan]):
             hosts=() if plan.print else (plan.host,),
             removed=(plan.old_id,),
             joined=(KnownMember(name=plan.member, peer_urls=plan.peer_urls, is_learner=is_learner),),
+            data_version=plan.data_version,
             is_manual=bool(plan.print),
         )
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import Membership, former_addresses, newest
@@ -20,7 +20,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import find_any_data
 from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.operations.recover.new_data import membership_in
+from balsad.balsadm.operations.recover.new_data import membership_in, storage_version
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
 
 HostSettings = Callable[[str], Mapping[str, str]]
@@ -48,6 +48,8 @@ class HostSearch:
     folder: str
     stamp: str
     settings: HostSettings
+    data_versions: dict[str, str] = field(default_factory=dict)
+    """By member: the storage version of the data that was found intact."""
 
     def members_on(self, places: Sequence[tuple[str, str]]) -> Membership | None:
         """The members by the newest data at these places, each a member's name and a URL; None without any data."""
@@ -79,6 +81,7 @@ class HostSearch:
             work.fetch_data_dir(copy)
             try:
                 salvage_all(copy, scratch, path)
+                self.data_versions[work.name] = storage_version(path)
             except Problem as problem:
                 if problem.id != "does-not-restore":
                     raise

@@ -17,6 +17,7 @@ from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.recover.new_data import storage_version
 from balsad.balsadm.operations.recover.search import HostSearch
 from balsad.balsadm.operations.recover.survivors import Survivor
 from balsad.balsadm.output.printer import Output
@@ -47,22 +48,27 @@ def verified_survivor(
     for survivor in equals:
         work = next(HostWork(host, search.stamp) for host in hosts if host.name == survivor.name)
         reason = search.damage_of(work)
-        if not reason or _has_intact_snapshot(cluster, survivor, known, search.folder):
+        if not reason or _has_intact_snapshot(cluster, survivor, known, search):
             return survivor, [replace(log, reason=damage.get(log.name, log.reason)) for log in survivors]
         damage[survivor.name] = reason
     raise Problem("newest-data-damaged", code=REFUSED, member=best.name, reason=damage[best.name])
 
 
-def _has_intact_snapshot(cluster: ClusterClient, log: Survivor, known: Membership, directory: str) -> bool:
+def _has_intact_snapshot(cluster: ClusterClient, log: Survivor, known: Membership, search: HostSearch) -> bool:
     """Whether a member runs and sends a valid snapshot. A copy of its files is inconsistent while it writes."""
     urls = [url for member in known.members if member.name == log.name for url in member.client_urls]
     for url in urls:
-        with tempfile.TemporaryDirectory(dir=directory) as scratch, suppress(RequestError), ignored("does-not-restore"):
+        with (
+            tempfile.TemporaryDirectory(dir=search.folder) as scratch,
+            suppress(RequestError),
+            ignored("does-not-restore"),
+        ):
             status = cluster.at(url, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
             if status.header.cluster_id == log.cluster_id:
                 path = os.path.join(scratch, "db")
                 cluster.save(MemberStatus(Member(name=log.name), endpoint=url, status=status), path)
                 verify_source(path, log.name)
+                search.data_versions[log.name] = storage_version(path)
                 return True
     return False
 

@@ -74,4 +74,10 @@ TEXTS: Final[dict[str, str]] = {
     "problem.csr-flags": "--csr cannot be combined with --{flag}: the external CA signs the certificates and sets their validity.",
     "problem.ca-days-alone": "--ca-days requires --ca.",
     "problem.cert-days": "--{flag} must be at least 1.",
+    "problem.clocks-differ": "The clocks of this machine and {host} differ by {minutes} minutes, so the members could reject the new certificates. Nothing was changed. Correct the wrong clock; compare them with `date -u`.",
+    "problem.cert-is-ca": "{file} is self-signed and is also used as a CA, so members and clients would reject its successor. Nothing was changed. To renew it with an outage, after which every client needs the new file: balsadm certs renew --ca",
+    "finding.self-signed-outage": "The certificate is its own CA. etcd members are restarted at the same time, and other clients cannot connect until they have the new file.",
+    "finding.ca-unused": "The CA {subject} in {about} is valid only until {date}, but has issued none of the listed certificates. If no other client uses it, remove it from the file.",
+    "finding.ca-outdated": "{about} has not been restarted since its CA file was replaced. It still uses the CA that is valid only until {date}.",
+    "certs.undone": "New connections failed with the new certificates, so the previous ones were restored on all hosts.",
 }

@@ -38,4 +38,10 @@ TEXTS: Final[dict[str, str]] = {
     "problem.peer-port-closed": "{host} cannot connect to {url}, the peer URL of {member}, so the cluster would tolerate fewer failures than it seems to. Open that port in the firewall.",
     "finding.peer-port-unobserved": "The peer URL of {member}, {url}, could not be checked from {host}, which cannot connect to its own member's peer URL either. It may be outside the members' network, or lack both bash and nc.",
     "problem.restart-without-data": "{member} has lost its data, so it must not be started. Nothing was changed. Replace it: balsadm recover member {member}",
+    "problem.settings-not-applied": "{member} was restarted, but its process does not have the intended value of {names}. Check what its service or start script passes to it.",
+    "problem.dependents-stopped": "These services on {host} ran before, but have not started again: {units}. Check their logs, then start them: {command}",
+    "finding.dependents-restart": "These services on {host} depend on {about}, and are restarted with it: {units}",
+    "problem.member-held-back": "An upgrade is unfinished, and {member} is the last member on the old release. Without it, the cluster version would rise to {version}. Nothing was changed. On the machine that began the upgrade, first run `balsadm upgrade --rollback` or `balsadm upgrade --finalize`.",
+    "finding.removal-finalizes": "An upgrade is unfinished. Without {about}, the cluster version rises to {version}, as with `upgrade --finalize`.",
+    "problem.program-too-old": "{member} would start as etcd {found}, which cannot open data of etcd {version}. Nothing was changed. Install etcd {version} on {host}, or use `balsadm upgrade --to RELEASE` if the cluster is healthy. For a restore, you can also choose a backup from before the upgrade.",
 }

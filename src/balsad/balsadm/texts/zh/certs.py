@@ -74,4 +74,10 @@ TEXTS: Final[dict[str, str]] = {
     "problem.csr-flags": "--csr 不能与 --{flag} 同时使用：证书由外部 CA 签发，有效期也由其决定。",
     "problem.ca-days-alone": "--ca-days 需要与 --ca 一起使用。",
     "problem.cert-days": "--{flag} 至少为 1。",
+    "problem.clocks-differ": "本机与 {host} 的时钟相差 {minutes} 分钟，成员可能会拒绝新证书。未做任何更改。请用 `date -u` 比较并校正时钟。",
+    "problem.cert-is-ca": "{file} 是自签名证书，同时又被用作 CA，成员和客户端会拒绝续期后的证书。未做任何更改。如需续期（服务会中断，且之后每个客户端都需要新文件）：balsadm certs renew --ca",
+    "finding.self-signed-outage": "该证书同时是自己的 CA。etcd 成员将同时重启，其他客户端在拿到新文件之前无法连接。",
+    "finding.ca-unused": "{about} 中的 CA {subject} 有效期截至 {date}，但列出的证书都不是它签发的。如果没有其他客户端使用它，请将其从文件中删除。",
+    "finding.ca-outdated": "{about} 在 CA 文件被替换后尚未重启，仍在使用有效期截至 {date} 的旧 CA。",
+    "certs.undone": "使用新证书无法建立新连接，已在所有主机上恢复原证书。",
 }

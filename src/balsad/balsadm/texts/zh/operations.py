@@ -38,4 +38,10 @@ TEXTS: Final[dict[str, str]] = {
     "problem.peer-port-closed": "{host} 无法连接 {member} 的 peer URL {url}，集群实际能容忍的故障数会少于预期。请在防火墙中开放该端口。",
     "finding.peer-port-unobserved": "无法从 {host} 检查 {member} 的 peer URL {url}：该主机也连不上自己成员的 peer URL。它可能不在成员网络内，或者没有 bash 和 nc。",
     "problem.restart-without-data": "{member} 的数据已丢失，不能直接启动。未做任何更改。请替换该成员：balsadm recover member {member}",
+    "problem.settings-not-applied": "{member} 已重启，但其进程中 {names} 的值与预期不符。请检查服务或启动脚本传入的内容。",
+    "problem.dependents-stopped": "{host} 上的这些服务原本在运行，但没有重新启动：{units}。请查看其日志，然后启动它们：{command}",
+    "finding.dependents-restart": "{host} 上的这些服务依赖 {about}，会随之重启：{units}",
+    "problem.member-held-back": "升级尚未完成，{member} 是最后一个运行旧版本的成员。没有它，集群版本会升至 {version}。未做任何更改。请先在发起升级的机器上运行 `balsadm upgrade --rollback` 或 `balsadm upgrade --finalize`。",
+    "finding.removal-finalizes": "升级尚未完成。没有 {about} 后，集群版本会升至 {version}，效果与 `upgrade --finalize` 相同。",
+    "problem.program-too-old": "{member} 将以 etcd {found} 启动，无法打开 etcd {version} 的数据。未做任何更改。请在 {host} 上安装 etcd {version}；如果集群健康，可使用 `balsadm upgrade --to RELEASE`。恢复时也可以选择升级之前的备份。",
 }

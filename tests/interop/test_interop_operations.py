@@ -1,0 +1,303 @@
+"""What the runner guarantees for every operation. Faults are injected at the prompt or between its phases."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import shutil
+import socket
+import subprocess
+import sys
+from contextlib import nullcontext
+from pathlib import Path
+from unittest.mock import Mock
+from urllib.request import ProxyHandler, build_opener
+
+import pytest
+
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine import gate, observation, verification
+from balsad.balsadm.operations.engine.host_lock import LockedError
+from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.engine.runner import KINDS, Runner
+from balsad.balsadm.operations.engine.steps import Operation
+from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.balsadm.operations.membership.create import CreateCluster, CreatePlan
+from balsad.client.sync import Client
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.hosts.recover_hosts import operated
+from tests.kit.processes.servers import newest
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+(RESTART_JOURNAL,) = Path(__file__).parents[1].glob("unit/balsadm/**/journals/restart.jsonl")
+
+
+@pytest.fixture(autouse=True)
+def short_waits(monkeypatch):
+    monkeypatch.setattr(TIMING, "lock_ttl_s", 8)
+    monkeypatch.setattr(TIMING, "settle_s", 5)
+    monkeypatch.setenv("BALSAD_TIMING", "observe_s=0,lock_ttl_s=8")
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch) as hosts:
+        yield hosts
+
+
+@pytest.fixture
+def single(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch, size=1) as hosts:
+        yield hosts
+
+
+@pytest.fixture
+def before(monkeypatch):
+    """Run an action once, before the first call of a function, or before its call with this `number`."""
+
+    def install(owner, name, action, number=1):
+        original, calls = getattr(owner, name), []
+
+        def patched(*args, **options):
+            calls.append(args)
+            if len(calls) == number:
+                action()
+            return original(*args, **options)
+
+        monkeypatch.setattr(owner, name, patched)
+
+    return install
+
+
+def run(command, code=0, error=""):
+    answer = balsadm(*shlex.split(command.removeprefix("balsadm ")), "--yes", "-w", "json")
+    errors = [finding["id"] for finding in answer.json["findings"] if finding["severity"] == "error"]
+    assert (answer.code, errors[-1:]) == (code, [error] if error else []), f"{command}\n{answer.error}"
+    assert code in (0, 2) or answer.json["next"]
+    return answer.json
+
+
+def run_elsewhere(cluster, *args):
+    """From a machine that shares neither journals nor a backup target."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("BALSAD_STATE_DIR", str(cluster.folder / "elsewhere"))
+        return run(*args)
+
+
+def kill_at(step, command):
+    program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(step), "before"]
+    done = subprocess.run([*program, *command.split(), "--yes"], capture_output=True, timeout=300)
+    assert done.returncode == -9, done.stderr
+
+
+def client_of(host):
+    return Client([host.client_url], timeout=30)
+
+
+def locks(cluster):
+    with client_of(cluster[0]) as client:
+        return [
+            *client.lease.list().leases,
+            *(host for host in cluster.hosts if (host.data_dir / "repair.lock").is_symlink()),
+        ]
+
+
+# ---- the lock
+
+
+def test_every_kind_of_operation_is_refused_while_another_holds_the_lock(single, before):
+    commands = {
+        "space": "recover space",
+        "member": "recover member m1",
+        "rebuild": "recover reset",
+        "restart": "restart",
+        "upgrade": f"upgrade --to {newest('3.6').command[0]}",
+        "certificates": "certs renew",
+        "member-add": "member add m2 --host 127.0.0.2",
+        "member-remove": "member remove m1 --gone",
+        "member-move": "member move m1 --to 127.0.0.2",
+    }
+    assert {*commands, CreateCluster.KIND} == KINDS.keys()
+
+    def compete():
+        for command in commands.values():
+            run(command, 3, "repair-runs")
+            run_elsewhere(single, command, 3, "cluster-locked")
+        with pytest.raises(LockedError, match="host-taken"):
+            create_cluster_on(single[0])
+
+    before(verification, "verify", compete)
+    run("recover space")
+
+    assert locks(single) == []
+
+
+def create_cluster_on(host):
+    """The command needs systemd and fixed ports, so this passes its plan to the runner. It knows no cluster yet."""
+    cluster = Mock(reconnected=lambda: nullcontext(Mock(serving=lambda _: [])))
+    runner = Runner(session=Mock(), output=Mock(), command=[], confirm=pytest.fail, make_claim=Mock(), observe_s=0)
+    hosts = (MemberHost(name="new", data_dir=str(host.data_dir)),)
+    plan = CreatePlan(name="new", cluster_file="", hosts=hosts, timeout_s=1)
+    runner.carry_out(cluster, Journal(str(host.folder / "20261218-151200-new")), CreateCluster, lambda: plan)
+
+
+def test_the_hosts_are_locked_while_there_is_no_quorum(single, before):
+    balsadm("status")  # records the members
+    single[0].kill()
+    before(Operation, "running", lambda: run_elsewhere(single, "restart m1", 3, "host-taken"))
+
+    run("recover reset")
+
+
+def test_a_dead_holder_is_waited_out_and_cannot_resume_afterwards(single):
+    kill_at(2, "recover space")
+
+    run_elsewhere(single, "restart")
+
+    (abandon,) = run("recover resume", 3, "operation-overtaken")["next"]
+    run(run(abandon)["next"][0])
+    assert locks(single) == []
+
+
+def test_restored_data_has_no_lock(single):
+    """The snapshot of a restart is saved under the lock."""
+    run(f"restore {run('restart')['result']['backup']}")
+
+    assert locks(single) == []
+
+
+# ---- the second plan and the gate
+
+
+@pytest.mark.parametrize(("command", "error"), [("recover quorum", "has-quorum"), ("restore latest", "gone-answers")])
+def test_members_that_return_at_the_prompt_stop_a_rebuild(cluster, before, command, error):
+    assert balsadm("backup", "run").code == 0
+    for host in cluster.hosts[1:]:
+        host.kill()
+    before(Context, "confirm", lambda: ([host.start() for host in cluster.hosts], cluster.wait()))
+
+    run(f"{command} --gone m2,m3", 3, error)
+
+    assert len(cluster.hashes()) == 1
+    assert locks(cluster) == []
+    assert run("recover reset --dry-run")["result"]["plan"][0].count("localhost") == 1
+
+
+def test_a_member_that_returns_at_the_prompt_is_not_replaced(cluster, before):
+    cluster[2].kill()
+    cluster.wait(cluster[0], cluster[1])
+    before(Context, "confirm", lambda: (cluster[2].start(), cluster.wait()))
+
+    assert run("recover member m3", 3, "plan-changed")["next"] == ["balsadm recover member m3"]
+
+
+def test_defragmentation_ends_when_another_member_fails(cluster, before):
+    def inodes():
+        return {(host.data_dir / "member/snap/db").stat().st_ino for host in cluster.hosts}
+
+    at_failure = set()
+    before(gate, "await_quorum", lambda: (at_failure.update(inodes()), cluster.leader().kill()), number=2)
+
+    run("recover space --keep all", 1, "quorum-would-be-lost")
+
+    assert inodes() == at_failure
+
+
+# ---- observation and verification
+
+
+def test_a_first_member_that_dies_later_stops_the_restart(cluster, before):
+    first, *rest = sorted(cluster.hosts, key=lambda host: host is cluster.leader())
+    pids = [host.pid_path.read_text() for host in rest]
+    before(observation, "observe", first.kill)
+
+    run("restart --observe 2m", 1, "member-crashed")
+
+    assert [host.pid_path.read_text() for host in rest] == pids
+    cluster.wait()
+
+
+def test_an_alarm_after_the_last_step_is_a_failure(single, before):
+    def raise_alarm():
+        request = json.dumps({"action": "ACTIVATE", "memberID": 1, "alarm": "CORRUPT"}).encode()
+        build_opener(ProxyHandler({})).open(f"{single[0].client_url}/v3/maintenance/alarm", request).close()
+
+    before(verification, "verify", raise_alarm)
+
+    run("restart", 1, "alarm-remains")
+
+
+def test_a_database_that_stays_almost_full_is_a_failure(single):
+    for number in range(30):
+        single.put(f"/live/{number}", "x" * 100_000)
+    size = run("recover space")["result"]["size_after"]
+    single[0].flags = [f"--quota-backend-bytes={int(size * 1.03)}"]
+    single[0].write_script(single.initial)
+    assert "almost-full" in [finding["id"] for finding in run("restart")["findings"]]
+
+    assert run("recover space", 1, "almost-full")["next"][0].startswith("balsadm restart --set quota-backend-bytes=")
+
+
+def test_the_lock_and_the_write_probe_leave_the_revision_unchanged(single):
+    with client_of(single[0]) as client:
+        revision = client.kv.get("x").header.revision
+        run("recover space --keep all")
+        assert client.kv.get("x").header.revision == revision
+
+
+# ---- interruptions
+
+
+def test_the_printed_commands_repair_an_abandoned_replacement(cluster):
+    cluster[2].kill()
+    shutil.rmtree(cluster[2].data_dir / "member")
+    cluster.wait(cluster[0], cluster[1])
+    assert str(cluster[2].script) not in balsadm("recover", "member", "m3", "--dry-run").out  # its start command
+    kill_at(4, "recover member m3")
+
+    assert run("restart", 3, "repair-unfinished")["next"] == ["balsadm recover resume", "balsadm recover abandon"]
+    abandoned = run("recover abandon")
+
+    assert list(abandoned["result"]["steps"].values()) == ["done"] * 3 + ["begun"] + ["pending"] * 2
+    assert locks(cluster) == []
+    run(abandoned["next"][0])
+    assert len(cluster.hashes()) == 1
+
+
+def test_a_lost_member_can_be_removed_during_an_interrupted_operation(cluster):
+    kill_at(2, "restart")
+    cluster[2].kill()
+    cluster.wait(cluster[0], cluster[1])
+
+    run("member remove m3 --gone")
+
+    assert sorted(cluster.listed()) == ["m1", "m2"]
+    run("restart --dry-run")
+
+
+@pytest.mark.parametrize("command", ["recover resume", "recover abandon"])
+def test_an_unfinished_journal_of_the_previous_release(single, command):
+    """The recorded plan of that release, pointed at this member, with that release's lock."""
+    host, plan = single[0], json.loads(RESTART_JOURNAL.read_text().splitlines()[0])
+    change = plan["facts"]["changes"][0] | {"files": [], "version": ""}
+    change["host"] |= {
+        "name": "m1",
+        "ssh": "",
+        "manifest": "",
+        "peer_urls": [host.peer_url],
+        "data_dir": str(host.data_dir),
+    }
+    change["host"] |= {action: f"sh {host.script} {action}" for action in ("stop", "start")}
+    plan["facts"]["changes"] = [change]
+    journal = single.state / "repairs/20261218-151200-prod/journal.jsonl"
+    journal.parent.mkdir(parents=True)
+    journal.write_text(json.dumps(plan) + "\n")
+    (host.data_dir / "repair.lock").symlink_to(f"alice@{socket.gethostname()} 2026-12-18 15:12:00 UTC")
+    pid = host.pid_path.read_text()
+
+    run(command)
+
+    assert (host.pid_path.read_text() != pid) == (command == "recover resume")
+    assert locks(single) == []
+    run("restart --dry-run")

@@ -1,0 +1,28 @@
+"""The guarantees of operations on systemd hosts in namespaces. The scenarios are in scenario_guarantees.py."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.kit.hosts.tls_cluster import play, server_command
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+
+
+@pytest.mark.parametrize(
+    "scenarios",
+    [
+        "quota_is_raised_when_full+pending_ca_restart+rejected_certificates_are_undone",
+        "closed_peer_port",
+        pytest.param("self_signed+late_crash", marks=soak),
+        pytest.param("trial_is_not_copied", marks=soak),
+        pytest.param("abandoned_upgrade_is_rolled_back+releases_must_fit", marks=soak),
+    ],
+)
+def test_scenario(scenarios: str, tmp_path: Path) -> None:
+    server_command("3.6")  # skips the test without that release
+    play("tests.operator.scenario_guarantees", scenarios, tmp_path)
