@@ -148,6 +148,9 @@ PARTS: Final = (
         "tests/operator/test_operator_installations.py",
         "tests/operator/test_operator_host_model.py",
     ), workers=1),
+    Part("operator", "random commands and faults: 1,000 seeds on thread hosts, 10 on real ones, planted faults", 120, (
+        "tests/operator/test_operator_random.py",
+    ), workers=8),
     Part("bench", "the Kubernetes benchmark, at a small size", 5, (
         "tests/unit/bench/test_bench_run.py",
     )),
@@ -169,7 +172,7 @@ PARTS: Final = (
         "tests/interop/test_interop_etcdctl.py",
         "tests/interop/test_interop_etcdctl_v2.py",
         "tests/interop/test_interop_etcdctl_waiting.py",
-        "tests/operator",
+        "tests/operator/test_operator_flows.py",
     )),
     Part("reference", "the single-server tests, run against the real etcd", 5, (
         "tests/interop/test_interop_auth_identity.py",

@@ -159,11 +159,15 @@ def installed_cluster(name, directory, more_settings=()):
             raise
 
 
-def run_in_sandbox(module, installation, argument, directory):
-    """Run `python -m MODULE INSTALLATION,ARGUMENT DIRECTORY`. Skips the test where that is impossible."""
+def require_hosts():
     if not Path("/lib/systemd/systemd").exists():
         pytest.skip("systemd is not installed")
     if not Path("/sys/fs/cgroup/unified").exists():
         pytest.skip("the hosts need the hybrid cgroup hierarchy")
+
+
+def run_in_sandbox(module, installation, argument, directory):
+    """Run `python -m MODULE INSTALLATION,ARGUMENT DIRECTORY`. Skips the test where that is impossible."""
+    require_hosts()
     INSTALLATIONS[installation].require()
     sandbox.run(f"{installation},{argument}", directory, 2400.0, body=module)

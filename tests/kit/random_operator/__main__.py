@@ -1,0 +1,58 @@
+"""Inside the sandbox: `python -m tests.kit.random_operator threads|real,FIRST-LAST[,PLANTED] DIRECTORY`."""
+
+import gc
+import logging
+import shutil
+import sys
+import time
+import traceback
+from pathlib import Path
+from random import Random
+
+from tests.kit.hosts.network import command
+from tests.kit.random_operator.command import preload
+from tests.kit.random_operator.operator import RandomOperator
+from tests.kit.random_operator.planted import PLANTED
+from tests.kit.random_operator.real_hosts import real_site
+from tests.kit.random_operator.thread_hosts import prepare_network, thread_site
+
+SITES = {"threads": thread_site, "real": real_site}
+TASK_COUNT = 2
+
+
+def play(kind, seed, directory, planted):
+    """Returns the violation, or an empty string."""
+    random, violation, began = Random(seed), "", time.monotonic()
+    directory.mkdir()
+    try:
+        with SITES[kind](directory, random) as site:
+            operator = RandomOperator(site, random, planted)
+            if planted:
+                operator.play(1, PLANTED[planted].task, PLANTED[planted].fault)
+            else:
+                operator.play(TASK_COUNT)
+    except Exception as error:
+        violation = repr(error)
+        print(traceback.format_exc(-3))
+    shutil.rmtree(directory)
+    print(f"seed {seed}: {violation or 'passed'} ({time.monotonic() - began:.0f} s)", flush=True)
+    return violation
+
+
+def main():
+    kind, span, planted = (*sys.argv[1].split(","), "")[:3]
+    (first, last), directory = map(int, span.split("-")), Path(sys.argv[2])
+    logging.disable()  # the members' logs
+    preload()
+    gc.freeze()
+    if kind == "threads":
+        command("mount", "-t", "tmpfs", "tmpfs", str(directory))
+        prepare_network()
+    violations = (play(kind, seed, directory / str(seed), planted) for seed in range(first, last + 1))
+    if planted:
+        return 0 if any(PLANTED[planted].violation in violation for violation in violations) else 1
+    return 1 if any(list(violations)) else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

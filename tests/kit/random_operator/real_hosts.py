@@ -1,0 +1,81 @@
+"""Installations on real systemd with real etcd, behind the same methods as thread_hosts.py."""
+
+import re
+from contextlib import contextmanager
+
+from tests.kit.installations.cluster import WATCHED, installed_cluster
+from tests.kit.random_operator.command import Workstation
+from tests.kit.random_operator.operator import Site
+from tests.kit.random_operator.oracle import Process
+from tests.kit.random_operator.tasks import QUOTA_BYTES
+
+SETTINGS_PATHS = {
+    "debian": "/etc/default/etcd",
+    "kubespray": "/etc/etcd.env",
+    "pigsty": "/etc/etcd/etcd.conf",
+    "autobase": "/etc/etcd/etcd.conf",
+}
+
+
+class RealHost:
+    def __init__(self, machine, installation, settings_path):
+        self.machine, self.installation, self.settings_path = machine, installation, settings_path
+        self.name, self.write = machine.name, machine.write
+        self.address = self.ssh = machine.address
+        self.other_address = f"10.0.0.4{machine.name[1:]}"
+
+    def read(self, path):
+        return self.machine.run(f"cat {path}")
+
+    def files(self):
+        return self.machine.checksums(*WATCHED)
+
+    def process(self):
+        text = self.machine.run(f"ss -ltnp; stat -c %i {self.installation.data_dir}/member/snap/db", check=False)
+        match = re.search(r"(10\.[\d.]+):2380 .*pid=(\d+)", text)
+        return match and Process(match[2], match[1], text.split()[-1])
+
+    def dependents(self):
+        return self.installation.running_dependents(self.machine)
+
+    def run_advice(self, text):
+        self.machine.run(f"timeout 20 sh -c {text!r}", check=False)
+
+    def erase_data(self):
+        self.installation.stop(self.machine)
+        self.machine.run(f"rm -r {self.installation.data_dir}/member")
+
+    def power_off(self):
+        self.machine.disconnect()
+        self.installation.stop(self.machine)
+
+    def power_on(self):
+        self.machine.reconnect()
+        self.start_if_enabled()
+
+    def start_if_enabled(self):
+        start = "systemctl daemon-reload; systemctl reset-failed; systemctl start --no-block etcd"
+        self.machine.run(f"if systemctl is-enabled etcd; then {start}; fi")
+
+    def add_other_address(self):
+        self.machine.add_address(self.other_address)
+
+    def set_disk_full(self, is_full):
+        fill = "fallocate -l $(df -B1 --output=avail / | tail -n 1) /filler; cat /dev/zero >> /filler; true"
+        self.machine.run(fill if is_full else "rm /filler")
+
+    def set_peer_port_closed(self, is_closed):
+        rule = "INPUT ! -i lo -p tcp --syn --dport 2380 -j REJECT --reject-with tcp-reset"
+        self.machine.run(f"iptables -w {'-A' if is_closed else '-D'} {rule}")
+
+
+@contextmanager
+def real_site(directory, random):
+    name = random.choice(sorted(SETTINGS_PATHS))
+    print(f"installation: {name}")
+    with installed_cluster(name, directory, {"quota-backend-bytes": QUOTA_BYTES}) as cluster:
+        installation = cluster.installation
+        hosts = {machine.name: RealHost(machine, installation, SETTINGS_PATHS[name]) for machine in cluster.hosts}
+        workstation = Workstation("ops1", str(directory), has_thread_hosts=False, timing="observe_s=1,wait_s=45")
+        release = installation.next_release()
+        yield Site(hosts, workstation, cluster.tls_context(), installation.next_series, release, "45s")

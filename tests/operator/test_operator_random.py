@@ -1,0 +1,47 @@
+"""The random operator. docs/internals/random-operator.md describes its commands, faults and rules."""
+
+import os
+import re
+
+import pytest
+
+from tests.kit.installations.catalog import INSTALLATIONS
+from tests.kit.installations.cluster import require_hosts
+from tests.kit.processes import sandbox
+from tests.kit.random_operator.planted import PLANTED
+from tests.kit.random_operator.real_hosts import SETTINGS_PATHS
+
+PROGRAM = "tests.kit.random_operator"
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+
+
+@pytest.mark.parametrize("seed", [1, 7, 8])
+def test_a_seed_on_thread_hosts(seed, tmp_path):
+    sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
+
+
+@soak
+@pytest.mark.parametrize("first", range(1, 1001, 25))
+def test_many_seeds_on_thread_hosts(first, tmp_path):
+    sandbox.run(f"threads,{first}-{first + 24}", tmp_path, 7000, body=PROGRAM)
+
+
+@soak
+@pytest.mark.parametrize("seed", range(1, 11))
+def test_a_seed_on_real_systemd_with_real_etcd(seed, tmp_path):
+    require_hosts()
+    for name in SETTINGS_PATHS:
+        INSTALLATIONS[name].require()
+    sandbox.run(f"real,{seed}-{seed}", tmp_path, 2400, body=PROGRAM)
+
+
+@soak
+@pytest.mark.parametrize("fault", PLANTED)
+def test_a_planted_fault_is_found(fault, tmp_path):
+    sandbox.run(f"threads,3-40,{fault}", tmp_path, 7000, body=PROGRAM)
+
+
+def test_the_oracle_imports_only_the_standard_library():
+    source = (sandbox.ROOT / "tests/kit/random_operator/oracle.py").read_text()
+    assert set(re.findall(r"^\s*(?:from|import) (\w+)", source, re.MULTILINE)).isdisjoint({"balsad", "tests"})
