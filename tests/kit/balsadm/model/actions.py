@@ -200,7 +200,7 @@ def restore_by_balsadm(world: World, cluster: Cluster) -> None:
     origin = restores.RestoreOrigin(backup=delivered["backup"], revision=delivered["revision"])
     identity = ClusterIdentity(cluster.name, cluster.id, addresses_of([cluster.server.url]))
     bump = new_data.revision_bump(state.revision, restores.highest_revision(load_catalog(archive), identity, origin))
-    revision = state.revision + bump
+    revision = bump + (state.revision if state.revision > 1 else 0)  # The empty store has no row to count from.
     require(world.damages or revision > max(log.restored_from, default=0), "revision-reused", revision)
     with world.replacing(cluster) as server:
         server.token = f"restored-{next(world.numbers)}"
