@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 POLL_INTERVAL_S: Final = 0.005
 PAUSE_POLL_S: Final = 1.0
+STALLS_S: Final = (0.7, 3.0, 12.0)
 DISK_PATHS: Final = ("/wal/", "/snap/db", "")
 
 
@@ -35,7 +36,8 @@ class Faults:
             "stop": self._stop,
             "freeze": self._freeze,
             "slow disk": self._slow_disk,
-            "stalled disk": self._stall_disk,
+            "stalled disk": lambda: self._stall_disk(self._victim(), rnd.choice((0.0, 1.0)), rnd.choice(STALLS_S)),
+            "leader stalled": lambda: self._stall_disk(world.leader() or self._victim(), 1.0, rnd.uniform(4.0, 9.0)),
             "full disk": self._full_disk,
             "disk error": self._disk_error,
             "short writes": self._short_writes,
@@ -65,7 +67,7 @@ class Faults:
         # No run has all kinds of faults: some bugs appear only under otherwise calm conditions.
         self._chosen = [kind for kind in chosen if rnd.random() < 0.6] or list(chosen)
         if world.plan.has_disk_stalls:
-            self._chosen += ["stalled disk"] * (1 + len(self._chosen) // 2)
+            self._chosen += ["stalled disk", "leader stalled"] * (1 + len(self._chosen) // 4)
 
     def begin(self) -> None:
         self._later(self._random.expovariate(1.0 / self._world.plan.fault_every_s), self._next)
@@ -227,18 +229,17 @@ class Faults:
 
         self._later(self._random.uniform(0.5, 4.0), setattr, volume, "sync_s", 0.000_2)
 
-    def _stall_disk(self) -> None:
-        """Stall a disk, usually the leader's. If it is slow first, the member waits for it with its timers running."""
-        world, rnd = self._world, self._random
-        volume = ((world.leader() if rnd.random() < 0.7 else None) or self._victim()).volume
+    def _stall_disk(self, machine: Machine, slow_s: float, stall_s: float) -> None:
+        """Stall a disk. If it is slow first, the member waits for it with its timers running."""
+        world, volume = self._world, machine.volume
         volume.sync_s = 0.03
 
         def stall() -> None:
             volume.sync_s = 0.000_2
             if not world.is_over:
-                volume.stalled_until = world.timeline.now + rnd.choice((0.7, 3.0, 12.0))
+                volume.stalled_until = world.timeline.now + stall_s
 
-        self._later(rnd.choice((0.0, 1.5, 1.5)), stall)
+        self._later(slow_s, stall)
 
     def _full_disk(self) -> None:
         volume = self._victim().volume

@@ -137,4 +137,6 @@ class History:
     permissions: list[PermissionStep] = field(default_factory=list)
     finals: list[FinalState] = field(default_factory=list)
     ended: float = 0.0  # when the last request got its response
+    lease_ends: dict[int, float] = field(default_factory=dict, kw_only=True)
+    """When the first member applied the revocation of each lease."""
     clock_rate_max: float = 1.0  # the rate of the fastest member clock, relative to world time

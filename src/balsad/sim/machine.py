@@ -74,6 +74,7 @@ class SimMember(Member):
         self._machine = machine
         super().__init__(config, env, flush=endpoint.flush, removed=machine.leave, **others)
         self.seen_index = self.applier.applied_index
+        self._lease_ids: set[int] = set()
 
     def on_leader(self) -> None:
         self._machine.world.witness.check_leader(self._machine, self)
@@ -84,7 +85,15 @@ class SimMember(Member):
         if index > self.seen_index:
             self._machine.world.witness.check_applied(self._machine, self, self.seen_index + 1, index)
             self.seen_index = index
+        self._record_lease_ends()
         super().on_applied()
+
+    def _record_lease_ends(self) -> None:
+        before, self._lease_ids = self._lease_ids, {lease.id for lease in self.lessor.all_leases()}
+        process = self._machine.process
+        if process is not None:
+            for lease_id in before - self._lease_ids:
+                self._machine.world.history.lease_ends.setdefault(lease_id, process.now)
 
     def wal_options(self) -> WalOptions:
         options = super().wal_options()

@@ -430,8 +430,16 @@ PLANTED_BUGS: Final[dict[str, PlantedBug]] = {
     "split-revisions": PlantedBug(split_revisions, _ALONE, ("watch",)),
     "renew-by-believed-leadership": PlantedBug(
         renew_by_believed_leadership,
-        Plan(members=3, lease_clients=8, seconds=40.0, fault_every_s=8.0, faults=("stalled disk",)),
-        ("after it had expired",),
+        Plan(
+            members=3,
+            clients=2,
+            watchers=1,
+            lease_clients=8,
+            seconds=25.0,
+            fault_every_s=5.0,
+            faults=("leader stalled",),
+        ),
+        ("outlives lease",),
     ),
     "expire-leases-early": PlantedBug(expire_leases_early, _ALONE, ("lease",)),
     "revoke-key-by-key": PlantedBug(revoke_key_by_key, _ALONE, ("lease", "linearizable")),

@@ -27,6 +27,7 @@ def check_leases(history: History, truth: Truth) -> list[str]:
     ends = _ends(history, truth)
     for lease, steps in by_lease.items():
         wrong += _check_responses(lease, steps, truth)
+        wrong += _check_renewals(history, lease, steps)
         if lease in ends:
             wrong += _check_end(history, lease, steps, ends[lease])
     wrong += _check_last(history)
@@ -89,13 +90,23 @@ def _check_end(history: History, lease: int, steps: list[LeaseStep], gone: Gone)
     for step in steps:
         if step.kind in ("grant", "renew") and step.outcome == DONE and step.reported_ttl > 0:
             lives_until = step.invoked + step.reported_ttl / history.clock_rate_max
-            if step.kind == "renew" and observed_at < step.invoked:
-                yield f"lease {lease} was renewed at {step.invoked:.3f}, after it had expired at {observed_at:.3f}"
-            elif observed_at < lives_until:
+            if observed_at < lives_until:
                 yield (
                     f"lease {lease} was over at {observed_at:.3f}, but its {step.kind} at {step.invoked:.3f} "
                     f"promised {step.reported_ttl} s"
                 )
+
+
+def _check_renewals(history: History, lease: int, steps: list[LeaseStep]) -> Iterator[str]:
+    """Find renewals that outlive the lease on any member, whether or not a watch reported its end."""
+    ended_at = history.lease_ends.get(lease, float("inf"))
+    is_revoked = any(step.kind == "revoke" and step.invoked <= ended_at for step in steps)
+    for step in steps:
+        if step.kind != "renew" or step.outcome != DONE or step.reported_ttl <= 0:
+            continue
+        promised_s = 0.0 if is_revoked else step.reported_ttl / history.clock_rate_max
+        if ended_at < step.invoked + promised_s:
+            yield f"the renewal at {step.invoked:.3f} outlives lease {lease}, which ended at {ended_at:.3f}"
 
 
 def _check_responses(lease: int, steps: list[LeaseStep], truth: Truth) -> Iterator[str]:
