@@ -197,10 +197,10 @@ class Volume:
         return max(0.0, self.stalled_until - now)
 
     def heal(self) -> None:
-        """End the disk's faults."""
+        """End the disk's faults. `failed` lasts until the next start: a stalled sync reports its error late."""
         self.write_s, self.sync_s = 0.000_02, 0.000_2
         self.stalled_until = 0.0
-        self.is_full = self.failed = False
+        self.is_full = False
         self.failure = None
         self.cut_in = 0
 

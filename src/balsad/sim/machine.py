@@ -154,7 +154,7 @@ class Machine:
         if self.process is not None or self.is_removed or self.is_lost or self.is_held:
             return
         self.lives += 1
-        self.is_off = False
+        self.is_off = self.volume.failed = False
         process = Process(self.world.timeline, f"{self.name}.{self.lives}")
         process.drift(self.clock_rate)
         process.on_exception = self._report_exception
