@@ -19,6 +19,7 @@ nav:
   - Set up:
       - guides/install.md
       - guides/run-cluster.md
+      - guides/secure-server.md
       - guides/memory.md
       - guides/audit-log.md
   - Back up and monitor:
@@ -50,6 +51,8 @@ nav:
       - guides/kubernetes-objects.md
   - Python:
       - guides/python-client.md
+      - guides/python-locks.md
+      - guides/python-etcd3.md
       - guides/python-tests.md
   - Reference:
       - reference/balsadm.md

@@ -1,4 +1,4 @@
-"""The examples in docs/guides/python-client.md run as written, and help() lists the API."""
+"""The examples of the client guides run as written, and help() lists the API."""
 
 from __future__ import annotations
 
@@ -18,12 +18,13 @@ from tests.kit.certs.authority import Authority
 from tests.kit.processes.servers import balsad, start
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "guides" / "python-client.md"
+PAGES = (PAGE, PAGE.with_name("python-locks.md"), PAGE.with_name("python-etcd3.md"))
 URL = "http://127.0.0.1:2379"
 PARTS = ("kv", "watch", "lease", "auth", "cluster", "maintenance")
 
 
 def examples() -> list[str]:
-    return re.findall(r"```python\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    return re.findall(r"```python\n(.*?)```", "".join(page.read_text() for page in PAGES), re.DOTALL)
 
 
 def test_the_examples_work(capsys: pytest.CaptureFixture[str]) -> None:

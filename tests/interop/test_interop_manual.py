@@ -39,6 +39,17 @@ def commands(page):
     return [match[1] for match in matches if match]
 
 
+def run_with_servers(script, directory):
+    return subprocess.run(
+        ["bash", "-ec", f"trap 'kill -9 $(jobs -p); wait' EXIT\n{script}"],
+        cwd=directory,
+        env={**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"},
+        capture_output=True,
+        text=True,
+        timeout=300,
+    )
+
+
 def test_every_command_has_existing_flags():
     lines = [line for page in DOCS.rglob("*.md") for line in commands(page)]
     assert len(lines) > 100
@@ -84,15 +95,23 @@ def test_three_members_start_on_one_machine(tmp_path):
             stack.callback(port.release)
             script = f"port_{name}={port.number}\n" + script.replace(f":{name}", f":$port_{name}")
         script = re.sub(r":\$\{n\}(\d+)", r":$((port_${n}\1))", script)
-        done = subprocess.run(
-            ["bash", "-ec", f"trap 'kill -9 $(jobs -p); wait' EXIT\n{script}"],
-            cwd=tmp_path,
-            env={**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}"},
-            capture_output=True,
-            text=True,
-            timeout=300,
-        )
+        done = run_with_servers(script, tmp_path)
     assert done.stdout.endswith("OK\ngreeting\nhello\n"), done.stderr
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
+def test_tls_and_authentication_are_enabled_as_described(tmp_path):
+    assert shell_blocks("guides/secure-server.md") == shell_blocks("guides/secure-server.zh.md")
+    script = "".join(shell_blocks("guides/secure-server.md"))
+    with ExitStack() as stack:
+        for default in (2379, 2380):
+            port = HeldPort()
+            stack.callback(port.release)
+            script = re.sub(rf":{default}\b", f":{port.number}", script)
+        done = run_with_servers(script, tmp_path)
+    assert done.stdout.endswith("Authentication Enabled\nOK\ndenied\n"), done.stderr
+    assert "etcdserver: permission denied" in done.stderr
 
 
 @pytest.mark.slow

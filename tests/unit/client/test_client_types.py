@@ -70,7 +70,8 @@ def without_asyncio(text: str) -> str:
 
 def programs() -> dict[str, str]:
     """By file name: the calls above and the examples of the client guide, for both the async and the sync client."""
-    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs/guides/python-client.md").read_text(), re.DOTALL)
+    guides = "".join((ROOT / f"docs/guides/python-{name}.md").read_text() for name in ("client", "locks", "etcd3"))
+    examples = re.findall(r"```python\n(.*?)```", guides, re.DOTALL)
     sources = {
         f"example_{at}": text for at, text in enumerate(examples) if "import Client\n" in text or "etcd3" in text
     }

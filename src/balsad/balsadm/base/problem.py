@@ -14,8 +14,8 @@ USAGE: Final = 2
 REFUSED: Final = 3
 PARTLY: Final = 4
 EXIT_CODES: Final = {
-    0: "Success. There may be warnings.",
-    FAILED: "The command failed, or it found a problem of severity `error`.",
+    0: "Success. There may be warnings, except from `doctor`.",
+    FAILED: "The command failed, or it found a problem of severity `error`. For `doctor`, a warning counts too.",
     USAGE: "The command line, the cluster file or a credential is missing or wrong.",
     REFUSED: "Refused because it is unsafe, would lose data or was not confirmed. Nothing was changed.",
     PARTLY: "Interrupted or only partly done. Run the same command again to continue.",
