@@ -1,8 +1,8 @@
-"""Stubs in the wheel that let a guard of the first release (ce9d24df) survive an in-place upgrade.
+"""Stubs in the wheel that let a running guard of ce9d24df or 98a4ed6d survive an in-place upgrade.
 
-That guard imports some modules only when it needs them, for example when a member fails, and its process lacks the
-import hook of `balsad._moved`. A stub at each such path restarts it as the new version. New processes never load the
-stubs, because the hook takes precedence.
+A guard imports some modules only when it needs them, for example when a member fails, and its process does not know
+where they have moved. A stub at each such path restarts it as the new version. New processes never load the stubs,
+because the import hook of `balsad._moved` takes precedence.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ LAZILY_IMPORTED: Final = (
     "backup/targets/folder",
     "backup/targets/objects",
     "backup/targets/sftp",
+    "balsadm/certs",
+    "balsadm/doctor/raft_traffic",
     "ctl/balsadm/repairs",
     "doctor/pages",
     "inventory/hosts",
@@ -26,14 +28,22 @@ LAZILY_IMPORTED: Final = (
     "transport/tls/files",
     "transport/tls/handshake_errors",
 )
-STILL_PRESENT: Final = ("client/auth", "client/cluster", "client/lease", "client/maintenance", "client/watch")
-"""Lazily imported modules that have not moved, but do not work with the old modules that are already loaded."""
+STILL_PRESENT: Final = (
+    "balsadm/base/problem",
+    "client/auth",
+    "client/cluster",
+    "client/lease",
+    "client/maintenance",
+    "client/watch",
+)
+"""Lazily imported modules that exist, but do not work with the old modules that are already loaded."""
 RESTART: Final = '''"""A guard that was started before the upgrade restarts when it imports this."""
 
 import os
 import sys
 
-if "balsad.ctl.balsadm.guarding" in sys.modules:
+old_problem = getattr(sys.modules.get("balsad.balsadm.problem"), "__name__", "") == "balsad.balsadm.problem"
+if "balsad.ctl.balsadm.guarding" in sys.modules or (old_problem and "balsad.balsadm.guard.daemon" in sys.modules):
     print("balsad was upgraded. The guard restarts with the new version.", file=sys.stderr, flush=True)
     os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
 '''
@@ -49,10 +59,11 @@ def write_stubs(package: Path) -> None:
         path = package / f"{name}.py"
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(STUB)
-    (package / "_upgrade.py").write_text(RESTART)
+    # Not `_upgrade`, which a guard of 98a4ed6d has already imported.
+    (package / "_restart.py").write_text(RESTART)
     for name in STILL_PRESENT:
         path = package / f"{name}.py"
         if path.exists():  # an editable build copies no sources
             # On the same line, so that line numbers in tracebacks match the repository.
-            source = path.read_text("utf-8").replace(f"{_FIRST_IMPORT}\n", f"{_FIRST_IMPORT}; import balsad._upgrade\n")
+            source = path.read_text("utf-8").replace(f"{_FIRST_IMPORT}\n", f"{_FIRST_IMPORT}; import balsad._restart\n")
             path.write_text(source, "utf-8")

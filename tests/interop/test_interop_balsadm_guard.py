@@ -172,8 +172,9 @@ def test_a_guard_restarts_itself_after_an_upgrade(config, tmp_path):
 
 @pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
 @pytest.mark.parametrize("actions", ["", 'member = "always"'], ids=["alerts", "actions"])
-def test_a_guard_of_the_first_release_survives_an_upgrade(actions, hook, tmp_path, monkeypatch):
-    archive = subprocess.run(["git", "archive", "ce9d24df:src"], cwd=ROOT, capture_output=True, check=False)
+@pytest.mark.parametrize("release", ["ce9d24df", "98a4ed6d"])
+def test_a_guard_of_an_earlier_release_survives_an_upgrade(release, actions, hook, tmp_path, monkeypatch):
+    archive = subprocess.run(["git", "archive", f"{release}:src"], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip("the git history with the first release is not available")
     site, target = tmp_path / "site", tmp_path / "target"
