@@ -19,7 +19,9 @@ def run(context: Context) -> None:
             raise unknown("unknown-check", check_id, CHECKS)
     if not connection.is_named:
         output.say("doctor.local" if connection.cluster is None else "doctor.default", name=connection.title)
-    report = examine(context, ids, inspects_hosts=bool(ids) or not context.flags.on("skip-hosts"))
+    report = examine(
+        context, ids, inspects_hosts=bool(ids) or not context.flags.on("skip-hosts"), root=context.flag("root") or "/"
+    )
     output.result["checks"] = list(ids or CHECKS)
     output.result["unread"] = [
         {"source": unread.source, "about": unread.about, "reason": unread.reason} for unread in report.facts.unread
