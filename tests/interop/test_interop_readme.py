@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from balsad.testing import Member
+from tests.kit.balsadm.demo import running_demo
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = ("README.md", "README.zh.md")
@@ -39,6 +40,17 @@ def test_the_first_put_prints_the_documented_output() -> None:
             tool = Path(sys.executable).with_name(Path(program).name)
             done = subprocess.run([tool, f"--endpoints={etcd.endpoint}", *arguments], capture_output=True, text=True)
             assert done.stdout == shown, done.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_the_repair_prints_the_documented_output(tmp_path: Path) -> None:
+    (block,) = (block for block in _blocks("README.md", "console") if "demo break" in block)
+    with running_demo(tmp_path) as demo:
+        for part in block.split("$ ")[1:]:
+            command, _, shown = part.partition("\n")
+            printed = demo.shell(f"{command} 2>&1").stdout
+            assert re.match(".*".join(map(re.escape, shown.split("..."))), printed, re.DOTALL), printed
 
 
 @pytest.mark.slow
