@@ -81,7 +81,7 @@ def test_a_sliced_txn_equals_an_atomic_one(tmp_path: Path, monkeypatch: pytest.M
             for (call, wanted), request in zip(calls, ASKED, strict=True):
                 assert call.messages == [wanted], request
             assert len(set(steps)) == len(steps), "two slices in one turn of the loop"
-            assert len(steps) >= 6 * KEYS // (4 * SLICE)
+            assert turns >= 6 * KEYS // SLICE
             assert service.parts.store.range_jobs == []
             # The revision has moved on, for whoever asks now.
             call = new_call()

@@ -21,10 +21,11 @@ from balsad.errors import RequestError
 from balsad.server.config.budgets import budgets_of
 from balsad.server.core.reads.response_plan import SLICE_BYTES, Allowance, ResponsePlan
 from balsad.server.observe.limit_log import Limit
+from balsad.server.transport.call import Call  # a compiled dataclass needs the classes of its fields at run time
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
-    from balsad.server.transport import Call, RpcServer
+    from balsad.server.transport import RpcServer
 
 ROW_BYTES: Final = 32
 """Memory of a plan for each of its keys."""
