@@ -25,6 +25,7 @@ from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.create import CreateCluster, CreatePlan
 from balsad.client.sync import Client
+from balsad.server.offline.db_store import open_buckets
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
 from tests.kit.processes.servers import newest
@@ -162,8 +163,13 @@ def test_a_dead_holder_is_waited_out_and_cannot_resume_afterwards(single):
 
 def test_restored_data_has_no_lock(single):
     """The snapshot of a restart is saved under the lock."""
-    run(f"restore {run('restart')['result']['backup']}")
+    snapshot, data_dir = run("restart")["result"]["backup"], single.folder / "restored"
+    run(f"restore {snapshot}")
+    run(f"restore {snapshot} --to-dir {data_dir}")
 
+    for path, count in ((snapshot, 2), (f"{data_dir}/member/snap/db", 0)):
+        with open_buckets(path) as buckets:
+            assert len(list(buckets.scan(b"lease", b"", None))) == count
     assert locks(single) == []
 
 

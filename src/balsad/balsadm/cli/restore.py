@@ -16,10 +16,11 @@ from balsad.balsadm.history import FileState
 from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.recover.new_data import restore_options
+from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options
 from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import snapshot_restore
+from balsad.server.storage import DataDir
 
 _DESTINATIONS = ("to-dir", "prefix", "print")
 _REQUIRED_FLAGS = {"delete-new": "prefix", "without-lease": "prefix", "name": "to-dir"}
@@ -77,6 +78,7 @@ def _to_dir(context: Context, path: str) -> None:
     require_space(data_dir, os.path.getsize(path))
     try:
         restored = snapshot_restore(restore_options(path, name, members, data_dir))
+        remove_locks(DataDir(data_dir).db)
     except OpsError as error:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error
     revision = max(1, restored.revision)  # A database without keys has no rows, but its member starts at revision 1.

@@ -24,9 +24,10 @@ from typing import Final, TypeVar
 from balsad.balsadm.backup.drill import Drill
 from balsad.balsadm.backup.source import LiveHash
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable
 from balsad.balsadm.operations.engine import observation
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, check_ready
@@ -131,7 +132,7 @@ class RollingOperation(Operation[P]):
         """A member that has died since its change gets its old files back. This needs no API."""
         for step_id, change in self._rolled.items():
             if step_id in self.journal.done and change.files and not self.is_urgent:
-                with ignored("host-unreachable"):
+                with suppress(HostUnreachable):
                     if not change.host.supervisor.pid():
                         self._recover_from(change)
         if self._rolled.keys() - self.journal.done:
@@ -219,7 +220,7 @@ class RollingOperation(Operation[P]):
                 runtime.output.note("roll.observing", member=name, seconds=f"{runtime.observe_s:g}")
                 observation.observe(self.cluster, change, runtime.observe_s)
         except Problem as problem:
-            if problem.id == "host-unreachable":
+            if isinstance(problem, HostUnreachable):
                 raise
             self._recover_from(change)
             raise self.fail(problem) from None
@@ -246,11 +247,11 @@ class RollingOperation(Operation[P]):
                     output.find("roll-not-undone", severity="error", about=change.host.name, remedy="balsadm doctor")
             except (Problem, RequestError) as error:
                 problem = self.runtime.session.problem_of(error)
-                if problem.id == "host-unreachable":
+                if isinstance(problem, HostUnreachable):
                     raise
                 output.find("roll-undo-failed", severity="error", about=change.host.name, remedy="balsadm doctor")
                 output.note(f"problem.{problem.id}", **problem.facts)
-        with ignored("host-failed"):  # the failure is reported already
+        with suppress(HostFailed):  # the failure is reported already
             change.host.supervisor.start()  # never leave a unit stopped or a manifest moved aside
 
     def _reconfigure(self, change: MemberChange, *, undo: bool = False) -> None:

@@ -23,7 +23,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, membe
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
-from balsad.server.env.real import UnsyncedDisk
+from balsad.server.env.real import UnsyncedDisk, real_env
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
@@ -66,11 +66,14 @@ def storage_version(path: str) -> str:
 
 def remove_locks(path: str) -> None:
     """A snapshot that was saved during an operation has its lock, which would block the restored cluster."""
-    with closing(Backend.open(UnsyncedDisk(), path, sync=False)) as backend:
-        first, end = (lease_id.to_bytes(8) for lease_id in (LOCK_IDS.start, LOCK_IDS.stop))
-        for key, _ in list(backend.scan(schema.LEASE, first, end)):
-            backend.delete(schema.LEASE, key)
-        backend.commit()
+    first, end = (lease_id.to_bytes(8) for lease_id in (LOCK_IDS.start, LOCK_IDS.stop))
+    with open_buckets(path) as buckets:
+        keys = [key for key, _ in buckets.scan(schema.LEASE, first, end)]
+    if keys:
+        with closing(Backend.open(real_env().disk, path)) as backend:
+            for key in keys:
+                backend.delete(schema.LEASE, key)
+            backend.commit()
 
 
 def restore_options(snapshot: str, name: str, members: Mapping[str, Sequence[str]], data_dir: str) -> RestoreOptions:
