@@ -20,7 +20,8 @@ def make_runner(context: Context) -> Runner:
     TIMING.load(os.environ)
     common = {*context.command.root.persistent_flags.flags, "yes"}
     given = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)
-    context.output.retry_command = command_line("balsadm", *context.name.split(), *context.args, *context.given(*given))
+    flags = [word for name in given for word in _as_typed(context, name)]
+    context.output.retry_command = command_line("balsadm", *context.name.split(), *context.args, *flags)
     decisive = (name for name in given if name not in ("dry-run", "timeout", "observe"))
     return Runner(
         session=context.session,
@@ -45,6 +46,10 @@ def start(context: Context, *, supersedes: bool = False) -> Runner:
     if not supersedes:
         refuse_second(state_dir(os.environ, "repairs"), context.session.connection.title)
     return runner
+
+
+def _as_typed(context: Context, name: str) -> list[str]:
+    return [f"--{name}"] if context.flags.flags[name].value is True else context.given(name)
 
 
 def _observe_s(text: str) -> float:

@@ -10,6 +10,7 @@ from typing import Final
 
 from balsad.balsadm.base.disk_space import check_space, require_space
 from balsad.balsadm.base.files import create_private
+from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name, write_script
 
@@ -48,6 +49,15 @@ class HostWork:
     def stop(self) -> None:
         """Returns once its member does not run any more, which then holds no lock on its data."""
         self.host.supervisor.stop()
+
+    def is_replaced(self) -> bool:
+        return placement.is_placed(self.host, self.stamp)
+
+    def stop_again(self) -> None:
+        """A reboot since the first stop has started the member on its old data, or has its supervisor trying to."""
+        # An operator's own `stop` command may fail for a member that does not run.
+        if not self.is_replaced() and (not self.host.stop or self.host.supervisor.pid()):
+            self.stop()
 
     def replace(self, archive: str) -> None:
         """Move the old data aside, put the new there, and start. Done again, it only starts."""

@@ -123,6 +123,11 @@ def place(host: MemberHost, archive: str, stamp: str) -> None:
     host.machine.run(_script(host, stamp, _RECEIVE.format(size=os.path.getsize(archive))), send=archive)
 
 
+def is_placed(host: MemberHost, stamp: str) -> bool:
+    """Whether the old data has been moved aside, and any new data is in its place."""
+    return bool(host.machine.run(_script(host, stamp, 'if [ -e "$aside" ] && [ ! -e "$new" ]; then echo yes; fi')))
+
+
 def retire(host: MemberHost, stamp: str) -> None:
     host.machine.run(_script(host, stamp, 'mkdir -m 700 -p "$data"; retire_data'))
 

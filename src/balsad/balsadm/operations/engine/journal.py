@@ -155,6 +155,7 @@ class Journal:
             self.done.add(entry["step"])
         else:
             self.begun.add(entry["step"])
+            self.done.discard(entry["step"])  # it is to be repeated
 
     def state_of(self, step: str) -> str:
         """done, begun or pending."""

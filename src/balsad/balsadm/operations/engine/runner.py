@@ -21,11 +21,12 @@ from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
@@ -254,6 +255,12 @@ class Runner:
         for sentence in outcome.sentences:
             output.say(sentence.text_id, **sentence.facts)
 
+    def _mention_removal(self, intent: Intent, name: str) -> None:
+        """Not a next command, because only the operator knows whether the host will return."""
+        if not intent.is_new_cluster and name in intent.started:
+            command = self.session.for_this_cluster(command_line("balsadm", "member", "remove", name, "--gone"))
+            self.output.note("operation.host-lost", member=name, command=command)
+
     @contextmanager
     def _reporting_interruption(self, operation: Operation[Any]) -> Iterator[None]:
         """Give every failure its exit code and next commands: 4 while the journal is open, else 1."""
@@ -270,6 +277,8 @@ class Runner:
                 self.output.retry_command = operation.command_line
             else:
                 self.output.note("recover.partly")
+                if isinstance(problem, HostUnreachable):
+                    self._mention_removal(operation.intent(), str(problem.facts["member"]))
                 problem.code = PARTLY
                 problem.suggest("balsadm recover resume", "balsadm recover abandon")
             raise problem from problem.__cause__

@@ -26,12 +26,12 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
-from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
-from balsad.balsadm.operations.engine.verification import require_silent
+from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_data import storage_version, write_archives
@@ -116,7 +116,17 @@ class NewCluster(Operation[ClusterPlan]):
         )
 
     def check_resumable(self) -> None:
-        require_silent(self.cluster, self.plan.gone)
+        """Members that were started on their old data meanwhile may have acknowledged more writes."""
+        plan = self.plan
+        verification.require_silent(self.cluster, plan.gone)
+        if not plan.source or "stop-all" not in self.journal.done or "place-all" in self.journal.done:
+            return
+        old = {work.name: work.host for work in self._all if not work.is_replaced()}
+        if len(old) < len(self._all):
+            verification.require_silent(self.cluster, [member for member in plan.known if member.name in old])
+        elif any(host.supervisor.pid() for host in old.values()):
+            for step_id in ("make-all", "apply-log", "fetch-source", "stop-all"):
+                self.journal.write(step_id, StepState.BEGUN)
 
     def steps(self) -> list[Step]:
         plan = self.plan
@@ -206,9 +216,10 @@ class NewCluster(Operation[ClusterPlan]):
             ) from problem
 
     def _place(self) -> None:
-        require_silent(self.cluster, self.plan.gone)  # the last moment at which there is only one cluster
+        verification.require_silent(self.cluster, self.plan.gone)  # the last moment at which there is only one cluster
         if (plan := self.plan).origin is not None:  # before an archiver can meet the new cluster
             start_timeline(self.runtime.session, self.runtime.output, plan.origin, plan.made_id, plan.revision)
+        on_all(self._all, HostWork.stop_again)
         if others := [host for host in self._all if host not in self._hosts]:
             on_all(others, lambda host: host.retire())
         # All at once: a service that counts as started only when it serves waits for the others.

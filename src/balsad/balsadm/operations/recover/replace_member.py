@@ -157,7 +157,7 @@ class ReplaceMember(Operation[MemberPlan]):
             Step("stop-member", host.stop, places | {"host": host.place}, disruption),
             exchange,
             make,
-            Step("place-data", lambda: host.replace(self._archive), places | {"aside": host.old_data_dir}),
+            Step("place-data", self._place, places | {"aside": host.old_data_dir}),
             *([] if plan.old_id else [Step("promote", self._promote, places)]),
             Step("compare", self._compare, places),
         ]
@@ -245,6 +245,10 @@ class ReplaceMember(Operation[MemberPlan]):
             raise OpsError(str(error)) from error
         finally:
             shutil.rmtree(directory, ignore_errors=True)
+
+    def _place(self) -> None:
+        self._host.stop_again()
+        self._host.replace(self._archive)
 
     def _promote(self) -> None:
         cluster, new_id = self.cluster, self.plan.new_id

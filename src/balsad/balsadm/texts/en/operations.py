@@ -31,7 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.member-crashed": "The process of {member} ended {seconds} s after the member had become healthy. Check its log on its host, and run `balsadm doctor`.",
     "problem.members-unexpected": "The member list has the peer URLs {found}, but should have {expected}. See balsadm doctor",
     "problem.member-unhealthy-after": "{member} should be healthy, but is not ({state}). See balsadm doctor",
-    "problem.old-cluster-serves": "The old cluster has a quorum at {endpoint}, although {members} were declared gone. Two clusters must not accept writes: stop etcd on those hosts, or keep the old cluster. See balsadm doctor",
+    "problem.old-cluster-serves": "The old cluster has a quorum at {endpoint}, although {members} should be stopped. Two clusters must not accept writes: stop etcd on those hosts, or keep the old cluster. See balsadm doctor",
     "problem.alarm-remains": "A CORRUPT alarm is active, so the cluster refuses writes. See balsadm doctor",
     "problem.almost-full": "{member} uses {size} of its quota of {quota}, so the cluster may soon refuse writes. Delete keys or raise the quota.",
     "finding.quota-unobserved": "A write was committed, but {about} does not report its quota, so the space that is left was not checked.",
@@ -44,4 +44,5 @@ TEXTS: Final[dict[str, str]] = {
     "problem.member-held-back": "An upgrade is unfinished, and {member} is the last member on the old release. Without it, the cluster version would rise to {version}. Nothing was changed. On the machine that began the upgrade, first run `balsadm upgrade --rollback` or `balsadm upgrade --finalize`.",
     "finding.removal-finalizes": "An upgrade is unfinished. Without {about}, the cluster version rises to {version}, as with `upgrade --finalize`.",
     "problem.program-too-old": "{member} would start as etcd {found}, which cannot open data of etcd {version}. Nothing was changed. Install etcd {version} on {host}, or use `balsadm upgrade --to RELEASE` if the cluster is healthy. For a restore, you can also choose a backup from before the upgrade.",
+    "operation.host-lost": "If the host of {member} is permanently lost: {command}",
 }

@@ -31,7 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.member-crashed": "{member} 恢复健康 {seconds} 秒后进程退出。请在其主机上查看日志，并运行 `balsadm doctor`。",
     "problem.members-unexpected": "成员列表中的 peer URL 为 {found}，但应为 {expected}。请运行 balsadm doctor",
     "problem.member-unhealthy-after": "{member} 应当健康，但实际状态为 {state}。请运行 balsadm doctor",
-    "problem.old-cluster-serves": "{members} 已被声明为永久丢失，但旧集群在 {endpoint} 仍有多数派。不能有两个集群同时接受写入：请停止这些主机上的 etcd，或保留旧集群。请运行 balsadm doctor",
+    "problem.old-cluster-serves": "{members} 本应已停止，但旧集群在 {endpoint} 仍有多数派。不能有两个集群同时接受写入：请停止这些主机上的 etcd，或保留旧集群。请运行 balsadm doctor",
     "problem.alarm-remains": "CORRUPT 告警仍未解除，集群拒绝写入。请运行 balsadm doctor",
     "problem.almost-full": "{member} 已使用 {size}，配额为 {quota}，集群可能很快会拒绝写入。请删除键或提高配额。",
     "finding.quota-unobserved": "写入已提交，但 {about} 未报告配额，因此未检查剩余空间。",
@@ -44,4 +44,5 @@ TEXTS: Final[dict[str, str]] = {
     "problem.member-held-back": "升级尚未完成，{member} 是最后一个运行旧版本的成员。没有它，集群版本会升至 {version}。未做任何更改。请先在发起升级的机器上运行 `balsadm upgrade --rollback` 或 `balsadm upgrade --finalize`。",
     "finding.removal-finalizes": "升级尚未完成。没有 {about} 后，集群版本会升至 {version}，效果与 `upgrade --finalize` 相同。",
     "problem.program-too-old": "{member} 将以 etcd {found} 启动，无法打开 etcd {version} 的数据。未做任何更改。请在 {host} 上安装 etcd {version}；如果集群健康，可使用 `balsadm upgrade --to RELEASE`。恢复时也可以选择升级之前的备份。",
+    "operation.host-lost": "如果 {member} 的主机已永久丢失：{command}",
 }
