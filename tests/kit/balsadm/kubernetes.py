@@ -20,7 +20,7 @@ import pytest
 from tests.kit.processes.servers import HeldPort, clean_environment
 from tests.kit.waiting import wait_until
 
-START_S = 120.0
+START_S = 300.0
 TOKEN = "operator"
 ENCRYPTION = """apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
