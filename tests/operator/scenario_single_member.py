@@ -53,9 +53,21 @@ def restore_in_crash_loop(cluster, host):
     assert set(host.run(pods).split()) - before
 
 
+def restart_without_api_server(cluster, host):
+    """A kubelet that has never reached its API server does not end a pod whose manifest is gone."""
+    host.run("rm -f /etc/kubernetes/manifests/kube-apiserver.yaml; pkill -KILL -x kube-apiserver", check=False)
+    host.run("systemctl restart kubelet")
+
+    findings(cluster, "restart", "--set", "max-wals=9", "--yes", code=0)
+
+    assert "--max-wals=9" in host.run(f"ps -o args= -p {host.member_pid()}").split()
+
+
 def stand_in_behaves_like_the_kubelet(cluster, host):
     """In what other tests rely on: a pod runs its manifest's command while that file is there, also after a kill."""
     spare = cluster.hosts[1]
+    host.run("sed -i 's/ --kubeconfig=.*//' /etc/systemd/system/kubelet.service")  # no API server can run without etcd
+    host.run("systemctl daemon-reload; systemctl restart kubelet")
     spare.write("/etc/systemd/system/kubelet.service", KUBELET_STAND_IN)
     spare.run("systemctl daemon-reload; systemctl start kubelet")
     head = "apiVersion: v1\nkind: Pod\nmetadata: {name: etcd}\nspec:\n  hostNetwork: true\n"
@@ -96,7 +108,11 @@ def main():
         cluster.install()
         for scenario in scenarios.split("+"):
             print(f"--- {scenario}", flush=True)
-            globals()[scenario](cluster, hosts[0])
+            try:
+                globals()[scenario](cluster, hosts[0])
+            except BaseException:
+                print(*map(cluster.installation.log, hosts), sep="\n")
+                raise
 
 
 if __name__ == "__main__":

@@ -30,7 +30,8 @@ def test_membership_changes_on_a_hardened_host(tmp_path):
 @pytest.mark.timeout(1500)
 @pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 def test_with_a_real_kubelet(tmp_path):
-    names = "external_etcd_steps+missing_image+stray_manifest+restore_in_crash_loop+stand_in_behaves_like_the_kubelet"
+    names = "external_etcd_steps+missing_image+stray_manifest+restore_in_crash_loop"
+    names += "+restart_without_api_server+stand_in_behaves_like_the_kubelet"
     run_in_sandbox("tests.operator.scenario_single_member", "kubeadm", names, tmp_path)
 
 

@@ -133,6 +133,13 @@ def test_a_directory_without_evidence_is_refused(name: str) -> None:
     assert not os.path.exists("/srv/ran")
 
 
+def test_an_alias_does_not_change_the_specifiers_of_a_stopped_unit() -> None:
+    install({"/lib/systemd/system/etcd.service": f"{DEBIAN}[Install]\nAlias=etcd2.service\n", ENV: WITH_DATA})
+    sh("systemctl enable etcd")
+
+    assert inspect().require_control(Task.RESTORE).data_dir == "/srv/etcd"
+
+
 def test_the_volume_of_a_removed_container_is_found_in_its_unit() -> None:
     install(with_file(f"/usr/bin/docker run --rm --name e --env-file {ENV} -v /srv/x:/srv/etcd:z image etcd"))
 

@@ -48,6 +48,8 @@ if [ -z "$kubelet" ] && [ -d "$manifests" ]; then
 fi"""
 # The kubelet delays the start of a pod that has crashed by up to five minutes, even if its manifest was moved away
 # meanwhile. A changed annotation makes it another pod.
+# A kubelet that has not reached the API server since its own start, as after a reboot with a broken etcd, ends no pod
+# and does not start its successor. It reads the manifests every 20 s. Restarting it leaves all containers running.
 FUNCTIONS: Final = rf"""
 stopped_path() {{ directory=${{manifest%/*}}; printf '%s\n' "${{directory%/*}}/${{manifest##*/}}.stopped"; }}
 annotate() {{
@@ -70,8 +72,11 @@ annotate() {{
             exit !at
         }}' "$1"
 }}
+has_kubelet() {{ [ -n "$kubelet" ] && [ "$manifests" = "${{manifest%/*}}" ]; }}
+has_new_pod() {{ is_open || find /var/log/pods/*etcd* -maxdepth 1 -newer "$manifest" 2> /dev/null | grep -q .; }}
 stop_pod() {{
     if [ -e "$manifest" ]; then mv "$manifest" "$(stopped_path)"; fi
+    if [ -n "$pid" ] && has_kubelet && ! wait_for has_exited 25; then kill "$pid" || :; fi
     await_exit 'check that kubelet is running, or stop the etcd container manually'
 }}
 start_pod() {{
@@ -84,6 +89,9 @@ start_pod() {{
     fi
     rm -f "$stopped.new"
     mv "$stopped" "$manifest"
+    if grep -q ' {START_MARK}$' "$manifest" && has_kubelet && ! wait_for has_new_pod 25; then
+        systemctl try-restart kubelet || rc-service kubelet restart || :
+    fi
 }}
 """
 _HAS_IMAGE: Final = f"""{FIND_MANIFESTS}
@@ -104,7 +112,7 @@ def _outside(manifest: str) -> str:
 
 class StaticPodSupervisor(ShellSupervisor):
     def functions(self) -> str:
-        return FUNCTIONS + "stop_etcd() { stop_pod; }\nstart_etcd() { start_pod; }"
+        return FIND_MANIFESTS + FUNCTIONS + "stop_etcd() { stop_pod; }\nstart_etcd() { start_pod; }"
 
     def reconfigure(
         self, files: Sequence[FileChange], stamp: str, *, undo: bool = False, timeout_s: float = STOP_WAIT_S

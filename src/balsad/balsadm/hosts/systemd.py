@@ -69,6 +69,9 @@ if [ -d /run/systemd/system ]; then
     for name in $(printf '%s\n' "$service" $units | sort -u); do
         report=$(systemctl show -p {_PROPERTIES} -- "$name") || section denied /run/systemd/private
         case "$name $report" in "$service "* | *etcd* | *ETCD_* | *balsad*) ;; *) continue ;; esac
+        id=$(printf '%s\n' "$report" | sed -n 's/^Id=//p')
+        # An inactive unit is loaded for each request. Under an alias, such as Debian's etcd2, %p has another value.
+        if [ "$id" != "$name" ]; then report=$(systemctl show -p {_PROPERTIES} -- "$id"); fi
         section unit "$name"; printf '%s\n' "$report"
         section dependents "$name"; active_dependents "$name"
         printf '%s\n' "$report" | while IFS== read -r property value; do

@@ -115,7 +115,7 @@ def _choose_model(output: Output, members: Sequence[Installation], request: AddR
         member.refuse_owned(Task.ADD_MEMBER)
         if member.installer is Installer.KUBEADM:
             _print_kubeadm_steps(output, member, request)
-            raise Problem("kubeadm-joins", code=REFUSED, name=request.name)
+            raise Problem("kubeadm-joins", code=REFUSED, name=request.name).suggest("balsadm status")
     model = min(filter(can_be_model, members), key=_novelty, default=None)
     if model is None:
         unreachable = [member.problem for member in members if member.problem and member.problem.id != "no-service"]
