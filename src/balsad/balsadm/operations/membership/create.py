@@ -20,6 +20,7 @@ from typing import Any, Final
 
 from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.config import cluster_file as config
@@ -188,6 +189,12 @@ class CreateCluster(Operation[CreatePlan]):
         session.connection = self.plan.connection(has_certificates=True)
         cluster.run(cluster.client.close())
         cluster.client = make_client(session.connection, session.loop, session.console)
+
+    def way_forward(self) -> list[str]:
+        """The command refuses a name that the cluster file has."""
+        if "create-record" not in self.journal.done:
+            return super().way_forward()
+        return [command_line("balsadm", "-C", self.plan.name, "doctor")]
 
     def steps(self) -> list[Step]:
         plan = self.plan

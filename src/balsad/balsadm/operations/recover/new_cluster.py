@@ -19,6 +19,7 @@ from typing import Any, Final
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.verifier import prepared_source
@@ -31,7 +32,7 @@ from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
-from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step, StepState
+from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_data import storage_version, write_archives
@@ -127,6 +128,18 @@ class NewCluster(Operation[ClusterPlan]):
         elif any(host.supervisor.pid() for host in old.values()):
             for step_id in ("make-all", "apply-log", "fetch-source", "stop-all"):
                 self.journal.write(step_id, StepState.BEGUN)
+
+    def way_forward(self) -> list[str]:
+        """Once the source may have the new cluster's ID, a member with an older log would be chosen instead."""
+        plan = self.plan
+        if (
+            plan.source
+            and not plan.is_fixed
+            and "place-all" in self.journal.begun
+            and COMMAND_LINE in self.journal.facts
+        ):
+            return [f"{self.command_line} {command_line(f'--from={plan.source}')}"]
+        return super().way_forward()
 
     def steps(self) -> list[Step]:
         plan = self.plan
