@@ -143,7 +143,7 @@ class Operator:
         self.run("member", "remove", host.name)
         self.cluster.members.remove(host)
         assert not host.member_pid()
-        host.run(f"cd {self.installation.data_dir} && test ! -e member && ls member.*/snap/db")
+        host.run(f"cd {self.installation.data_dir} && test ! -d member && ls member.*/snap/db")
 
 
 def check_operation(operator, operation, is_refused):

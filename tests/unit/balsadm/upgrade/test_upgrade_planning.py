@@ -12,6 +12,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.release import Release
+from balsad.balsadm.hosts.servers import EtcdServer
 from balsad.balsadm.hosts.unit_settings import UnitSettings
 from balsad.balsadm.operations.engine.journal import END, Journal
 from balsad.balsadm.operations.upgrade import planner, rollback
@@ -95,3 +96,10 @@ def test_finalizing_is_refused_if_the_new_program_is_gone(tmp_path: Path, monkey
         planner.plan_finalize(Mock(), Mock(), Mock(), members, Journal(str(tmp_path)), 1)
 
     assert (raised.value.code, raised.value.facts["path"]) == (REFUSED, f"{tmp_path}/etcd-{NEW}")
+
+
+def test_a_container_under_a_unit_is_refused() -> None:
+    process = EtcdServer(name="a", endpoints=(), pid="1", unit="etcd.service", container="etcd")
+    with pytest.raises(Problem, match="upgrade-container") as raised:
+        SurveyedMember(inspected=Installation(host=MemberHost(name="a"), running=process)).require_settings()
+    assert raised.value.code == REFUSED

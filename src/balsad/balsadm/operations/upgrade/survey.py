@@ -75,6 +75,8 @@ class SurveyedMember:
     def require_settings(self) -> MemberSettings:
         """Its settings, if balsadm may change what it runs. Raises Problem."""
         host = self.inspected.require_control(Task.UPGRADE)
+        if self.inspected.server is not None and self.inspected.server.container:
+            raise Problem("upgrade-container", code=REFUSED, member=self.name).suggest("balsadm status")
         if host.start and not host.manifest:  # nothing shows that this command starts the unit that would be edited
             raise Problem("upgrade-no-unit", code=REFUSED, member=self.name, command=host.start)
         if self.settings is None:

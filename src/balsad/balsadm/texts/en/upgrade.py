@@ -75,4 +75,5 @@ TEXTS: Final[dict[str, str]] = {
     "problem.upgrade-new-missing": "{path} on the host of {member} is missing or is no longer {release}. Nothing was changed. Run `balsadm upgrade --to` again to install it, then finalize.",
     "finding.upgrade-process-checked": "Only the settings of the running process of {about} were checked, and balsadm cannot upgrade it as it is. {reason}",
     "finding.upgrade-image-missing": "crictl or ctr on {host} does not show the image {image}. {about} would be down until a download succeeds. Pull the image first:",
+    "problem.upgrade-container": "{member} runs in a container, whose image balsadm does not change. Nothing was changed. Change the image in its unit or compose file, one member at a time, and check the cluster after each.",
 }

@@ -75,4 +75,5 @@ TEXTS: Final[dict[str, str]] = {
     "problem.upgrade-new-missing": "{member} 所在主机上的 {path} 不存在或已不再是 {release}。未做任何更改。请重新运行 `balsadm upgrade --to` 进行安装，然后再最终完成升级。",
     "finding.upgrade-process-checked": "仅检查了 {about} 运行中进程的配置，balsadm 目前无法升级该成员。{reason}",
     "finding.upgrade-image-missing": "{host} 上的 crictl 或 ctr 未显示镜像 {image}。在下载成功之前，{about} 将一直不可用。请先拉取镜像：",
+    "problem.upgrade-container": "{member} 运行在容器中，balsadm 不会更改其镜像。未做任何更改。请在其单元或 compose 文件中逐个成员更改镜像，每次更改后检查集群。",
 }
