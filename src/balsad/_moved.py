@@ -200,6 +200,7 @@ NAMES: dict[str, str] = {
     # balsadm: repair
     "balsad.balsadm.operations.engine.cluster_client:Living": "ClusterClient",
     # balsadm: doctor
+    "balsad.balsadm.hosts.host:noted_host": "configured_host",
     "balsad.balsadm.doctor.health:look": "probe_facts",
     "balsad.balsadm.doctor.health:noted_members": "recorded_members",
     "balsad.balsadm.doctor.health:refuse_ended": "refuse_expired_certificates",

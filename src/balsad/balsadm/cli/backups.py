@@ -94,7 +94,7 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int) -> BackupO
 
 def _options(context: Context, once_per_s: int) -> Options:
     connection, recipients = context.session.connection, context.backups.recipients()
-    members = context.session.look()
+    members = context.session.probe()
     urls = [*connection.endpoints, *(url for status in members for url in status.member.clientURLs)]
     running = [status.endpoint for status in members if status.is_alive]
     if context.flags.text("once-per"):

@@ -64,7 +64,7 @@ def add(context: Context) -> None:
     known = cluster_file.KnownCluster(name=name, path=path, settings=settings)
     context.session.connection = replace(connection, cluster=known)
     with suppress(Problem):
-        context.session.look()  # records the members, for use when the cluster is unreachable
+        context.session.probe()  # records the members, for use when the cluster is unreachable
     context.output.result.update(_facts(known, is_default=is_default))
     context.output.say("cluster.added", name=name, count=len(listed.members), path=path)
     context.output.say("cluster.next", name=name)

@@ -52,7 +52,7 @@ class Chosen:
     """The named object and everything that is deleted with it; a namespace comes after its contents."""
 
     about: Object
-    folder: str
+    directory: str
     """A directory of `_HOLDERS`, or "" for an object with nothing below it."""
     inside: Sequence[Object]
     kvs: Mapping[bytes, KeyValue]
@@ -76,7 +76,7 @@ def delete(context: Context) -> None:
     if finalizers_only and unreadable_count:
         context.output.find("closed-values", severity="info", count=unreadable_count)
     if not touched:
-        is_terminating = chosen.folder and "deletionTimestamp" in _read_metadata(chosen.kvs.get(chosen.about.key))
+        is_terminating = chosen.directory and "deletionTimestamp" in _read_metadata(chosen.kvs.get(chosen.about.key))
         context.output.say("k8s.own-finalizer" if is_terminating else "k8s.no-finalizers")
         return
     change = _free if finalizers_only else lambda kv: delete_request(kv.key)
@@ -101,7 +101,7 @@ def delete(context: Context) -> None:
     if deleted:
         context.output.say("k8s.deleted", count=len(deleted - conflicts))
     context.output.say("rollback.undo", command=context.session.for_this_cluster(f"balsadm k8s undo {copy}"))
-    if not finalizers_only and chosen.folder:
+    if not finalizers_only and chosen.directory:
         _report_new_objects(context, chosen)
 
 
@@ -145,7 +145,7 @@ def _report_new_objects(context: Context, chosen: Chosen) -> None:
     """Report the objects that were created in a namespace during its deletion."""
     state = context.session.call(LiveState.at(context.session.client, below(root_of(context))))
     known = {obj.key for obj in chosen.inside}
-    remaining = _inside(context, state, chosen.folder, chosen.about.name)
+    remaining = _inside(context, state, chosen.directory, chosen.about.name)
     _report_conflicts(context, "made-meanwhile", [obj.key for obj in remaining if obj.key not in known])
 
 
@@ -228,8 +228,8 @@ def _show(context: Context, chosen: Chosen) -> None:
         context.output.result["waits_for"] = obstacles = _obstacles(chosen.kvs[about.key])
         for message in obstacles:
             context.output.say("k8s.obstacle", message=message)
-    if chosen.folder:
-        text_id = "k8s.inside" if chosen.folder == _NAMESPACES else "k8s.defined"
+    if chosen.directory:
+        text_id = "k8s.inside" if chosen.directory == _NAMESPACES else "k8s.defined"
         context.output.say(text_id, name=about.name, count=len(chosen.inside))
     holders = {key: names for key, kv in chosen.kvs.items() if (names := _finalizers(kv))}
     waits = {key: context.text("k8s.waits", finalizers=", ".join(names)) for key, names in holders.items()}

@@ -63,8 +63,8 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
     peer_url, script_dir = context.flags.text("peer-url"), context.flags.text("print")
     if peer_url and not is_peer_url(peer_url):
         raise Problem("peer-url", code=USAGE, text=peer_url)
-    members = context.session.look()
-    zombies = find_zombies(members, context.session.noted)
+    members = context.session.probe()
+    zombies = find_zombies(members, context.session.recorded)
     named = [peer for peer in members if context.args[0] in (peer.member.name, f"{peer.member.ID:x}")]
     if zombie := next((peer for peer in named if peer in zombies), None):
         raise Problem("zombie-member", code=REFUSED, name=zombie.name, member_id=f"{zombie.member.ID:x}")
@@ -82,7 +82,7 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
     refuse_host_of_another(host, old, others)
     report_data_dir(context.output, host)
     db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
-    require_space(journal.folder, 4 * db_bytes)  # the backup, the seed, its data dir and its archive
+    require_space(journal.directory, 4 * db_bytes)  # the backup, the seed, its data dir and its archive
     if not script_dir:
         HostWork(host, journal.stamp).require_space(db_bytes)
     plan = MemberPlan(
@@ -143,7 +143,7 @@ def space(context: Context) -> None:
 
     def make_plan() -> SpacePlan:
         cluster.has_quorum()  # waits for an election
-        members = cluster.look()
+        members = cluster.probe()
         plan, is_full = plan_space(members), cluster_health(members).has_alarm("NOSPACE")
         if plan.left_out:
             output.say("space.left-out", members=", ".join(plan.left_out))
@@ -226,7 +226,7 @@ def clean(context: Context) -> None:
     leftovers = of_journals(repairs, context.session.connection.title)
     leftovers += [
         leftover
-        for per_member in on_all(context.session.look(), lambda seen: _leftovers(context, seen))
+        for per_member in on_all(context.session.probe(), lambda seen: _leftovers(context, seen))
         for leftover in per_member
     ]
     old = [leftover for leftover in leftovers if now - leftover.at >= keep]

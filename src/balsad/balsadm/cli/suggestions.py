@@ -13,7 +13,7 @@ _TIMEOUT_S: Final = 2.0
 
 def member_names(context: Context) -> list[str]:
     """The members as last seen, which needs no connection: their names are wanted most when they are down."""
-    recorded = context.session.noted
+    recorded = context.session.recorded
     if recorded:
         return list(recorded[-1].names)
     listed = context.session.call(context.session.client.cluster.members(linearizable=False, timeout=_TIMEOUT_S))

@@ -58,7 +58,7 @@ async def _serve(context: Context, host: str, port: int) -> None:
     if is_open and tls is None:
         raise Problem("ui-open", code=REFUSED, address=address)
     client = make_client(context.session.connection, asyncio.get_running_loop(), context.output.console)
-    client = await without_foreign_endpoints(client, context.session.connection.endpoints, context.session.noted_id)
+    client = await without_foreign_endpoints(client, context.session.connection.endpoints, context.session.recorded_id)
     source = ClusterDataSource(context, client)
     try:
         is_there = await _connect(context, client, address if is_open else "")
@@ -136,7 +136,7 @@ def _site(
         own = make_client(
             context.session.connection.of_user(user, password), asyncio.get_running_loop(), context.output.console
         )
-        own = await without_foreign_endpoints(own, context.session.connection.endpoints, context.session.noted_id)
+        own = await without_foreign_endpoints(own, context.session.connection.endpoints, context.session.recorded_id)
         try:
             return Visitor(await own.connect(), user)
         except AuthFailedError:

@@ -85,7 +85,7 @@ def _upgrade(context: Context, timeout_s: float) -> None:
         release = load_release(text, journal)
 
         def make_plan() -> UpgradePlan | None:
-            check = _prepare_check(context, cluster, release, journal.folder)
+            check = _prepare_check(context, cluster, release, journal.directory)
             context.output.result["release"] = str(check.target)
             return plan_upgrade(check, journal, context.flags.texts("only"), timeout_s)
 
@@ -130,7 +130,7 @@ def _roll_back(context: Context, timeout_s: float) -> None:
 def _connect(context: Context) -> ClusterClient:
     context.session.check_cluster()
     cluster = connect(context.session)
-    cluster.look()  # raises if no member responds
+    cluster.probe()  # raises if no member responds
     return cluster
 
 

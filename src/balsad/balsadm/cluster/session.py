@@ -56,7 +56,7 @@ class ClusterSession:
         return found
 
     @property
-    def noted_id(self) -> str:
+    def recorded_id(self) -> str:
         """The id that the cluster file has for the cluster; empty without one."""
         return "" if self.connection.cluster is None else self.connection.cluster.text("id")
 
@@ -73,7 +73,9 @@ class ClusterSession:
         from balsad.balsadm.cluster.members import log_in, without_foreign_endpoints
 
         client = make_client(self.connection, self.loop, self.console)
-        client = self.call(without_foreign_endpoints(client, self.connection.endpoints, self.noted_id, self.other_urls))
+        client = self.call(
+            without_foreign_endpoints(client, self.connection.endpoints, self.recorded_id, self.other_urls)
+        )
         try:
             self.call(log_in(client))
         except Problem as problem:
@@ -104,7 +106,7 @@ class ClusterSession:
             vars(self).pop(name, None)
 
     @property
-    def noted(self) -> tuple[Membership, ...]:
+    def recorded(self) -> tuple[Membership, ...]:
         """The members of the cluster whenever they were seen to have changed, the oldest first."""
         from balsad.balsadm.cluster.member_records import notes_path, read_notes
 
@@ -117,8 +119,8 @@ class ClusterSession:
         cluster = self.connection.cluster
         if cluster is None or tuple(cluster.endpoints) != self.connection.endpoints:
             return ()
-        noted = [one for one in self.noted if self.noted_id in ("", one.cluster_id)][-1:]
-        urls = (url for one in noted for member in one.members for url in member.client_urls)
+        recorded = [one for one in self.recorded if self.recorded_id in ("", one.cluster_id)][-1:]
+        urls = (url for one in recorded for member in one.members for url in member.client_urls)
         return tuple(url for url in urls if url not in self.connection.endpoints)
 
     def cluster_id(self) -> str:
@@ -126,8 +128,8 @@ class ClusterSession:
         listed = self.call(self.client.cluster.members(linearizable=False, timeout=self.timeout_s))
         return f"{listed.header.cluster_id:x}"
 
-    def look(self) -> list[MemberStatus]:
-        """All members, each asked by itself; a change of members is noted. Raises Problem."""
+    def probe(self) -> list[MemberStatus]:
+        """All members, each asked by itself; a change of members is recorded. Raises Problem."""
         from balsad.balsadm.cluster.connection import page_tls
         from balsad.balsadm.cluster.members import probe_cluster
         from balsad.balsadm.cluster.raft_traffic import in_doubt, refine_verdicts
@@ -138,19 +140,26 @@ class ClusterSession:
         self.note_members(seen)
         return seen
 
+    # The names of earlier releases.
+    look = probe
+    noted = property(lambda self: self.recorded)
+    noted_id = property(lambda self: self.recorded_id)
+
     def note_members(self, seen: Sequence[MemberStatus], *, is_new: bool = False) -> None:
         """Remember who belongs to the cluster. `is_new`: it was recreated with another ID."""
         from balsad.balsadm.cluster.member_records import membership_of, note, notes_path
 
         cluster, found = self.connection.cluster, membership_of(seen, self._command)
-        if cluster is not None and (is_new or self.noted_id in ("", found.cluster_id)):
+        if cluster is not None and (is_new or self.recorded_id in ("", found.cluster_id)):
             note(notes_path(cluster.path), cluster.name, found, is_new=is_new)
 
     def check_cluster(self, found: str = "") -> None:
-        """Compare the cluster's id with the noted one: addresses may belong to another by now. Raises Problem."""
-        cluster, noted = self.connection.cluster, self.noted_id
-        if cluster is not None and noted and (found := found or self.cluster_id()) != noted:
-            raise Problem("other-cluster", code=REFUSED, path=cluster.path, name=cluster.name, noted=noted, found=found)
+        """Compare the cluster's id with the recorded one: addresses may belong to another by now. Raises Problem."""
+        cluster, recorded = self.connection.cluster, self.recorded_id
+        if cluster is not None and recorded and (found := found or self.cluster_id()) != recorded:
+            raise Problem(
+                "other-cluster", code=REFUSED, path=cluster.path, name=cluster.name, noted=recorded, found=found
+            )
 
     def problem_of(self, error: Exception) -> Problem:
         """One of FAILURES as a Problem."""

@@ -14,7 +14,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 
 
 def find_zombies(statuses: Sequence[MemberStatus], recorded: Sequence[Membership] = ()) -> list[MemberStatus]:
-    """The listed members that are certainly zombies. `recorded` is `session.noted`, the oldest first.
+    """The listed members that are certainly zombies. `recorded` is `session.recorded`, the oldest first.
 
     etcd never gives two members one peer URL and never reuses an ID. So a member that does not respond under its own
     ID is a zombie if a responding member has its peer URL, or if it is listed again after it had left.

@@ -107,7 +107,7 @@ def observe(sources: Sources, *, restarts: bool = False) -> Report:
 def probe_facts(sources: Sources, *, restarts: bool = False) -> tuple[Facts, list[MemberStatus]]:
     """Like `observe`, but raises Problem if no endpoint supplies the member list."""
     sources.session.needs_login = False
-    members = sources.session.look()
+    members = sources.session.probe()
     return _facts_of(sources, members, restarts=restarts), members
 
 
@@ -116,7 +116,7 @@ def _probe_recorded(sources: Sources) -> list[MemberStatus]:
     recorded = [member.member for member in recorded_members(sources, "")]
     if not recorded:
         return []
-    cluster_id = int(session.noted[-1].cluster_id or "0", 16)
+    cluster_id = int(session.recorded[-1].cluster_id or "0", 16)
     return session.call(probe_members(session.client, recorded, cluster_id, session.timeout_s))
 
 
@@ -127,7 +127,7 @@ def _facts_of(sources: Sources, members: Sequence[MemberStatus], *, restarts: bo
     health = cluster_health(members)
     # Where a member has both alarms, CORRUPT is the one to keep.
     alarms = {f"{member_id:x}": alarm for member_id, alarm in sorted(health.alarms, reverse=True)}
-    zombies = {f"{zombie.member.ID:x}" for zombie in find_zombies(members, sources.session.noted)}
+    zombies = {f"{zombie.member.ID:x}" for zombie in find_zombies(members, sources.session.recorded)}
     described = _with_starts(sources, members, restarts=restarts)
     described = tuple(replace(member, is_zombie=member.id in zombies) for member in described)
     return replace(facts, state=health.state, alarms=alarms, members=described)
@@ -135,7 +135,7 @@ def _facts_of(sources: Sources, members: Sequence[MemberStatus], *, restarts: bo
 
 def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:
     """The recorded members, each with this error in place of a status."""
-    known = sources.session.noted[-1].members if sources.session.noted else ()
+    known = sources.session.recorded[-1].members if sources.session.recorded else ()
     return [
         MemberStatus(
             Member(
@@ -158,7 +158,7 @@ def initial_facts(sources: Sources) -> Facts:
     return Facts(
         now=time.time(),
         title=connection.title,
-        recorded_id=sources.session.noted_id,
+        recorded_id=sources.session.recorded_id,
         host_names=() if cluster is None else tuple(cluster.settings.get("hosts", {})),
         endpoints=connection.endpoints,
         credentials=connection.etcdctl_credentials,
@@ -202,11 +202,11 @@ def _start_command(sources: Sources, member: MemberFacts) -> str:
 
 def _lost_data_dir(sources: Sources, member: MemberFacts) -> str:
     """The data dir of a stopped member if it is on this machine and has no data. No other machine is contacted."""
-    from balsad.balsadm.hosts.host import noted_host
+    from balsad.balsadm.hosts.host import configured_host
     from balsad.balsadm.hosts.inspection import find_host
 
     place = member.name, member.peer_urls, sources.session.connection.host_settings(member.name)
-    host = noted_host(*place)
+    host = configured_host(*place)
     if member.health is not Health.STOPPED or host.ssh:
         return ""
     try:

@@ -11,7 +11,7 @@ from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.doctor.facts import Facts, MemberFacts, Unread
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import hostname_of, is_loopback, noted_host
+from balsad.balsadm.hosts.host import configured_host, hostname_of, is_loopback
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
@@ -27,7 +27,11 @@ def with_host_findings(facts: Facts, connection: Connection, output: Output, *, 
     def check(member: MemberFacts) -> Finding | Unread | None:
         settings = connection.host_settings(member.name)
         is_expected = is_requested or member.name in facts.host_names
-        if not is_expected and connection.cluster is None and noted_host(member.name, member.peer_urls, settings).ssh:
+        if (
+            not is_expected
+            and connection.cluster is None
+            and configured_host(member.name, member.peer_urls, settings).ssh
+        ):
             return None
         known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
         installation = inspect_installation(known, settings)

@@ -41,7 +41,7 @@ def recent_entries(context: Context, limit: int) -> list[Entry]:
 def known_cluster_id(context: Context) -> str:
     """The ID in the cluster file, or else the one that was last observed; empty without either."""
     session = context.session
-    return session.noted_id or next((membership.cluster_id for membership in session.noted[-1:]), "")
+    return session.recorded_id or next((membership.cluster_id for membership in session.recorded[-1:]), "")
 
 
 class ActionLog:

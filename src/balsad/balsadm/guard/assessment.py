@@ -169,7 +169,7 @@ def _keys_differ(context: Context, name: str) -> str:
     with closing(SilentContext(context)) as silent:
         try:
             cluster = connect(silent.session)
-            for member in cluster.look():
+            for member in cluster.probe():
                 if member.role == "follower" and member.name != name:
                     check_same_keys(cluster, member)
         except Problem as problem:
@@ -195,4 +195,4 @@ def _compaction_obstacles(context: Context, due: Decision) -> Iterator[str]:
 def _peer_urls(context: Context) -> dict[str, tuple[str, ...]]:
     """By member name."""
     with closing(SilentContext(context)) as silent:
-        return {status.name: tuple(status.member.peerURLs) for status in silent.session.look()}
+        return {status.name: tuple(status.member.peerURLs) for status in silent.session.probe()}

@@ -107,7 +107,7 @@ class MemberHost:
         )
 
 
-def noted_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> MemberHost:
+def configured_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> MemberHost:
     """A member's host from its peer URL and the cluster file, without contacting the host."""
     address = urlsplit(peer_urls[0]).hostname or "localhost" if peer_urls else "localhost"
     named = {key.replace("-", "_"): value for key, value in settings.items()}

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing, confirm_directories, member_id_in_wal
-from balsad.balsadm.hosts.host import MemberHost, hostname_of, is_loopback, noted_host
+from balsad.balsadm.hosts.host import MemberHost, configured_host, hostname_of, is_loopback
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Installer, Task, recognize
 from balsad.balsadm.hosts.linux import without_prompts
@@ -35,7 +35,7 @@ def inspect_installation(
     `settings` are the cluster file's for the member's host. `has_new_address`: the operator has given the member its
     peer URL, so stored settings with its name and another address are its own.
     """
-    host = noted_host(member.name, member.peer_urls, settings)
+    host = configured_host(member.name, member.peer_urls, settings)
     if distribution := settings.get("distribution"):
         known = [installer for installer in Installer if installer.owns_files]
         if distribution not in known:
@@ -62,7 +62,7 @@ def host_for_script(member: KnownMember, settings: Mapping[str, str], task: Task
 
     Only hosts of the selected cluster are contacted: the addresses in a backup may belong to others by now.
     """
-    host = noted_host(member.name, member.peer_urls, settings)
+    host = configured_host(member.name, member.peer_urls, settings)
     known = {"", settings.get("ssh"), *map(hostname_of, settings.get("endpoints", "").split(","))}
     if host.ssh not in known:
         return host
@@ -101,7 +101,7 @@ def start_of(
 
     No other machine is asked. `are_pods`: whether the members of this cluster are static pods.
     """
-    host = noted_host(name, peer_urls, settings)
+    host = configured_host(name, peer_urls, settings)
     if not host.ssh and not host.start:
         host = inspect_installation(KnownMember(name=name, peer_urls=tuple(peer_urls)), settings).host
     if not (host.is_certain or host.start or "service" in settings):

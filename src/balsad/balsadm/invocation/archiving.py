@@ -73,7 +73,7 @@ class _LiveSettings:
             connection = current if current.name == connection.name else connection
         with closing(SilentContext(self._context)) as silent:
             silent.session.connection = connection
-            return _Settings(connection, make_packer(silent.backups.recipients()), silent.session.noted_id)
+            return _Settings(connection, make_packer(silent.backups.recipients()), silent.session.recorded_id)
 
 
 def make_archiver(context: Context, on_event: events.Listener) -> Archiver:

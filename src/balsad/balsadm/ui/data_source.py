@@ -259,11 +259,11 @@ class ClusterDataSource(Past):
     async def stored_versions(
         self, key: bytes, found: Sequence[Version], revision: int, limit: int
     ) -> Sequence[Version]:
-        def look() -> Sequence[Version]:
+        def read_versions() -> Sequence[Version]:
             with closing(SilentContext(self._context)) as silent:
                 return with_stored(silent.sources, key, found, revision, limit)
 
-        return await asyncio.to_thread(look)
+        return await asyncio.to_thread(read_versions)
 
 
 RESPONSE_S: Final = 3.0

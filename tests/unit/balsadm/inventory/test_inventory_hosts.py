@@ -13,7 +13,7 @@ import pytest
 
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost, noted_host
+from balsad.balsadm.hosts.host import MemberHost, configured_host
 from balsad.balsadm.hosts.inspection import find_any_data, find_host, start_of
 from balsad.balsadm.hosts.platform import use_platform
 from balsad.balsadm.hosts.servers import EtcdServer
@@ -91,7 +91,7 @@ def test_an_address_is_never_parsed_as_an_ssh_option(tmp_path: Path, monkeypatch
     (tmp_path / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
 
-    noted_host("m1", ["https://-oproxycommand=x:2380"], {}).machine.run("true")
+    configured_host("m1", ["https://-oproxycommand=x:2380"], {}).machine.run("true")
 
     assert all("-- -oproxycommand=x" in line for line in (tmp_path / "said").read_text().splitlines())
 

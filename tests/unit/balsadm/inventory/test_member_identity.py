@@ -25,7 +25,7 @@ DEFAULT_PEER_URLS = ["http://localhost:2380"]
 
 def test_a_loopback_peer_url_takes_the_host_from_the_endpoints(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hosts, "ssh_to", lambda address: "" if address == "localhost" else address)
-    assert hosts.noted_host("m1", DEFAULT_PEER_URLS, {"endpoints": "https://db1:2379"}).ssh == "db1"
+    assert hosts.configured_host("m1", DEFAULT_PEER_URLS, {"endpoints": "https://db1:2379"}).ssh == "db1"
 
 
 @pytest.mark.parametrize(("name", "port"), [("prod1", 2379), ("default", 12379)])

@@ -76,7 +76,7 @@ def test_a_full_disk_interrupts_a_repair(tmp_path: Path) -> None:
         perform(begun, [Step("save-backup", fill)], lambda *_: None)
     begun.close()
 
-    assert (caught.value.id, caught.value.facts["path"]) == ("system", begun.folder)
+    assert (caught.value.id, caught.value.facts["path"]) == ("system", begun.directory)
     assert unfinished(str(tmp_path), "prod")
 
 

@@ -15,7 +15,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import noted_host
+from balsad.balsadm.hosts.host import configured_host
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
 from balsad.base.ports import HeldPort
@@ -53,7 +53,7 @@ def test_an_unreadable_wal_is_never_selected() -> None:
 
 
 def test_a_missing_wal_error_names_the_searched_path(tmp_path: Path) -> None:
-    host = HostWork(noted_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100")
+    host = HostWork(configured_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100")
 
     (survivor,) = survey([host], str(tmp_path / "work"))
 
@@ -62,7 +62,7 @@ def test_a_missing_wal_error_names_the_searched_path(tmp_path: Path) -> None:
 
 def test_an_empty_wal_dir_counts_as_unreadable(tmp_path: Path) -> None:
     (tmp_path / "member" / "wal").mkdir(parents=True)
-    host = HostWork(noted_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100")
+    host = HostWork(configured_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100")
 
     (survivor,) = survey([host], str(tmp_path / "work"))
 
@@ -74,7 +74,7 @@ def test_lack_of_local_disk_space_is_not_reported_as_a_corrupt_wal(tmp_path: Pat
     (tmp_path / "member" / "wal").mkdir(parents=True)
     (tmp_path / "member" / "wal" / "0.wal").write_bytes(bytes(1 << 20))
     work = tmp_path / "work"
-    host = HostWork(noted_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100")
+    host = HostWork(configured_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100")
 
     with limited_files(1 << 16), pytest.raises(OSError, match="File too large"):
         survey([host], str(work))
@@ -119,7 +119,7 @@ def test_a_newer_wal_at_the_former_location_of_a_member_is_reported(tmp_path: Pa
     ports = {"old": HeldPort(), "new": HeldPort()}
     urls = {name: f"http://127.0.0.1:{port.number}" for name, port in ports.items()}
     search = HostSearch(str(tmp_path / "work"), "20261218-153100", lambda name: {})
-    host = noted_host("m1", [urls["new"]], {"data-dir": str(places["new"])})
+    host = configured_host("m1", [urls["new"]], {"data-dir": str(places["new"])})
     chosen, _ = newest_log(search, [host])
     known = [
         Membership(
@@ -148,7 +148,9 @@ def test_a_symlinked_wal_is_copied(tmp_path: Path) -> None:
     (tmp_path / "member").mkdir()
     (tmp_path / "member" / "wal").symlink_to(tmp_path / "disk")
 
-    HostWork(noted_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100").fetch(".", str(tmp_path / "copy"))
+    HostWork(configured_host("m1", [], {"data-dir": str(tmp_path)}), "20261218-153100").fetch(
+        ".", str(tmp_path / "copy")
+    )
 
     shutil.rmtree(tmp_path / "disk")
     assert (tmp_path / "copy" / "wal" / "0.wal").exists()

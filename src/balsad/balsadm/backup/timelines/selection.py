@@ -15,7 +15,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory:
     """The cluster is contacted only if the cluster file does not settle the question. Raises Problem."""
     connection = settings.session.connection
-    cluster = ClusterIdentity(connection.name, settings.session.noted_id, addresses_of(connection.endpoints))
+    cluster = ClusterIdentity(connection.name, settings.session.recorded_id, addresses_of(connection.endpoints))
     clusters = catalog.clusters()
     if cluster.name:
         in_use = set(settings.session.cluster_file.clusters)

@@ -166,14 +166,16 @@ class ClusterClient(BlockingClient):
         self.run(self.client.lease.revoke(lease.ID, timeout=self.timeout_s))
         return True
 
-    def look(self) -> list[MemberStatus]:
+    def probe(self) -> list[MemberStatus]:
         """All members, each queried directly."""
         return self.run(probe_cluster(self.client, self.timeout_s))
+
+    look = probe  # the name in earlier releases
 
     def probe_if_up(self) -> list[MemberStatus]:
         """All members; empty if none responds."""
         try:
-            return self.look()
+            return self.probe()
         except RequestError:
             return []
 
@@ -219,7 +221,7 @@ class ClusterClient(BlockingClient):
 
     def leader(self) -> MemberStatus:
         """The member that leads, as soon as one does."""
-        return self.until("leader", lambda: next((member for member in self.look() if member.role == "leader"), None))
+        return self.until("leader", lambda: next((member for member in self.probe() if member.role == "leader"), None))
 
     def caught_up(self, member_id: int) -> MemberStatus:
         """A member, once it has applied what the leader had when it was asked."""
@@ -228,7 +230,7 @@ class ClusterClient(BlockingClient):
         index = goal.status.raftAppliedIndex
 
         def check() -> MemberStatus | None:
-            for member in self.look():
+            for member in self.probe():
                 if member_id == member.member.ID and member.status is not None and member.status.leader:
                     return member if member.status.raftAppliedIndex >= index else None
             return None
@@ -251,7 +253,7 @@ def connect(session: ClusterSession, *, may_be_down: bool = False) -> ClusterCli
     client = make_client(session.connection, session.loop, session.console)
     endpoints = session.connection.endpoints
     client = session.call(
-        without_foreign_endpoints(client, endpoints, session.noted_id, session.other_urls, may_be_silent=True)
+        without_foreign_endpoints(client, endpoints, session.recorded_id, session.other_urls, may_be_silent=True)
     )
     with suppress(RequestError):
         session.loop.run(client.connect())

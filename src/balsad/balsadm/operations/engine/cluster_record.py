@@ -25,7 +25,7 @@ def record_cluster(session: ClusterSession, output: Output, outcome: Outcome, cl
 
 def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Outcome) -> dict[str, str]:
     """Record the members. Returns the new URL of each endpoint in the cluster file whose member has moved."""
-    config, recorded, statuses = session.connection.cluster, session.noted[-1:], cluster.look()
+    config, recorded, statuses = session.connection.cluster, session.recorded[-1:], cluster.probe()
     session.note_members(statuses, is_new=bool(outcome.cluster_id))
     if config is None:
         return {}

@@ -69,7 +69,7 @@ def await_quorum(cluster: ClusterClient, disruption: Disruption) -> list[MemberS
     """`require_quorum`, with time for an election to finish. Returns the members. Raises Problem."""
 
     def attempt() -> list[MemberStatus]:
-        members = cluster.look()
+        members = cluster.probe()
         require_quorum(members, disruption)
         return members
 
@@ -78,7 +78,7 @@ def await_quorum(cluster: ClusterClient, disruption: Disruption) -> list[MemberS
 
 def check_ready(cluster: ClusterClient, *, cures: str = "") -> list[MemberStatus]:
     """The members, leader last, if a planned change may begin with any of them. Raises Problem."""
-    members = cluster.look()
+    members = cluster.probe()
     require_healthy(members)
     _require_no_alarm(members, cures)
     return sorted(members, key=lambda member: member.role == "leader")

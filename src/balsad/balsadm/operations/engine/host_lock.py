@@ -43,7 +43,7 @@ class Owner:
 
     @classmethod
     def of(cls, journal: Journal) -> Owner:
-        identity = os.fsencode(f"{socket.gethostname()} {os.path.realpath(journal.folder)}")
+        identity = os.fsencode(f"{socket.gethostname()} {os.path.realpath(journal.directory)}")
         return cls(journal.stamp, zlib.crc32(identity) or 1)
 
     @classmethod

@@ -42,7 +42,7 @@ class Journal:
     """One repair. `facts` are those of all lines together; a later line overrides an earlier one."""
 
     def __init__(self, directory: str) -> None:
-        self.folder = directory
+        self.directory = directory
         self.facts: dict[str, Any] = {}
         self.done: set[str] = set()
         self.begun: set[str] = set()
@@ -52,9 +52,11 @@ class Journal:
         """Whether a line before the last intact one is unreadable, so that facts may be missing."""
         self._file = -1
 
+    folder = property(lambda self: self.directory)  # the name in earlier releases
+
     @property
     def id(self) -> str:
-        return os.path.basename(self.folder)
+        return os.path.basename(self.directory)
 
     @property
     def stamp(self) -> str:
@@ -68,7 +70,7 @@ class Journal:
 
     def path(self, name: str) -> str:
         """A file beside the journal."""
-        return os.path.join(self.folder, name)
+        return os.path.join(self.directory, name)
 
     @classmethod
     def prepare(cls, environ: Mapping[str, str], cluster: str) -> Self:
@@ -81,10 +83,10 @@ class Journal:
 
     def begin(self, **facts: object) -> None:
         """Write the plan: from now on the repair is in progress. Raises Problem if another one of its cluster is."""
-        gate = os.open(os.path.join(os.path.dirname(self.folder), "lock"), os.O_RDWR | os.O_CREAT, 0o600)
+        gate = os.open(os.path.join(os.path.dirname(self.directory), "lock"), os.O_RDWR | os.O_CREAT, 0o600)
         try:
             fcntl.flock(gate, fcntl.LOCK_EX)
-            refuse_second(os.path.dirname(self.folder), str(facts["cluster"]), str(facts.get("cluster_id", "")))
+            refuse_second(os.path.dirname(self.directory), str(facts["cluster"]), str(facts.get("cluster_id", "")))
             self._open()
             self.write(PLAN, "done", **facts)
         finally:
@@ -100,14 +102,14 @@ class Journal:
         """Remove the directory of a repair that was not confirmed, with its copies."""
         import shutil
 
-        shutil.rmtree(self.folder, ignore_errors=True)
+        shutil.rmtree(self.directory, ignore_errors=True)
 
     def resume(self, *, accepts_damage: bool = False) -> None:
         """Open it for resuming. Raises Problem if another process has it."""
         self._open()
         if self.read().is_damaged and not accepts_damage:
             self.close()
-            raise Problem("journal-damaged", code=REFUSED, repair=self.id, path=self.folder)
+            raise Problem("journal-damaged", code=REFUSED, repair=self.id, path=self.directory)
 
     @property
     def is_held(self) -> bool:
@@ -206,4 +208,4 @@ def refuse_second(repairs: str, cluster: str, cluster_id: str = "") -> None:
         if other.cluster == cluster or (cluster_id and other.facts.get("cluster_id") == cluster_id):
             if other.is_held:
                 raise Problem("repair-runs", code=REFUSED, repair=other.id)
-            raise Problem("repair-unfinished", code=REFUSED, repair=other.id, path=other.folder)
+            raise Problem("repair-unfinished", code=REFUSED, repair=other.id, path=other.directory)

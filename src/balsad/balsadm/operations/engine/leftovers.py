@@ -74,9 +74,9 @@ def of_journals(repairs: str, cluster: str) -> list[Leftover]:
         journal = Journal(os.path.join(repairs, name))
         with suppress(OSError, ValueError, KeyError):
             is_over = END in journal.read().done and journal.cluster == cluster
-            size = sum(_size(os.path.join(journal.folder, file)) for file in _files(journal.folder))
+            size = sum(_size(os.path.join(journal.directory, file)) for file in _files(journal.directory))
             if is_over and size:
-                leftovers.append(Leftover(path=journal.folder, size=size, at=time_of(journal.stamp)))
+                leftovers.append(Leftover(path=journal.directory, size=size, at=time_of(journal.stamp)))
     return leftovers
 
 

@@ -15,7 +15,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.host import MemberHost, noted_host
+from balsad.balsadm.hosts.host import MemberHost, configured_host
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import on_all
@@ -39,12 +39,12 @@ def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | N
 def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[KnownMember]:
     """The members that have started at least once. Raises Problem."""
     endpoints = session.connection.endpoints
-    live = newest(cluster.memberships(endpoints), session.noted_id)
+    live = newest(cluster.memberships(endpoints), session.recorded_id)
     if live is not None:
         session.check_cluster(live.cluster_id)
         return [member for member in live.members if member.name]
-    if session.noted:
-        return session.noted[-1].members
+    if session.recorded:
+        return session.recorded[-1].members
     configured = [member for found in on_all(endpoints, lambda url: _configured_at(session, url)) for member in found]
     if not configured:
         raise Problem("members-not-found", endpoints=", ".join(endpoints))
@@ -59,7 +59,7 @@ def _configured_at(session: ClusterSession, endpoint: str) -> list[KnownMember]:
     config = session.connection.cluster
     names = ["", *(config.settings.get("hosts", {}) if config is not None else ())]
     for name in names:
-        host = noted_host(name or endpoint, [url], session.connection.host_settings(name))
+        host = configured_host(name or endpoint, [url], session.connection.host_settings(name))
         with suppress(Problem):
             for server in host.survey().servers:
                 urls = [*server.endpoints, *server.flags.get("listen-client-urls", "").split(",")]

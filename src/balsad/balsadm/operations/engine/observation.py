@@ -42,7 +42,7 @@ def await_healthy(cluster: ClusterClient, change: MemberChange) -> None:
 
     def check() -> MemberStatus | None:
         nonlocal committed
-        members = cluster.look()
+        members = cluster.probe()
         member = next((member for member in members if member.name == change.host.name), None)
         leader = next((member.status for member in members if member.role == "leader"), None)
         if member is None or member.status is None or leader is None or not member.is_healthy:

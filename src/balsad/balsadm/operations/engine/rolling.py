@@ -91,7 +91,7 @@ def transfer_leadership(cluster: ClusterClient, name: str, *, preferred: Sequenc
     """Return when the member is not the leader, or is the only healthy voter. Raises Problem."""
 
     def attempt() -> bool | None:
-        members = cluster.look()
+        members = cluster.probe()
         leader = next((member for member in members if member.role == "leader"), None)
         others = [member for member in members if member.role == "follower" and member.is_healthy]
         if leader is None:

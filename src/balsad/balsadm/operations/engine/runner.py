@@ -171,13 +171,13 @@ class Runner:
             except UnreadablePlanError:
                 lines, hosts, commands = {step_id: step_id for step_id in journal.begun}, (), ["balsadm doctor"]
             states = {step_id: journal.state_of(step_id) for step_id in lines}
-            output.result.update(repair=journal.id, path=journal.folder, steps=states)
+            output.result.update(repair=journal.id, path=journal.directory, steps=states)
             for step_id, line in lines.items():
                 output.say(f"abandon.{states[step_id]}", step=line)
             self.confirm([output.text("step.abandon", id=journal.id)])
             abandon.abandon(cluster, journal, hosts)
         self._claim(journal).close(has_succeeded=False)
-        output.say("abandon.closed", id=journal.id, path=journal.folder)
+        output.say("abandon.closed", id=journal.id, path=journal.directory)
         output.suggest(commands)
 
     def _claim(self, journal: Journal) -> TargetClaim:
@@ -265,7 +265,7 @@ class Runner:
     def _reporting_interruption(self, operation: Operation[Any]) -> Iterator[None]:
         """Give every failure its exit code and next commands: 4 while the journal is open, else 1."""
         journal = operation.journal
-        self.output.result.update(repair=journal.id, path=journal.folder)
+        self.output.result.update(repair=journal.id, path=journal.directory)
         try:
             yield
         except BrokenPipeError:

@@ -83,7 +83,7 @@ class UnreadablePlanError(Problem):
     """Another release wrote the journal."""
 
     def __init__(self, journal: Journal) -> None:
-        super().__init__("repair-of-earlier", code=REFUSED, repair=journal.id, path=journal.folder)
+        super().__init__("repair-of-earlier", code=REFUSED, repair=journal.id, path=journal.directory)
 
 
 class Operation(Generic[P]):
@@ -149,7 +149,7 @@ def perform(journal: Journal, steps: Sequence[Step], report: Callable[[StepState
         try:
             plan = step.do()
         except OSError as error:  # as on a full disk: the operation is interrupted, not over
-            raise Problem("system", path=error.filename or journal.folder, reason=reason(error)) from error
+            raise Problem("system", path=error.filename or journal.directory, reason=reason(error)) from error
         journal.write(step.id, StepState.DONE, **({} if plan is None else facts_of(plan)))
         report(StepState.DONE, number, step)
 

@@ -35,7 +35,7 @@ def verify(cluster: ClusterClient, output: Output, intent: Intent, baseline: Bas
 
         def check() -> list[MemberStatus]:
             fresh.run(log_in(fresh.client))
-            members = fresh.look()
+            members = fresh.probe()
             _require_members(members, intent, baseline)
             _require_health(members, intent, baseline)
             return members

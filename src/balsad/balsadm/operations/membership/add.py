@@ -81,7 +81,7 @@ def plan_add(
     session: ClusterSession, output: Output, cluster: ClusterClient, journal: Journal, request: AddRequest
 ) -> AddPlan:
     """Changes nothing. Raises Problem."""
-    members = session.look()
+    members = session.probe()
     if any(member.name == request.name for member in members):
         raise Problem("member-exists", code=REFUSED, name=request.name)
     require_healthy(members, "membership-unhealthy")
@@ -232,7 +232,7 @@ class AddMember(MembershipChange[AddPlan]):
 
         def check() -> bool | None:
             nonlocal committed
-            members = self.cluster.look()
+            members = self.cluster.probe()
             leader = next((member.status for member in members if member.role == "leader"), None)
             new = next((member for member in members if plan.member_id == member.member.ID and member.is_alive), None)
             if leader is None or new is None or new.status is None:
@@ -267,7 +267,7 @@ class AddMember(MembershipChange[AddPlan]):
 
     def _require_peer_ports(self) -> None:
         """Before the promotion, a member that the others cannot reach can still be removed without a risk."""
-        urls = {member.name: member.member.peerURLs for member in self.cluster.look() if member.is_alive}
+        urls = {member.name: member.member.peerURLs for member in self.cluster.probe() if member.is_alive}
         hosts = [host for host in self.runtime.baseline.hosts if host.name in urls]
         verification.require_peer_ports(self.runtime.output, hosts, urls, [self.plan.installation.host.name])
 

@@ -19,7 +19,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.host import MemberHost, noted_host
+from balsad.balsadm.hosts.host import MemberHost, configured_host
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.machine import HostUnreachable, on_all, ssh_to
@@ -75,7 +75,7 @@ def plan_move(
     session: ClusterSession, output: Output, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float
 ) -> MovePlan:
     """Changes nothing. Raises Problem."""
-    members = session.look()
+    members = session.probe()
     member = select_member(members, name)
     others = [other for other in members if other is not member]
     _require_movable(member, others)
@@ -143,7 +143,7 @@ def _inspect_moved(session: ClusterSession, member: MemberStatus, address: str) 
     new_ssh = f"{user}{at}{address}" if destination == addresses.host_of(member.member.peerURLs[0]) else ""
     if member.is_healthy:
         # Ask the old address first, so that a mistyped address is never contacted.
-        old = noted_host(member.name, member.member.peerURLs, settings)
+        old = configured_host(member.name, member.member.peerURLs, settings)
         if _listens_on_address(inspect_member(session, _known(member))):
             addresses.listen_address_for(old.machine, address)
     ssh = new_ssh or settings.get("ssh", ssh_to(address))

@@ -69,7 +69,7 @@ def require_installable(host: MemberHost, archive: str) -> None:
 
 def pack_from_host(machine: Machine, program: str, journal: Journal) -> bool:
     """Pack a host's program. Returns False if it is neither a single executable nor the balsad archive."""
-    with tempfile.TemporaryDirectory(dir=journal.folder) as scratch, suppress(HostFailed):
+    with tempfile.TemporaryDirectory(dir=journal.directory) as scratch, suppress(HostFailed):
         machine.fetch(_PACK.format(program=f'"$(command -v {shlex.quote(program)})"'), scratch)
         _pack(Path(scratch), journal)
         return True
@@ -84,7 +84,7 @@ def pack_release(path: str, journal: Journal) -> None:
         if not pack_from_host(here, program, journal):
             raise Problem("not-a-release", code=USAGE, path=path)
         return
-    with tempfile.TemporaryDirectory(dir=journal.folder) as scratch:
+    with tempfile.TemporaryDirectory(dir=journal.directory) as scratch:
         with suppress(HostFailed):
             here.fetch(f"gzip -dc {shlex.quote(path)}", scratch)
             programs = [

@@ -21,7 +21,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.commands import read_start_command
 from balsad.balsadm.hosts.evidence import NotInstalled
-from balsad.balsadm.hosts.host import MemberHost, noted_host
+from balsad.balsadm.hosts.host import MemberHost, configured_host
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable, on_all
@@ -168,7 +168,7 @@ def _inspect(
     try:
         host = find_host(member)
     except NotInstalled as problem:
-        host = noted_host(member.name, member.peer_urls, settings)
+        host = configured_host(member.name, member.peer_urls, settings)
         if host.start:
             raise
         return Installation(host=host, problem=problem)

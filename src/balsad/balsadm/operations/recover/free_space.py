@@ -62,7 +62,7 @@ def plan_space(members: Sequence[MemberStatus]) -> SpacePlan:
 
 def save_history(cluster: ClusterClient, path: str) -> MemberStatus:
     """Save the snapshot of a voter, if possible a follower, and return that member. Raises Problem."""
-    voters = [member for member in cluster.look() if is_in_quorum(member) and member.role == "follower"]
+    voters = [member for member in cluster.probe() if is_in_quorum(member) and member.role == "follower"]
     source = voters[0] if voters else cluster.leader()
     cluster.save(source, path)
     return source
@@ -138,7 +138,7 @@ class FreeSpace(Operation[SpacePlan]):
 
     def _voters(self) -> list[MemberStatus]:
         """The members to defragment: learners refuse the call."""
-        members = [member for member in self.cluster.look() if member.name not in self.plan.left_out]
+        members = [member for member in self.cluster.probe() if member.name not in self.plan.left_out]
         return [member for member in members if not member.member.isLearner]
 
     def _defragment(self) -> SpacePlan:

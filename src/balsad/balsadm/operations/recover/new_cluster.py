@@ -192,7 +192,7 @@ class NewCluster(Operation[ClusterPlan]):
         """The whole data dir of the best survivor. A log may have grown until its member stopped."""
         plan, source = self.plan, self.plan.source
         if not plan.is_fixed:
-            survivors = survey(self._all, self.journal.folder)
+            survivors = survey(self._all, self.journal.directory)
             # The best log that was known must still be readable: another one may lack what was acknowledged.
             choose(survivors, source)
             survivors.sort(
@@ -214,7 +214,7 @@ class NewCluster(Operation[ClusterPlan]):
 
     def _make(self) -> ClusterPlan:
         with self._ending_on_broken_source():
-            return make_data(self.plan, self.journal.path(SNAPSHOT), self.plan.source, self.journal.folder)
+            return make_data(self.plan, self.journal.path(SNAPSHOT), self.plan.source, self.journal.directory)
 
     @contextmanager
     def _ending_on_broken_source(self) -> Iterator[None]:
@@ -259,7 +259,7 @@ class NewCluster(Operation[ClusterPlan]):
             return None
 
         def all_serve() -> list[MemberStatus] | None:
-            members = cluster.look()
+            members = cluster.probe()
             ready = {member.name for member in members if member.status is not None and member.status.leader}
             return members if names <= ready and made_id in ("", f"{members[0].cluster_id:x}") else None
 

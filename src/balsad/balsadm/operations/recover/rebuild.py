@@ -62,7 +62,7 @@ class RebuildPlanner:
     """Reports what can be saved of a member's data, and returns the db file."""
 
     def __post_init__(self) -> None:
-        self._search = HostSearch(self.journal.folder, self.journal.stamp, self.session.connection.host_settings)
+        self._search = HostSearch(self.journal.directory, self.journal.stamp, self.session.connection.host_settings)
         self._found = Membership()
         """What `find_members` first returned."""
         self._planned = Membership()
@@ -92,7 +92,7 @@ class RebuildPlanner:
         request, search, known = self.request, self._search, self.find_members()
         self._refuse_if_repair_is_wrong(known)
         plan = self._plan_hosts(known)
-        find_newest = partial(newest_log, search, wanted=request.source, cluster_id=self.session.noted_id)
+        find_newest = partial(newest_log, search, wanted=request.source, cluster_id=self.session.recorded_id)
         try:
             chosen, survivors = find_newest(plan.hosts)
         except Problem as problem:
@@ -112,7 +112,7 @@ class RebuildPlanner:
         )
         intact = show_logs(self.session, self.output, request.source, survivors, chosen)
         if not request.source and not request.members.members:
-            search.refuse_newer_elsewhere(chosen, plan.hosts, [*self.session.noted, known])
+            search.refuse_newer_elsewhere(chosen, plan.hosts, [*self.session.recorded, known])
         if request.needs_outage and len(intact) > len(known.members) // 2 and not plan.relocation.changes:
             commands = dict.fromkeys(host.start_command for host in plan.hosts if host.name in intact)
             self.output.say("quorum.startable", members=", ".join(intact), command="; ".join(commands))
@@ -130,7 +130,7 @@ class RebuildPlanner:
         plan = replace(self._plan_hosts(self.find_members(in_snapshot)), known=in_snapshot.members)
         self.output.say("rebuild.snapshot", backup=name)
         try:
-            return make_data(plan, path, name, self.journal.folder)
+            return make_data(plan, path, name, self.journal.directory)
         except Problem as problem:
             problem.code = REFUSED  # nothing was changed yet
             raise
@@ -145,9 +145,9 @@ class RebuildPlanner:
         session = self.session
         if self.request.members.members:
             return self.request.members
-        recorded = [membership for membership in session.noted if session.noted_id in ("", membership.cluster_id)]
+        recorded = [membership for membership in session.recorded if session.recorded_id in ("", membership.cluster_id)]
         responses = self.cluster.memberships([*session.connection.endpoints, *session.other_urls])
-        if (known := newest([*responses, *recorded[-1:]], session.noted_id)) is not None:
+        if (known := newest([*responses, *recorded[-1:]], session.recorded_id)) is not None:
             _refuse_gone_that_responds(self.request, known, responses)
             return with_strays(known, responses)
         known = fallback or self._members_on_hosts()
@@ -168,7 +168,7 @@ class RebuildPlanner:
         host = next((host for host in plan.hosts if wanted in ("", host.name)), None)
         if host is None:
             raise Problem("no-such-member", code=USAGE, name=wanted, known=names)
-        return make_data(plan, self.salvage(HostWork(host, plan.stamp)), host.name, self.journal.folder)
+        return make_data(plan, self.salvage(HostWork(host, plan.stamp)), host.name, self.journal.directory)
 
     def _refuse_if_repair_is_wrong(self, known: Membership) -> None:
         """Members that were not among the endpoints may serve, or have expired certificates."""
@@ -195,7 +195,7 @@ class RebuildPlanner:
         for host in hosts:
             report_data_dir(self.output, host)
         # --members names no client URLs.
-        recorded = {member.name: member for listed in self.session.noted[-1:] for member in listed.members}
+        recorded = {member.name: member for listed in self.session.recorded[-1:] for member in listed.members}
         gone = [member for member in known.members if member not in present]
         return ClusterPlan(
             hosts=tuple(hosts),
@@ -203,7 +203,7 @@ class RebuildPlanner:
             relocation=relocation,
             stamp=stamp,
             token=f"recovered-{stamp}",
-            cluster_id=self.session.noted_id,
+            cluster_id=self.session.recorded_id,
             known=known.members,
             origin=request.origin,
             reached=reached_revision(self.session, self.output, self.cluster, request.origin),

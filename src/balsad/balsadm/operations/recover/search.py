@@ -41,11 +41,11 @@ def with_strays(chosen: Membership, responses: Iterable[Membership]) -> Membersh
 
 @dataclass(frozen=True, slots=True)
 class HostSearch:
-    """Inspects data dirs. `folder` receives copies, and `settings` are the cluster file's settings for a member's
+    """Inspects data dirs. `directory` gets copies, and `settings` are the cluster file's settings for a member's
     host.
     """
 
-    folder: str
+    directory: str
     stamp: str
     settings: HostSettings
     data_versions: dict[str, str] = field(default_factory=dict)
@@ -55,7 +55,7 @@ class HostSearch:
         """The members by the newest data at these places, each a member's name and a URL; None without any data."""
         data = on_all(places, lambda place: _data_at(*place, self.settings(place[0])))
         works = [HostWork(host, self.stamp) for hosts in data for host in hosts]
-        logs = zip(survey(works, self.folder), works, strict=True)
+        logs = zip(survey(works, self.directory), works, strict=True)
         # The next one may know, where a db file cannot be read.
         for log, work in sorted(logs, key=lambda pair: (pair[0].term, pair[0].index), reverse=True):
             if not log.reason and (membership := self.members_of(work, f"{log.cluster_id:x}")) is not None:
@@ -64,7 +64,7 @@ class HostSearch:
 
     def _members_by_salvage(self, work: HostWork) -> Membership | None:
         """The members according to a damaged data dir; None if nothing can be salvaged."""
-        with tempfile.TemporaryDirectory(dir=self.folder) as directory:
+        with tempfile.TemporaryDirectory(dir=self.directory) as directory:
             copy, scratch, path = (os.path.join(directory, name) for name in ("copy", "work", "db"))
             try:
                 work.fetch_data_dir(copy)
@@ -76,7 +76,7 @@ class HostSearch:
 
     def damage_of(self, work: HostWork) -> str:
         """Why a member's data cannot be the source of a cluster; empty if it can. Raises Problem."""
-        with tempfile.TemporaryDirectory(dir=self.folder) as directory:
+        with tempfile.TemporaryDirectory(dir=self.directory) as directory:
             copy, scratch, path = (os.path.join(directory, name) for name in ("copy", "work", "db"))
             work.fetch_data_dir(copy)
             try:
@@ -90,7 +90,7 @@ class HostSearch:
 
     def members_of(self, work: HostWork, cluster_id: str) -> Membership | None:
         """As the member's db file has them; None where it cannot be read."""
-        with tempfile.TemporaryDirectory(dir=self.folder) as directory:
+        with tempfile.TemporaryDirectory(dir=self.directory) as directory:
             try:
                 work.fetch("snap", directory)
                 membership = membership_in(os.path.join(directory, "db"))
@@ -114,7 +114,7 @@ class HostSearch:
             for former in former_hosts
             if (former.ssh, former.data_dir) not in taken
         ]
-        for log, work in zip(survey(works, self.folder), works, strict=True):
+        for log, work in zip(survey(works, self.directory), works, strict=True):
             if log.reason or log.cluster_id != chosen.cluster_id:
                 continue
             if (log.term, log.index) > (chosen.term, chosen.index):
@@ -136,7 +136,7 @@ def newest_log(
     search: HostSearch, hosts: Sequence[MemberHost], *, wanted: str = "", cluster_id: str = ""
 ) -> tuple[Survivor, list[Survivor]]:
     """The log that is taken, and those of all members. Raises Problem."""
-    survivors = survey([HostWork(host, search.stamp) for host in hosts], search.folder)
+    survivors = survey([HostWork(host, search.stamp) for host in hosts], search.directory)
     return choose(survivors, wanted, cluster_id), survivors
 
 

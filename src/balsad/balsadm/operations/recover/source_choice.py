@@ -59,7 +59,7 @@ def _has_intact_snapshot(cluster: ClusterClient, log: Survivor, known: Membershi
     urls = [url for member in known.members if member.name == log.name for url in member.client_urls]
     for url in urls:
         with (
-            tempfile.TemporaryDirectory(dir=search.folder) as scratch,
+            tempfile.TemporaryDirectory(dir=search.directory) as scratch,
             suppress(RequestError),
             ignored("does-not-restore"),
         ):
@@ -77,7 +77,7 @@ def show_logs(
     session: ClusterSession, output: Output, wanted: str, survivors: Sequence[Survivor], chosen: Survivor
 ) -> list[str]:
     """Print the end of each survivor's log; returns the names of all that are of the chosen cluster. Raises Problem."""
-    config, recorded = session.connection.cluster, session.noted_id
+    config, recorded = session.connection.cluster, session.recorded_id
     output.table(
         ("member", "cluster", "log", "written", "state"),
         [_row(output, survivor, chosen) for survivor in survivors],
@@ -94,7 +94,7 @@ def show_logs(
         if not survivor.reason
     ]
     if config is not None and recorded and not wanted and f"{chosen.cluster_id:x}" != recorded:
-        facts = {"name": config.name, "noted": recorded, "found": f"{chosen.cluster_id:x}"}
+        facts = {"name": config.name, "recorded": recorded, "found": f"{chosen.cluster_id:x}"}
         raise Problem("other-cluster", code=REFUSED, path=config.path, **facts)
     output.say("rebuild.kept", member=chosen.name)
     return [survivor.name for survivor in survivors if not survivor.reason and survivor.cluster_id == chosen.cluster_id]

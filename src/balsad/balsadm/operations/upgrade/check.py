@@ -58,8 +58,8 @@ class UpgradeCheck:
         return list({(finding.key, str(finding.facts)): finding for finding in found}.values())
 
     def _readiness(self) -> Iterator[Finding]:
-        statuses = self.cluster.look()
-        zombies = find_zombies(statuses, self.session.noted)
+        statuses = self.cluster.probe()
+        zombies = find_zombies(statuses, self.session.recorded)
         for zombie in zombies:
             member_id = f"{zombie.member.ID:x}"
             remedy = self.session.etcdctl("member", "remove", member_id)
@@ -171,7 +171,7 @@ class UpgradeCheck:
             if stored.has_auth:
                 yield _error("upgrade-auth", "", self.session.etcdctl("auth", "disable"))
             return
-        live = membership_of(self.cluster.look(), "upgrade").members
+        live = membership_of(self.cluster.probe(), "upgrade").members
         replace_data = f"balsadm recover member {quote(member.name)}"
         for zombie in stored.zombies(live):
             is_cleaned = _CLEANS_ZOMBIES <= numbers(member.version) < (3, 6)

@@ -39,7 +39,7 @@ def await_storage_version(cluster: ClusterClient, series: Series, timeout_s: flo
         return series_of(member.status.version) < (3, 6) or series_of(member.status.storageVersion) == series
 
     cluster.until(
-        f"storage version {series_name(series)}", lambda: all(map(is_reached, cluster.look())) or None, timeout_s
+        f"storage version {series_name(series)}", lambda: all(map(is_reached, cluster.probe())) or None, timeout_s
     )
 
 
@@ -48,7 +48,7 @@ def begin_downgrade(cluster: ClusterClient, series: Series, timeout_s: float) ->
 
     def enable() -> bool:
         with suppress(DowngradeInProcessError):
-            if downgrade_target(cluster.look()) != series:
+            if downgrade_target(cluster.probe()) != series:
                 _request(cluster, DowngradeRequest.VALIDATE, series)
                 _request(cluster, DowngradeRequest.ENABLE, series)
         return True
@@ -61,7 +61,7 @@ def cancel_downgrade(cluster: ClusterClient, timeout_s: float) -> None:
     """Let the cluster version rise again, if a downgrade is enabled."""
 
     def cancel() -> bool | None:
-        if series := downgrade_target(cluster.look()):
+        if series := downgrade_target(cluster.probe()):
             _request(cluster, DowngradeRequest.CANCEL, series)
             return None
         return True

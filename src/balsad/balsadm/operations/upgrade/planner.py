@@ -78,7 +78,7 @@ def plan_finalize(
         return None
     target, (member,) = pending.new.release, select(members, [pending.name])
     check = UpgradeCheck(
-        session=session, output=output, cluster=cluster, members=members, target=target, scratch=journal.folder
+        session=session, output=output, cluster=cluster, members=members, target=target, scratch=journal.directory
     )
     # A member cannot start its old program once the cluster version has risen, so only finalizing brings it back.
     is_down = not member.version and all(other.is_healthy for other in members if other is not member)
@@ -145,4 +145,4 @@ def _announce(output: Output, cluster: ClusterClient, plan: UpgradePlan, selecte
     for member in selected:
         if member.inspected.installer.reverts_settings:
             output.find("installer-reverts", about=member.name, installer=member.inspected.installer.value)
-    announce(output, cluster.look(), [switch.change for switch in plan.switches])
+    announce(output, cluster.probe(), [switch.change for switch in plan.switches])

@@ -36,7 +36,7 @@ def read_records(cluster: str) -> list[Record]:
             continue
         if (journal.cluster, journal.facts.get("kind")) == (cluster, KIND):
             if journal.is_damaged:
-                raise Problem("journal-damaged", code=REFUSED, repair=journal.id, path=journal.folder)
+                raise Problem("journal-damaged", code=REFUSED, repair=journal.id, path=journal.directory)
             records.append(Record(journal, plan_of(UpgradePlan, journal)))
     return records
 

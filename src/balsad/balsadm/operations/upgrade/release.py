@@ -59,6 +59,6 @@ def with_level(release: Release, level: str, current_series: tuple[int, ...]) ->
 @contextmanager
 def unpacked_program(journal: Journal) -> Iterator[str]:
     """The path of the packed program on this machine, for the duration of the block."""
-    with tempfile.TemporaryDirectory(prefix="program-", dir=journal.folder) as directory:
+    with tempfile.TemporaryDirectory(prefix="program-", dir=journal.directory) as directory:
         Machine("", "-").run(f"tar -xf - -C {shlex.quote(directory)}", send=journal.path(program.ARCHIVE))
         yield os.path.join(os.path.abspath(directory), "etcd")

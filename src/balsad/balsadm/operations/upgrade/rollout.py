@@ -74,7 +74,7 @@ class Rollout(RollingOperation[UpgradePlan]):
     def can_undo(self, change: MemberChange) -> bool:
         old = next(switch.old.release for switch in self.plan.switches if switch.name == change.host.name)
         return self.plan.action != Action.FINALIZE or not cluster_version.has_risen_above(
-            self.cluster.look(), old.series
+            self.cluster.probe(), old.series
         )
 
     def outcome(self) -> Outcome:

@@ -89,7 +89,7 @@ class SurveyedMember:
 def survey(session: ClusterSession, cluster: ClusterClient) -> list[SurveyedMember]:
     """The members that have started at least once, with the leader last. Raises Problem."""
     try:
-        statuses = {status.name: status for status in cluster.look()}
+        statuses = {status.name: status for status in cluster.probe()}
     except RequestError:
         statuses = {}  # a rollback must work while no member responds
     members = on_all(inspect_members(session, cluster), lambda member: _survey(member, statuses.get(member.name)))
