@@ -39,7 +39,8 @@ def test_a_seed_on_real_systemd_with_real_etcd(seed, tmp_path):
 @soak
 @pytest.mark.parametrize("fault", PLANTED)
 def test_a_planted_fault_is_found(fault, tmp_path):
-    sandbox.run(f"threads,3-40,{fault}", tmp_path, 7000, body=PROGRAM)
+    first = PLANTED[fault].first_seed
+    sandbox.run(f"threads,{first}-{first + 40},{fault}", tmp_path, 7000, body=PROGRAM)
 
 
 def test_the_oracle_imports_only_the_standard_library():

@@ -2,6 +2,7 @@
 
 import gc
 import logging
+import re
 import shutil
 import sys
 import time
@@ -50,7 +51,7 @@ def main():
         prepare_network()
     violations = (play(kind, seed, directory / str(seed), planted) for seed in range(first, last + 1))
     if planted:
-        return 0 if any(PLANTED[planted].violation in violation for violation in violations) else 1
+        return 0 if any(re.search(PLANTED[planted].violation, violation) for violation in violations) else 1
     return 1 if any(list(violations)) else 0
 
 

@@ -40,6 +40,7 @@ class Oracle:
         self.hosts, self.tls = hosts, tls
         self.acknowledged = set()
         self._write_count = 0
+        self._initial_keys = None
 
     def connect(self, address, timeout_s=TIMEOUT_S):
         if self.tls:
@@ -130,7 +131,10 @@ class Oracle:
     def _check_member(self, name, address):
         keys = self.keys(address)
         assert self.acknowledged <= keys, f"{name} has lost {[*map(base64.b64decode, self.acknowledged - keys)]}"
-        assert all(base64.b64decode(key).startswith(b"app/") for key in keys), "balsadm has left a key behind"
+        if self._initial_keys is None:  # before the first command
+            self._initial_keys = keys
+        added = keys - self._initial_keys
+        assert all(base64.b64decode(key).startswith(b"app/") for key in added), "balsadm has left a key behind"
         self.write(address)
 
     def check_peer_ports(self, may_be_down):

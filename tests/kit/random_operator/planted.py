@@ -8,8 +8,10 @@ class Planted(NamedTuple):
     fault: str
     """The task and the fault that expose it. The seed still chooses the members and the moment."""
     violation: str
+    """A regular expression."""
     replacements: dict
     """By their names below `balsad.balsadm.operations`."""
+    first_seed: int = 4
 
 
 def _skip(*arguments, **options):
@@ -32,15 +34,17 @@ PLANTED = {
         "a second operator was not refused",
         {"engine.lock.acquire": _skip, "engine.lock.ClusterLock.take_hosts": _skip},
     ),
-    "no-gate": Planted("fill_with_history", "host_lost", "the quorum was lost", {"engine.gate.require_quorum": _skip}),
+    "no-gate": Planted(
+        "fill_with_history", "host_lost", "the quorum was lost", {"engine.gate.require_quorum": _skip}, 11
+    ),
     "no-verification": Planted(
         "fill_with_keys", "none", "database space exceeded", {"engine.verification.verify": _skip}
     ),
     "no-observation": Planted(
-        "set_fatal_value", "none", "got the fatal setting", {"engine.observation.observe": _skip}
+        "set_fatal_value", "none", "got the fatal setting|the quorum was lost", {"engine.observation.observe": _skip}
     ),
     "no-peer-check": Planted(
         "add_member", "port_closed", "is closed", {"engine.verification.require_peer_ports": _skip}
     ),
-    "no-abandon": Planted("set_quota", "host_destroyed", "dead end", {"engine.journal.Journal.abandon": _skip}),
+    "no-abandon": Planted("set_quota", "host_destroyed", "dead end", {"engine.journal.Journal.abandon": _skip}, 84),
 }

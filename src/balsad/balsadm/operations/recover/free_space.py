@@ -25,7 +25,7 @@ from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClien
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
-from balsad.balsadm.operations.engine.steps import Facts, Operation, Outcome, Step
+from balsad.balsadm.operations.engine.steps import Facts, Operation, Outcome, Step, StepState
 from balsad.balsadm.texts import Note
 from balsad.errors import CompactedError
 
@@ -145,7 +145,9 @@ class FreeSpace(Operation[SpacePlan]):
         """One member at a time; the next only once the last one has caught up."""
         voters = self._voters()
         for voter in sorted(voters, key=lambda voter: voter.role == "leader"):
-            down = self.plan.left_out
+            down, part = self.plan.left_out, f"defragment:{voter.member.ID:x}"
+            if part in self.journal.done:
+                continue
             members = self.runtime.pass_gate(
                 Disruption(name=voter.name, member_id=voter.member.ID, may_pause=True, known_down=down)
             )
@@ -154,6 +156,7 @@ class FreeSpace(Operation[SpacePlan]):
             transfer_leadership(self.cluster, voter.name)
             self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
             self.cluster.caught_up(voter.member.ID)
+            self.journal.write(part, StepState.DONE)
         sizes = [
             max((voter.status.dbSize for voter in statuses if voter.status is not None), default=0)
             for statuses in (voters, self._voters())
