@@ -46,5 +46,5 @@ PLANTED = {
     "no-peer-check": Planted(
         "add_member", "port_closed", "is closed", {"engine.verification.require_peer_ports": _skip}
     ),
-    "no-abandon": Planted("set_quota", "host_destroyed", "dead end", {"engine.journal.Journal.abandon": _skip}, 84),
+    "no-abandon": Planted("upgrade", "host_destroyed", "dead end", {"engine.journal.Journal.abandon": _skip}),
 }
