@@ -312,7 +312,8 @@ class Archiver:
                 # While another archiver is active, it reads these revisions from the cluster itself.
                 is_own = store.turn().runner in self._own_runners
                 outbox = Outbox(directory, store, self._options, lambda _: None)
-                has_changed |= bool(outbox.open(stored.reached if is_own else -1))
+                # Not from a later full backup: only the segments that overlap it show whether it has their history.
+                has_changed |= bool(outbox.open(stored.segments_end if is_own else -1))
                 outbox.close()
                 outbox.send()
                 if outbox.error is not None:
