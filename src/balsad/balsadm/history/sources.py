@@ -192,7 +192,7 @@ class BackupSource:
         If a file turns out to be damaged, the request is resolved again without it: the result is the same data from
         other files, or a refusal.
         """
-        from balsad.balsadm.backup.changes.restore import UNKNOWN_TTL_S, OtherHistoryError, build, replace_users
+        from balsad.balsadm.backup.changes.restore import OtherHistoryError, build, replace_users
 
         output, identities, reloads = self.sources.output, self.sources.backups.identities(), 0
         with scratch_dir(os.environ, "restores") as scratch:
@@ -218,9 +218,22 @@ class BackupSource:
                         raise
                     output.note(f"problem.{problem.id}", **problem.facts)
                     self._exclude([base], [])
-            if built.unknown_ttls and request.needs_users:
-                output.find("lease-ttls-unknown", count=built.unknown_ttls, seconds=UNKNOWN_TTL_S)
+            if request.needs_users and point.revision != point.chain.base.revision:
+                self._correct_leases(point, built.unknown_leases, path)
             yield replace(point, time_ms=self.time_of(point)), path
+
+    def _correct_leases(self, point: RestorePoint, unknown: set[int], path: str) -> None:
+        from balsad.balsadm.backup.changes.lease_recovery import find_ttls
+        from balsad.balsadm.backup.changes.restore import UNKNOWN_TTL_S, correct_leases
+
+        output, ttls = self.sources.output, {}
+        if unknown:
+            store, identities = self.store_of(point.stored), self.sources.backups.identities()
+            ttls = find_ttls(self.archive, store, point, identities, unknown, f"{path}.leases")
+        if removed := correct_leases(path, point.chain, ttls):
+            output.note("restore.leases-ended", count=removed)
+        if len(ttls) < len(unknown):
+            output.find("lease-ttls-unknown", count=len(unknown) - len(ttls), seconds=UNKNOWN_TTL_S)
 
     def _avoid_base(self, request: Request, point: RestorePoint) -> None:
         """The segments do not continue the base. A revision can come from an older backup; all else is ambiguous."""

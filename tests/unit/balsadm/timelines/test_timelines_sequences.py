@@ -81,6 +81,64 @@ def test_late_segments_are_not_applied_to_a_backup_from_after_a_restore(
     assert checker.at_revision(last, "--timeline", "1").state.keys == abandoned.keys
 
 
+@pytest.mark.parametrize("is_restored", [True, False], ids=["after a restore", "same history"])
+def test_queued_segments_are_all_stored_although_a_backup_has_overtaken_some(
+    world: World, prod: Cluster, is_restored: bool
+) -> None:
+    def queue(count: int) -> int:
+        last = put(world, prod, count)
+        wait_until(lambda: list(world.directory.glob(f"outbox-prod-1/*/*-*0{last}-*.new")), "a segment")
+        return last
+
+    wait_until_archived(world, prod)
+    actions.save_snapshot(world, prod)
+    host = prod.hosts[0]
+    host.host.target.writes_left = 0
+    first = queue(1)
+    if not is_restored:
+        actions.back_up(world, prod, "--no-proof")
+    last, expected = queue(2), prod.log.current
+    host.stop(is_killed=True)
+    if is_restored:
+        restore_last_snapshot(world, prod)
+        put(world, prod, 1)
+        actions.back_up(world, prod, "--no-proof")
+    host.start()
+    wait_until(lambda: any(f"0{last}-2" in name for name in files_of_kind(world, "segment")), "the queued segments")
+
+    assert Checker(world, prod).at_revision(last, "--timeline", "1").state.keys == expected.keys
+    assert any(f"0{first}-0" in name for name in files_of_kind(world, "segment"))
+
+
+def test_a_lease_that_ended_after_the_full_backup_does_not_return(world: World, prod: Cluster) -> None:
+    actions.grant_lease(world, prod)
+    wait_until_archived(world, prod)
+    before = prod.log.current
+    actions.revoke_leases(world, prod)
+    actions.grant_lease(world, prod)
+    wait_until_archived(world, prod)
+    checker = Checker(world, prod)
+
+    assert checker.latest().state.ttls == prod.log.current.ttls
+    assert checker.at_revision(before.revision).state.ttls == before.ttls
+
+
+@pytest.mark.parametrize("is_stored", [True, False], ids=["in the earlier backup", "in no backup"])
+def test_a_ttl_between_full_backups_is_exact_or_reported(world: World, prod: Cluster, is_stored: bool) -> None:
+    actions.grant_lease(world, prod)
+    if is_stored:
+        actions.back_up(world, prod, "--no-proof")
+    world.put(prod, key=b"unleased")
+    expected = prod.log.current
+    actions.revoke_leases(world, prod)
+    actions.back_up(world, prod, "--no-proof")
+
+    result = Checker(world, prod).at_revision(expected.revision)
+
+    assert result.findings == ([] if is_stored else ["lease-ttls-unknown"])
+    assert result.state.ttls == (expected.ttls if is_stored else dict.fromkeys(expected.ttls, 60))
+
+
 def test_an_interrupted_backup_is_not_resumed_after_a_restore(world: World, prod: Cluster) -> None:
     actions.back_up(world, prod, "--no-proof")
     actions.save_snapshot(world, prod)

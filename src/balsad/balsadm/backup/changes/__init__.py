@@ -24,7 +24,7 @@ The archiver:
 
 Reading:
 
-    restore.py      full backup + segments -> a db file
+    restore.py      full backup + segments -> a db file; lease_recovery.py derives its leases
     verification.py verification of segments and chains
 
 Some modules need optional packages, so this package imports none of them.

@@ -16,16 +16,15 @@ from itertools import islice, takewhile
 from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.catching_up import PUT_BYTES, rows_after
+from balsad.balsadm.backup.changes.catching_up import lease_ttls_of, rows_after
 from balsad.balsadm.backup.changes.chain import Base, Chain
+from balsad.balsadm.backup.changes.lease_recovery import read_lease_use
 from balsad.balsadm.backup.changes.segment import Change, SegmentError, lease_ttls, whole_changes
 from balsad.balsadm.backup.changes.store import ChangeStore, SegmentKeyError
 from balsad.balsadm.backup.timelines.anchor import overlap_start
 from balsad.balsadm.backup.verify import fetch
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem, reason
-from balsad.client.codec import decode
-from balsad.client.messages import KeyValue
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.lease.lessor import Lease, encode_lease, lease_key
 from balsad.server.offline.db_file import compacted_revision, open_view
@@ -52,10 +51,8 @@ class Built:
     revision: int
     rows: int = 0
     """Changes after the full backup."""
-    leases: dict[int, int] = field(default_factory=dict)
-    """Leases that the full backup does not have, with their TTL."""
-    unknown_ttls: int = 0
-    """How many of them got UNKNOWN_TTL_S."""
+    unknown_leases: set[int] = field(default_factory=set)
+    """Leases that got UNKNOWN_TTL_S."""
 
 
 def build(
@@ -91,6 +88,23 @@ def replace_users(archive: Archive, name: str, identities: Sequence[Any], path: 
             for key, value in zip(*view.scan(bucket, b"", None, 0), strict=True):
                 backend.put(bucket, key, value)
     os.unlink(source)
+
+
+def correct_leases(path: str, chain: Chain, ttls: Mapping[int, int]) -> int:
+    """Set TTLs, and remove the leases that lost their last key after the full backup. Returns how many it removed.
+
+    Such a lease may have ended. If it came back, its holder could renew it and assume that it still has its lock.
+    Raises Problem.
+    """
+    with _editing(path) as backend:
+        view, ended = backend.database.view, {}
+        if chain.segments and backend.scan(schema.LEASE, b"", None):
+            ended = lease_ttls_of(view, read_lease_use(view, chain.base.revision).emptied)
+        for lease in ended:
+            backend.delete(schema.LEASE, lease_key(lease))
+        for lease, ttl_s in ttls.items():
+            _put_lease(backend, lease, ttl_s)
+    return len(ended)
 
 
 @contextmanager
@@ -172,7 +186,7 @@ def _add(backend: Backend, store: ChangeStore, chain: Chain) -> Built:
         except SegmentError as error:
             raise store.damaged(segment, error) from error
         last = segment.last
-    _add_leases(backend, built, leased, ttls)
+    _add_leases(backend, built, set(leased.values()), ttls)
     return built
 
 
@@ -185,23 +199,20 @@ def _cut_off(backend: Backend, revision: int) -> Built:
         for name in names:
             backend.delete(schema.KEY, name)
         backend.commit()
-    # Leases that ended before the full backup was made still had keys at that revision.
-    leased: dict[bytes, int] = {}
-    for name, value in rows_after(backend.database.view, 0):
-        kv = decode(KeyValue, value)
-        if kv.lease and len(name) == PUT_BYTES:
-            leased[kv.key] = kv.lease
-        else:
-            leased.pop(kv.key, None)
     built = Built(revision)
-    _add_leases(backend, built, leased, {})
+    # Leases that ended before the full backup was made still had keys at that revision.
+    _add_leases(backend, built, read_lease_use(backend.database.view, revision).attached, {})
     return built
 
 
-def _add_leases(backend: Backend, built: Built, leased: Mapping[bytes, int], ttls: Mapping[int, int]) -> None:
+def _add_leases(backend: Backend, built: Built, leases: set[int], ttls: Mapping[int, int]) -> None:
     """Add the leases of the keys, which would never expire without them."""
-    for lease in set(leased.values()):
+    for lease in leases:
         if backend.get(schema.LEASE, lease_key(lease)) is None:
-            built.unknown_ttls += lease not in ttls
-            built.leases[lease] = ttls.get(lease, 0) or UNKNOWN_TTL_S
-            backend.put(schema.LEASE, lease_key(lease), encode_lease(Lease(lease, built.leases[lease])))
+            _put_lease(backend, lease, ttls.get(lease) or UNKNOWN_TTL_S)
+            if lease not in ttls:
+                built.unknown_leases.add(lease)
+
+
+def _put_lease(backend: Backend, lease: int, ttl_s: int) -> None:
+    backend.put(schema.LEASE, lease_key(lease), encode_lease(Lease(lease, ttl_s)))
