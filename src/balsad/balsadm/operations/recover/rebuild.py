@@ -30,7 +30,7 @@ from balsad.balsadm.operations.membership.relocation import Relocation, plan_rel
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data
 from balsad.balsadm.operations.recover.search import HostSearch, is_outdated, newest_log, with_strays
 from balsad.balsadm.operations.recover.source_choice import show_logs, verified_survivor
-from balsad.balsadm.operations.recover.succession import reached_revision
+from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
 from balsad.balsadm.output.printer import Output
 from balsad.client.messages import Member
 
@@ -128,6 +128,8 @@ class RebuildPlanner:
     def from_snapshot(self, path: str, name: str, in_snapshot: Membership) -> ClusterPlan:
         """The new data is made before anything is stopped."""
         plan = replace(self._plan_hosts(self.find_members(in_snapshot)), known=in_snapshot.members)
+        if not self.cluster.serving(self.cluster.client.endpoints):
+            plan = replace(plan, reached=max(plan.reached, revision_on_hosts(self.output, plan.hosts)))
         self.output.say("rebuild.snapshot", backup=name)
         try:
             return make_data(plan, path, name, self.journal.directory)

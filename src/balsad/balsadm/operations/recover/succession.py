@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -17,8 +17,11 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import FILE, Journal
+from balsad.balsadm.operations.recover.host_revision import read_revision
 from balsad.balsadm.output.printer import Output
 from balsad.client.client import Client
 from balsad.errors import RequestError
@@ -40,6 +43,24 @@ def reached_revision(
             output.note("rebuild.target-unread", reason=output.text.reason(problem.id, problem.facts))
         else:
             revisions.append(highest_revision(catalog, _identity(session, ""), origin))
+    return max(revisions)
+
+
+def revision_on_hosts(output: Output, hosts: Sequence[MemberHost]) -> int:
+    """The highest revision in the members' db files. After a restore by another tool, nothing else may know of it."""
+
+    def read(host: MemberHost) -> int | Problem:
+        try:
+            return read_revision(host)
+        except Problem as problem:  # Damaged data is a reason for a restore, and must not prevent it.
+            return problem
+
+    revisions = [0]
+    for host, result in zip(hosts, on_all(hosts, read), strict=True):
+        if isinstance(result, Problem):
+            output.note("rebuild.database-unread", member=host.name, reason=output.text.reason(result.id, result.facts))
+        else:
+            revisions.append(result)
     return max(revisions)
 
 

@@ -1,0 +1,69 @@
+"""The revision of the db file on a member's host. Only a few pages are read, because a copy would delay a restore."""
+
+from __future__ import annotations
+
+import shlex
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import Machine
+from balsad.server.offline.db_file import compacted_revision, last_revision
+from balsad.server.storage import StorageError
+from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.meta import Meta, decode_meta
+from balsad.server.storage.bolt.page import DEFAULT_PAGE_SIZE
+
+_BLOCK_BYTES: Final = 1024
+_REVISION_MAX: Final = 1 << 53
+"""Pages have no checksums. A higher number is damage, and a cluster that continued from it could overflow."""
+
+
+class _RemoteFile:
+    """A file on a host, sliced at page boundaries. A missing file is empty."""
+
+    def __init__(self, machine: Machine, path: str) -> None:
+        self._machine = machine
+        self._path = shlex.quote(path)
+        self._size = int(machine.run(f"if [ -e {self._path} ]; then stat -L -c %s {self._path}; else echo 0; fi"))
+        self._slices: dict[str, bytes] = {}
+
+    def __len__(self) -> int:
+        return self._size
+
+    def __getitem__(self, index: slice, /) -> bytes:
+        blocks = f"skip={index.start // _BLOCK_BYTES} count={(index.stop - index.start) // _BLOCK_BYTES}"
+        if blocks not in self._slices:
+            command = f"dd if={self._path} bs={_BLOCK_BYTES} {blocks} 2> /dev/null | od -An -v -tx1"
+            self._slices[blocks] = bytes.fromhex(self._machine.run(command))
+        return self._slices[blocks]
+
+    def close(self) -> None:
+        self._slices.clear()
+
+
+def read_revision(host: MemberHost) -> int:
+    """0 if the member has no db file. Raises Problem if it cannot be read."""
+    path = f"{host.data_dir}/member/snap/db"
+    try:
+        file = _RemoteFile(host.machine, path)
+        if not len(file):
+            return 0
+        view = View(path, _newest_meta(file), file)
+        view.load_buckets()
+        revision = max(last_revision(view), compacted_revision(view))
+    except (StorageError, ValueError) as error:
+        raise Problem("system", path=path, reason=str(error)) from error
+    if revision > _REVISION_MAX:
+        raise Problem("system", path=path, reason=f"invalid revision {revision}")
+    return revision
+
+
+def _newest_meta(file: _RemoteFile) -> Meta:
+    """Raises ValueError."""
+    first = decode_meta(file[0:_BLOCK_BYTES])
+    offset = first.page_size if isinstance(first, Meta) else DEFAULT_PAGE_SIZE
+    valid = [meta for meta in (first, decode_meta(file[offset : offset + _BLOCK_BYTES])) if isinstance(meta, Meta)]
+    if not valid:
+        raise ValueError(first)
+    return max(valid, key=lambda meta: meta.txid)

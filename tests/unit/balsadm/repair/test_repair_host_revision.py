@@ -1,0 +1,60 @@
+"""The revision of a stopped member's db file, which a restored cluster must exceed."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.operations.recover.host_revision import read_revision
+from balsad.server.env.real import UnsyncedDisk
+from balsad.server.storage import Backend, schema
+
+REVISION = 7_000_000_123
+
+
+@pytest.fixture
+def host(tmp_path: Path) -> MemberHost:
+    return MemberHost(name="etcd01", data_dir=str(tmp_path / "data dir"))
+
+
+def write_db(host: MemberHost, last: int, compacted: int = 0) -> Path:
+    path = Path(host.data_dir, "member/snap/db")
+    path.parent.mkdir(parents=True)
+    with closing(Backend.open(UnsyncedDisk(), str(path), sync=False)) as backend:
+        backend.create_bucket(schema.KEY)
+        backend.create_bucket(schema.META)
+        for revision in range(last - 20, last + 1):
+            backend.put(schema.KEY, schema.encode_revision(revision, 0), bytes(5000))
+        backend.put(schema.META, schema.SCHEDULED_COMPACT, schema.encode_revision(compacted, 0))
+    return path
+
+
+@pytest.mark.parametrize(("last", "compacted"), [(REVISION, 0), (100, REVISION)])
+def test_the_last_row_or_the_compaction_gives_the_revision(host: MemberHost, last: int, compacted: int) -> None:
+    write_db(host, last, compacted)
+
+    assert read_revision(host) == REVISION
+
+
+def test_a_member_without_data_has_no_revision(host: MemberHost) -> None:
+    assert read_revision(host) == 0
+
+
+@pytest.mark.parametrize("size", [10, 9000])
+def test_a_truncated_file_is_reported(host: MemberHost, size: int) -> None:
+    path = write_db(host, REVISION)
+    path.write_bytes(path.read_bytes()[:size])
+
+    with pytest.raises(Problem):
+        read_revision(host)
+
+
+def test_an_impossible_revision_is_reported(host: MemberHost) -> None:
+    write_db(host, 1 << 62)
+
+    with pytest.raises(Problem):
+        read_revision(host)
