@@ -71,8 +71,8 @@ def _at_revision(files: ExitStack, sources: Sources, revision: int, about: bytes
     try:
         return sources.session.call(LiveState.at(sources.session.client, about, revision))
     except Problem as problem:
-        archived = continued_source(sources) if problem.id == "compacted" else None
-        if archived is None or not any(stored.segments for stored in archived.history.timelines):
+        archived = continued_source(sources, needs_segments=False) if problem.id == "compacted" else None
+        if archived is None:
             raise
         with ignored("no-chain"):
             return _stored_state(files, archived, Request(revision=revision))
@@ -191,11 +191,13 @@ def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> S
     return files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
 
 
-def continued_source(sources: Sources) -> BackupSource | None:
+def continued_source(sources: Sources, *, needs_segments: bool = True) -> BackupSource | None:
     """The backups of the running cluster; None if it has diverged from them, or if the target is slow to respond."""
     try:
         source, _ = BackupSource.open(sources, patient=False)
-        return source if any(stored.segments for stored in source.history.timelines) and source.is_continued() else None
+        if needs_segments and not any(stored.segments for stored in source.history.timelines):
+            return None
+        return source if source.is_continued() else None
     except Problem:
         return None
 

@@ -9,10 +9,12 @@ from pkgutil import resolve_name
 
 import pytest
 
+from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.operations.engine.runner import KINDS
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.membership.add import AddPlan
+from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
 
 SAMPLES = sorted((Path(__file__).parent / "journals").glob("*.jsonl"))
 RESUMED = SAMPLES[0].with_stem("member-add-resumed")
@@ -69,3 +71,11 @@ def test_a_plan_with_replaced_files_loads_completely(tmp_path: Path) -> None:
     stored, added = journal.facts["installation"], {"dependents": [], "uses_sudo": False, "program_dir": "/opt"}
     expected = stored | {name: stored[name] | added for name in ("host", "model")}
     assert json.loads(json.dumps(facts_of(plan)))["installation"] == expected
+
+
+def test_the_plan_of_a_restore_has_its_origin_and_the_revision_to_exceed(tmp_path: Path) -> None:
+    (tmp_path / FILE).write_bytes(RESUMED.with_stem("restore").read_bytes())
+
+    plan = plan_of(ClusterPlan, Journal(str(tmp_path)).read())
+
+    assert (plan.origin, plan.reached) == (RestoreOrigin(backup="20261227T060547Z", revision=3), 2_000_000_010)

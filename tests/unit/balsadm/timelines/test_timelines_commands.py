@@ -384,3 +384,23 @@ def test_an_archiver_survives_a_lifecycle_rule_that_leaves_only_its_marks(world:
         running.wait_until_stored(etcd.put("new", "1"))
 
     assert set(world.keys("latest")) == {b"base", b"old", b"new"}
+
+
+def test_a_compacted_revision_is_read_from_a_full_backup(world: World, etcd: Member) -> None:
+    revision = etcd.put("key", "wanted")
+    etcd.put("key", "later")
+    world.back_up()
+    last = etcd.put("key", "last")
+    etcd.call(lambda client: client.kv.compact(last))
+
+    assert world.run("rollback", "key", "--to", revision, "--yes").code == 0
+    assert etcd.get("key") == b"wanted"
+
+
+def test_a_stored_timeline_of_a_restore_resolves_to_the_restored_point(world: World) -> None:
+    """This sample is of etcd 3.6 after: backup, restore, archived writes, restore, `restore --at 3`."""
+    world.unpack("restored")
+
+    assert world.keys("latest") == {b"/a": b"1", b"/l": b"1"}
+    assert world.keys("--timeline", 2) == world.keys("--timeline", 3) == {b"/a": b"3", b"/k": b"1"}
+    assert world.run("backup", "verify").code == 0
