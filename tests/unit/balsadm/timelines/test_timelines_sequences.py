@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.balsadm.model import actions, seeds
-from tests.kit.balsadm.model.checks import REFUSED, Checker, wait_until_archived
+from tests.kit.balsadm.model import actions, planted, seeds
+from tests.kit.balsadm.model.checks import REFUSED, Checker, Violation, wait_until_archived
 from tests.kit.balsadm.model.store import kind_of
 from tests.kit.balsadm.model.world import Cluster, World
 from tests.kit.waiting import wait_until
@@ -215,3 +215,19 @@ def test_segments_for_an_earlier_key_are_not_reported_as_damaged(world: World, p
     code, _, findings = Checker(world, prod).run("backup", "verify")
 
     assert (code, findings) == (0, ["segments-other-key"])
+
+
+def test_the_checker_notices_a_silent_loss(world: World, prod: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    wait_until_archived(world, prod)
+    put(world, prod, 1)
+    wait_until_archived(world, prod)
+    actions.stop_archivers(world, prod)
+    last = max(files_of_kind(world, "segment"))
+    del world.files[last]
+    world.damages.append(f"delete {last}")
+    assert Checker(world, prod).latest().findings == ["loss-segment"]
+
+    planted.loss_is_accepted_silently(monkeypatch)
+
+    with pytest.raises(Violation, match="missing-data"):
+        Checker(world, prod).latest()
