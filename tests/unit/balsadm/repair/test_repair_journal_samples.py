@@ -10,8 +10,11 @@ from pkgutil import resolve_name
 import pytest
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.operations.engine.abandon import locked_hosts
+from balsad.balsadm.operations.engine.intent import Baseline
 from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
-from balsad.balsadm.operations.engine.runner import KINDS
+from balsad.balsadm.operations.engine.runner import KINDS, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
@@ -79,3 +82,15 @@ def test_the_plan_of_a_restore_has_its_origin_and_the_revision_to_exceed(tmp_pat
     plan = plan_of(ClusterPlan, Journal(str(tmp_path)).read())
 
     assert (plan.origin, plan.reached) == (RestoreOrigin(backup="20261227T060547Z", revision=3), 2_000_000_010)
+
+
+def test_an_abandoned_journal_has_its_baseline_locks_and_command(tmp_path: Path) -> None:
+    (tmp_path / FILE).write_bytes((Path(__file__).parent / "samples/abandoned.jsonl").read_bytes())
+    journal = Journal(str(tmp_path)).read()
+
+    baseline = of_plain(Baseline, journal.facts["baseline"])
+
+    assert journal.is_abandoned
+    assert baseline.healthy == (baseline.members[0].id,)
+    assert [host.data_dir for host in locked_hosts(journal)] == ["/srv/m1"]
+    assert kind_of(journal)(None, journal).way_forward() == ["balsadm restart"]
