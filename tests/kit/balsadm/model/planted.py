@@ -135,6 +135,7 @@ def new_cluster_id_is_not_followed(patch: MonkeyPatch) -> None:
         return await member.choose_endpoint(client, cluster_ids)
 
     patch.setattr(archiver, "choose_endpoint", choose_known)
+    own_restore_is_not_recorded(patch)  # Otherwise the target knows the new ID before an archiver meets it.
 
 
 def unnamed_backups_are_skipped(patch: MonkeyPatch) -> None:
