@@ -170,6 +170,11 @@ class ClientConnection(FastResponses):
         """Whether a task is waiting for a reply."""
         return any(call.handler is None for call in self._streams.values())
 
+    def stream_handler(self, stream_id: int) -> StreamHandler | None:
+        """The handler that was passed to `open`; None if that call has ended."""
+        stream = self._streams.get(stream_id)
+        return stream.handler if isinstance(stream, Stream) else None
+
     def data_to_send(self) -> bytes:
         """The bytes to write now; empty when there are none."""
         if not self.out:

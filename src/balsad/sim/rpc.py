@@ -20,7 +20,7 @@ from balsad.errors import (
     UnhealthyError,
 )
 from balsad.server.config.budgets import CLIENT_BYTES
-from balsad.server.transport import Call, Headers, Limits, RpcServer
+from balsad.server.transport import Call, Headers, Limits, Method, RpcServer
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -139,7 +139,7 @@ class SimCall(Call):
     def drop_pending(self) -> None:
         self._pieces.clear()
 
-    def _defer(self, size: int) -> bool:
+    def _defer(self, method: Method, message: bytes) -> bool:
         return False
 
     def _end(self, code: int, text: str, response: bytes = b"") -> None:

@@ -20,6 +20,7 @@ from balsad.server.transport import Call, RpcServer
 
 if TYPE_CHECKING:
     from balsad.client.loop_protocols import StreamHandler
+    from balsad.server.transport.admission import Ticket
 
 _USER_AGENT: Final = f"grpc-gateway balsad/{__version__}"
 # Bytes that may be in flight to a client that does not read.
@@ -159,6 +160,22 @@ def client_of(call: Call) -> tuple[str, str]:
 def is_inner(call: Call) -> bool:
     """Whether this server makes the call itself, for a lock, an election or its HTTP endpoints."""
     return isinstance(call.connection.sink, _End) and call.peer_address != GATEWAY
+
+
+class HttpCaller:
+    """Base of the stream handlers whose call serves an HTTP request."""
+
+    small_ticket: Ticket | None = None
+
+
+def release_waiter(call: Call) -> None:
+    """Make way for other small calls before a wait that may take any time, in the gateway's lane as well."""
+    call.release_if_small()
+    end = call.connection.sink
+    if isinstance(end, _End) and end.other is not None:
+        caller = end.other.protocol.connection.stream_handler(call.stream_id)
+        if isinstance(caller, HttpCaller) and caller.small_ticket is not None:
+            caller.small_ticket.release()
 
 
 def _ignore(_: Wire) -> None:

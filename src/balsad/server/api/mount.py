@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from balsad.server.api.audit import Recorder, record_calls
 from balsad.server.api.concurrency import register_concurrency
 from balsad.server.api.gateway import Gateway
+from balsad.server.api.http_lanes import classify_http
 from balsad.server.api.slow_calls import CHECK_INTERVAL_S, SlowCalls
 from balsad.server.api.v2 import v2_mounts
 from balsad.server.api.v3 import register_services
@@ -60,6 +61,7 @@ def mount(
     metrics.on_scrape.append(lambda: copy_client_requests(metrics, services.interceptor.client_requests))
     member.driver.limit_log = server.limit_log
     server.budget.admission.hold_s = config.request_timeout_s
+    server.budget.admission.classify_http = classify_http
     metrics.on_scrape.append(lambda: copy_memory_use(member, server.budget))
     mounts: dict[str, Handler] = {}
     if config.misses_v2:

@@ -23,11 +23,11 @@ from typing import Any, Final
 from balsad.base.tls.context import ACCEPTED
 from balsad.server.env.portable import keep_alive
 from balsad.server.observe.logs import get_logger
+from balsad.server.transport.ports import BACKLOG
 from balsad.server.transport.tls.handshake_errors import handshake_error
 
 log = get_logger(__name__)
 
-BACKLOG: Final = 1024
 ACCEPTED_PER_ITERATION_MAX: Final = 128
 REST_S: Final = 0.05
 OUT_OF_DESCRIPTORS_REST_S: Final = 1.0

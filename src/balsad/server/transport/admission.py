@@ -4,10 +4,10 @@
             |                                 ^   |
             +--the lane is full--> delayed ---+   +--cancelled--> released when its work ends, or after `hold_s`
 
-Large gRPC requests share one lane. Small ones have a lane for each method, so that no burst of other calls delays
-status, alarms, small reads, revocations or compactions. Requests that make gRPC calls themselves (HTTP, locks and
-elections) are in other lanes than those calls, which would otherwise wait for them. They may wait for a lock for any
-time, so they are charged for `hold_s` at most.
+Large gRPC requests share one lane, and large HTTP requests another. Small ones have a lane for each method or route,
+so that no burst of other calls delays status, alarms, small reads, revocations or compactions. Requests that make gRPC
+calls themselves (HTTP, locks and elections) are in other lanes than those calls, which would otherwise wait for them.
+They may take any time, so they are charged for `hold_s` at most.
 
 `intake` limits the memory of the delayed requests.
 """
@@ -106,15 +106,20 @@ class Admission:
         # JSON and forms are in memory several times while they are converted.
         self.large_indirect = self._add_lane(limit_bytes // 4, True)
         self._large_http = self._add_lane(limit_bytes // 4, True)
-        self._small_http = self._add_lane(limit_bytes // 4, True)
+        self._small: dict[str, Lane] = {}
+        self.classify_http: Callable[[HttpRequest], str] | None = None
+        """Names the lane of a small HTTP request; without it they share one."""
 
     @property
     def used_bytes(self) -> int:
         return sum([lane.used_bytes for lane in self._lanes])
 
-    def add_small_lane(self, is_indirect: bool) -> Lane:
-        """A lane for the small requests of one method."""
-        return self._add_lane(self._limit_bytes // 16, is_indirect)
+    def small_lane(self, name: str, is_indirect: bool) -> Lane:
+        """The lane for one kind of small requests. Lanes are never removed: clients must not choose `name` freely."""
+        lane = self._small.get(name)
+        if lane is None:
+            lane = self._small[name] = self._add_lane(self._limit_bytes // 16, is_indirect)
+        return lane
 
     def _add_lane(self, limit_bytes: int, is_indirect: bool) -> Lane:
         lane = Lane(self, limit_bytes, is_indirect)
@@ -128,7 +133,9 @@ class Admission:
             return Ticket(self._large_http, size + REQUEST_OVERHEAD)
         if request.method == "GET" and "?" not in request.target:
             return None
-        return Ticket(self._small_http, size + REQUEST_OVERHEAD)
+        kind = "" if self.classify_http is None else self.classify_http(request)
+        request.small_ticket = Ticket(self.small_lane(f"HTTP {kind}", True), size + REQUEST_OVERHEAD)
+        return request.small_ticket
 
     def release_later(self, ticket: Ticket) -> None:
         self.expiries.setdefault(ticket, self.budget.now() + self.hold_s)

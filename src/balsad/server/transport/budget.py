@@ -2,8 +2,8 @@
 
     requests in progress              `admission` delays further requests
     incomplete and delayed requests   `intake` withholds windows, and stops reading
-    unsent responses                  ranges and watches produce only what is read. Above half of the budget, no calls
-                                      start on connections with much unread data.
+    unsent responses                  ranges and watches produce only what is read. Above half of the budget, only
+                                      priority calls start on connections with much unread data.
 
 A connection is closed only if it holds memory that others need, and has stopped reading or sending.
 """

@@ -61,6 +61,13 @@ CROWDED_PIECE_BYTES_MAX: Final = 128 << 10
 CROWDED_PIECE_BYTES_MIN: Final = 512
 
 
+def _priority_kind(method: Method, message: bytes) -> str:
+    """See `Method.classify`."""
+    if method.classify is None or len(message) > SMALL_BYTES:
+        return ""
+    return method.classify(message)
+
+
 class Call(Stream):
     """A gRPC call, as its handler uses it."""
 
@@ -378,17 +385,21 @@ class Call(Stream):
         self.begun = True
         self.message = message
         method.calls += 1
-        if not self._defer(len(message)):
+        if not self._defer(method, message):
             self._serve(method, message)
 
-    def _defer(self, size: int) -> bool:
+    def _defer(self, method: Method, message: bytes) -> bool:
         """Keep the call for `resume` if its client has too much to read."""
         connection = self.connection
-        if connection.is_backlogged:
-            connection.deferred[self] = None
-            connection.count_partial(size + REQUEST_OVERHEAD)
-            self.waits_for_budget()
-        return connection.is_backlogged
+        if not connection.is_backlogged:
+            return False
+        kind = _priority_kind(method, message)
+        if kind and connection.let_pass(kind, self.stream_id):
+            return False
+        connection.deferred[self] = None
+        connection.count_partial(len(message) + REQUEST_OVERHEAD)
+        self.waits_for_budget()
+        return True
 
     def resume(self) -> None:
         assert self.headers.method is not None and self.message is not None
@@ -411,6 +422,9 @@ class Call(Stream):
         if lane is not None:
             size += REQUEST_OVERHEAD
             if lane.used_bytes > lane.limit_bytes or lane.delayed or lane.is_indirect:
+                kind = _priority_kind(method, message)
+                if kind:
+                    lane = lane.admission.small_lane(kind, lane.is_indirect)
                 self.ticket = Ticket(lane, size)
                 self.ticket.submit(self._start)
                 return

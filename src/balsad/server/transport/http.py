@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
+
+if TYPE_CHECKING:
+    from balsad.server.transport.admission import Ticket
 
 # Source: net/http DetectContentType.
 _BINARY: Final = re.compile(rb"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f]")
@@ -50,6 +53,8 @@ class HttpRequest:
         self.secure = secure
         self.peer_name = peer_name
         self.peer_address = peer_address
+        self.small_ticket: Ticket | None = None
+        """The place of a small request in its lane. A handler releases it before a wait that may take any time."""
 
 
 class BodyReader(Protocol):

@@ -44,7 +44,9 @@ CLOCK_CHECK_FRAMES_MAX: Final = 256
 # Bytes of responses that may gather during a read; then they are written, and the socket may turn out to be full.
 QUEUED_IN_READ_MAX: Final = 4 << 20
 BACKLOG_BYTES: Final = 256 << 10
-"""While the budget is congested, no calls start on a connection with more unread bytes."""
+"""While the budget is congested, calls are deferred on a connection with more unread bytes."""
+PASSING_CALLS_MAX: Final = 16
+"""Unfinished priority calls of one kind that have passed a connection's backlog."""
 
 # Within one read, output is written when this many pieces have gathered;
 # queued data is moved to the output in portions of at most 1 MiB.
@@ -124,6 +126,7 @@ class Http2Base:
         "surplus_max",
         "timer_tick",
         "deferred",
+        "passing",
         "starved",
         "is_narrow",
         "is_throttled",
@@ -203,6 +206,8 @@ class Http2Base:
         self.is_backlogged = False
         self.deferred: dict[Call, None] = {}
         """Calls that start when the client has read its backlog of responses."""
+        self.passing: dict[str, list[int]] = {}
+        """Stream ids of the calls that started despite the backlog, by kind. Ended ones are removed lazily."""
         self.starved: dict[Stream, None] = {}
         """Streams that wait for the window for a large message."""
         self.is_narrow = False
@@ -242,10 +247,10 @@ class Http2Base:
         return False
 
     def pause_writing(self) -> None:
-        # Stop reading from a client that does not read, which limits the memory that it can take.
+        # Reading continues until a frame waits. A large response fills the socket again as soon as it has space, so
+        # new calls and cancellations would otherwise stay unread until that response ends.
         self.paused = True
         if self.state != CLOSED:
-            self.sink.pause_reading()
             self._set_socket_bytes(self.sink.get_write_buffer_size())
 
     def resume_writing(self) -> None:
@@ -340,6 +345,14 @@ class Http2Base:
 
     def _backlog_bytes_max(self) -> int:
         return BACKLOG_BYTES if self.server.budget.is_congested else self.limits.queue_bytes_max
+
+    def let_pass(self, kind: str, stream_id: int) -> bool:
+        """Count a priority call that starts despite the backlog; False if there are too many already."""
+        passing = [other_id for other_id in self.passing.get(kind, []) if other_id in self.streams]
+        if len(passing) >= PASSING_CALLS_MAX:
+            return False
+        self.passing[kind] = [*passing, stream_id]
+        return True
 
     def start_deferred(self) -> None:
         """Start deferred calls while the backlog of responses allows it."""

@@ -110,8 +110,15 @@ class Http2Connection(Http2Control):
         if self.waiting:
             self._pump_waiting()
         self.flush()
+        if self.paused and self.state != CLOSED and self._has_whole_frame():
+            # Stop reading from a client that does not read, which limits the memory that it can take.
+            self.sink.pause_reading()
 
     # Frames.
+
+    def _has_whole_frame(self) -> bool:
+        data = self.buffered
+        return len(data) >= 9 + min(int.from_bytes(data[:3], "big"), FRAME_SIZE_MAX)
 
     def _process(self, data: bytes) -> None:
         if self.buffered:

@@ -64,6 +64,11 @@ class Method:
         self.small_lane: Lane | None = None
         self.large_lane: Lane | None = None
         """Where its unary calls are charged; set by the server."""
+        self.classify: Callable[[bytes], str] | None = None
+        """Names the kind of a small request that may pass the queues of an overload; empty for any other request.
+
+        It is called only during an overload. The response to such a request must be small, or be sent in pieces.
+        """
         self.fast_answered = 0
         self.calls = 0
         self.messages_in = 0

@@ -10,7 +10,8 @@ from typing import Any, Final
 from balsad.base.go.errors import reason as reason_of
 from balsad.server.config import StartError, listen_port
 
-BACKLOG: Final = 1024
+BACKLOG: Final = 65535
+"""The kernel lowers this to net.core.somaxconn, which is what Go uses."""
 
 
 def bind(address: str, *, is_unix: bool = False, reuse_port: bool = False) -> socket.socket:

@@ -105,7 +105,7 @@ class RpcServer:
         `is_indirect`: the handler calls other methods of this server.
         """
         method, admission = Method(path, handler, fast, None), self.budget.admission
-        method.small_lane = admission.add_small_lane(is_indirect)
+        method.small_lane = admission.small_lane(path, is_indirect)
         method.large_lane = admission.large_indirect if is_indirect else admission.large
         self.router.add(method)
         self._forget_headers()

@@ -11,6 +11,7 @@ from balsad.client.http2 import ClientConnection
 from balsad.server.transport import Limits
 from balsad.server.transport.admission import HOLD_S
 from balsad.server.transport.budget import STALL_S
+from balsad.server.transport.http2_base import PASSING_CALLS_MAX
 from tests.kit.fakes.wire import RST, RawClient, RawHttp1, Toy, frame, settings, window_update
 
 BUDGET = 1_000_000
@@ -187,3 +188,29 @@ def test_a_shared_response_is_charged_once(toy: Toy) -> None:
 
     assert len(body) < toy.server.budget.used_bytes() < len(body) + 1000
     assert not any(client.sink.over for client in clients)
+
+
+def test_a_call_is_read_while_a_large_response_keeps_the_socket_full() -> None:
+    client = RawClient(sink_limit=10_000).open((4, 1 << 30))
+    client.send(window_update(0, 1 << 30))
+    client.call(ECHO, b"many20000000")
+    request = client.call_bytes(ECHO, b"x")
+
+    for part in (request[:12], request[12:]):
+        assert client.sink.reading
+        client.send(part)
+    assert not client.sink.reading
+    client.sink.client_reads()
+
+    assert client.answers[3].messages == [b"x"]
+    assert client.connection.queued_bytes > 10_000_000
+
+
+def test_only_a_few_unread_priority_calls_pass_a_backlog() -> None:
+    toy = Toy(Limits(queue_bytes_max=250_000))
+    toy.server.router.methods[ECHO].classify = lambda message: "small" if message == b"x" else ""
+    client = RawClient(toy).open((4, 0))
+    for message in [b"many300000"] * 2 + [b"x"] * 100:
+        client.call(ECHO, message)
+
+    assert len(client.connection.deferred) == 100 - PASSING_CALLS_MAX

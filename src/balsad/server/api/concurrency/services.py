@@ -17,9 +17,10 @@ from balsad.client import Client, codec
 from balsad.client.election import Election, observe
 from balsad.client.lock import Lock
 from balsad.client.messages import KeyValue, ResponseHeader
+from balsad.client.rpc_stream import RpcStream
 from balsad.client.session import TTL_S_DEFAULT, Session
 from balsad.errors import Code, EmptyKeyError, RequestError, UnknownError
-from balsad.server.api.loopback import Loopback, LoopbackChannel, client_of
+from balsad.server.api.loopback import Loopback, LoopbackChannel, client_of, release_waiter
 from balsad.server.api.v3.interceptor import Interceptor, decode
 from balsad.server.core.access import GATEWAY_MARK
 from balsad.server.proto import kv_pb2, v3election_pb2, v3lock_pb2
@@ -100,14 +101,26 @@ class _Tasks:
         call.on_cancel = give_up
 
 
+class _CallChannel(LoopbackChannel):
+    """The channel of one call. Once it opens a watch, the call waits for another client and not for this member."""
+
+    def __init__(self, call: Call, loopback: Loopback, token: str) -> None:
+        super().__init__(loopback, token)
+        self._served_call = call
+
+    async def stream(self, path: str, *, deadline: float | None = None, require_leader: bool = False) -> RpcStream:
+        release_waiter(self._served_call)
+        return await super().stream(path, deadline=deadline, require_leader=require_leader)
+
+
 def _client_for(call: Call, server: RpcServer) -> Client:
     """A client for one call, on its own connection, so that calls do not share a watch stream. Close it afterwards."""
     metadata = call.headers.metadata
     token = metadata.get(b"token") or metadata.get(b"authorization") or b""
     # A gateway presents its own certificate, which must not authenticate the user behind it.
     certificate_name = "" if GATEWAY_MARK in metadata else call.peer_name
-    channel = LoopbackChannel(
-        Loopback(server, certificate_name, client_of(call)[0]), token.decode("utf-8", "surrogateescape")
+    channel = _CallChannel(
+        call, Loopback(server, certificate_name, client_of(call)[0]), token.decode("utf-8", "surrogateescape")
     )
     # The member's wait for a quorum has timed out. The caller decides whether to retry.
     channel.attempts_max = 1

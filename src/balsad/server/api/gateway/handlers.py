@@ -23,7 +23,7 @@ from balsad.server.api.gateway.parser_thread import Outcome, ParseJob, ParserThr
 from balsad.server.api.gateway.renderer import Renderer
 from balsad.server.api.gateway.routes import ROUTES, Route
 from balsad.server.api.gateway.transcoder import Transcoder
-from balsad.server.api.loopback import GATEWAY, GATEWAY_ADDRESS, GATEWAY_CERTIFICATE, Loopback
+from balsad.server.api.loopback import GATEWAY, GATEWAY_ADDRESS, GATEWAY_CERTIFICATE, HttpCaller, Loopback
 from balsad.server.api.web.responses import JSON
 from balsad.server.observe.limit_log import Limit
 from balsad.server.transport import HttpRequest, HttpResponder, RpcServer
@@ -107,7 +107,9 @@ class Gateway:
         if route.has_many_responses:
             _Streaming(self, route, responder, metadata, _GRPC_TYPE if messages else {}).send(messages)
         else:
-            _Unary(self, route, responder, metadata).send(messages)
+            call = _Unary(self, route, responder, metadata)
+            call.small_ticket = request.small_ticket
+            call.send(messages)
 
 
 def _count_values(body: bytes) -> int:
@@ -164,7 +166,7 @@ def _respond_error(dialect: Dialect, responder: HttpResponder, code: int, text: 
     responder.respond(HTTP_STATUSES.get(Code(code), 500), JSON, dialect.error(code, text).encode())
 
 
-class _Call:
+class _Call(HttpCaller):
     """A gRPC call for an HTTP client. It is canceled when that client disconnects: it may wait for a lock."""
 
     def __init__(self, gateway: Gateway, route: Route, responder: HttpResponder, metadata: Metadata) -> None:

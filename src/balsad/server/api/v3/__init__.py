@@ -11,6 +11,7 @@ from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.kv import KvApi
 from balsad.server.api.v3.lease import LeaseApi
 from balsad.server.api.v3.maintenance import MaintenanceApi
+from balsad.server.api.v3.priorities import set_priorities
 from balsad.server.api.v3.watch import WatchApi
 
 if TYPE_CHECKING:
@@ -46,4 +47,5 @@ def register_services(server: RpcServer, service: Service) -> GrpcServices:
     MaintenanceApi(service, interceptor, health).register(server)
     auth.register(server, service, interceptor)
     health.register(server, interceptor)
+    set_priorities(server)
     return GrpcServices(interceptor, kv)
