@@ -99,9 +99,9 @@ class SystemdHost:
         )
         return pids[0]
 
-    def run(self, command: str, *, check: bool = True) -> str:
+    def run(self, command: str, *, check: bool = True, timeout_s: float = START_S) -> str:
         """Run a shell command as root."""
-        done = subprocess.run([*self._into, "sh", "-c", command], capture_output=True, text=True, timeout=START_S)
+        done = subprocess.run([*self._into, "sh", "-c", command], capture_output=True, text=True, timeout=timeout_s)
         assert not check or done.returncode == 0, f"{self.name}: {command}: {done.stdout}{done.stderr}"
         return done.stdout
 

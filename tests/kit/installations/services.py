@@ -119,7 +119,7 @@ class BalsadPackage(DebianPackage):
 
     def install_program(self, host):
         host.copy(self._package(), "/tmp/balsad.deb", "644")
-        host.run("dpkg --install /tmp/balsad.deb && rm /tmp/balsad.deb")
+        host.run("dpkg --force-unsafe-io --install /tmp/balsad.deb && rm /tmp/balsad.deb", timeout_s=600)
 
 
 class OperatorGuide(Installation):
