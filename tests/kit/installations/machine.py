@@ -32,6 +32,9 @@ mount -t sysfs -o ro sysfs sys
 for place in dev run sys/fs/cgroup; do mount -t tmpfs -o mode=755 tmpfs $place; done
 mount -t tmpfs tmpfs tmp
 cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty /dev/fd /dev/std* dev
+mkdir dev/pts dev/shm
+mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
+ln -s pts/ptmx dev/ptmx
 for tree in $(cut -d: -f2 /proc/self/cgroup); do
     mkdir sys/fs/cgroup/${{tree#name=}}
     mount -t cgroup -o $(echo $tree | sed 's/^name=/none,&/') cgroup sys/fs/cgroup/${{tree#name=}}
