@@ -254,5 +254,8 @@ def thread_site(directory, random):
         (directory / "clusters.toml").write_text(text)
         if next_series:
             _write_program(directory / "release" / "etcd", next_series)
+            shutil.make_archive(str(directory / "release"), "gztar", directory, "release")
         workstation = Workstation("ops1", str(directory), has_thread_hosts=True, timing=_TIMING)
-        yield Site({host.name: host for host in hosts}, workstation, tls, next_series, f"{directory}/release", "20s")
+        yield Site(
+            {host.name: host for host in hosts}, workstation, tls, next_series, f"{directory}/release.tar.gz", "20s"
+        )
