@@ -34,7 +34,7 @@ from tests.kit.fakes.wire import (
     window_update,
 )
 from tests.kit.processes.servers import Member, balsad, start
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.real]
 
@@ -184,7 +184,7 @@ def test_malicious_connections_are_closed(member: Member, name: str) -> None:
     before = resident_mb(member)
     bystander = Bystander(member)
     with dial(member, hello) as sock:
-        assert pour(sock, data, seconds=10)
+        assert pour(sock, data, seconds=TIMEOUT_S)
     bystander.stop()
     assert resident_mb(member) - before < 100
 
