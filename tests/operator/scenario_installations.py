@@ -135,7 +135,9 @@ class Operator:
             host.address = old_address
             raise
         host.drop_address(old_address)
-        # Connections from the old address end only when they time out.
+        # As balsadm advises: connections from the old address would time out only after minutes.
+        self.installation.stop(host)
+        self.installation.start(host)
         wait_until(lambda: self.cluster.etcdctl(host, "put", "ready", "", check=False), "the member serves")
 
     def member_remove(self):
