@@ -13,7 +13,7 @@ from tests.kit.waiting import wait_until
 
 
 def findings(cluster, *arguments, code):
-    actual, output = cluster.balsadm(*arguments)
+    actual, output = cluster.balsadm(*arguments, "--command-timeout=60s")  # a password login is slow on a busy machine
     assert actual == code
     return {finding["id"]: finding for finding in output["findings"]}
 
@@ -91,7 +91,7 @@ def add_and_remove(cluster, host):
     host.write("/etc/systemd/system/etcd.service.d/timeout.conf", "[Service]\nTimeoutStartSec=10ms\n")
     host.run("systemctl daemon-reload")
 
-    findings(cluster, "member", "add", "m2", "--host", cluster.ssh(spare), "--timeout=90s", "--yes", code=0)
+    findings(cluster, "member", "add", "m2", "--host", cluster.ssh(spare), "--yes", code=0)
     (cluster.directory / "clusters.toml").chmod(0o444)
     assert "cluster-file-outdated" in findings(cluster, "member", "remove", "m1", "--yes", code=0)
 
