@@ -145,6 +145,16 @@ class MemberSettings:
                 return edited
         raise self._refusal(changes, ", ".join(filter(None, (*changes, program, image))))
 
+    def missing(self, changes: Changes) -> list[str]:
+        """The settings that lack the value which `changes` gives them. Removals are ignored."""
+        wanted = {name: value for name, value in changes.items() if value}
+        if self.config_path:
+            wanted = {name: config_file.spell_value(name, value) for name, value in wanted.items()}
+        try:
+            return [name for name, value in wanted.items() if self.values.get(name) != value]
+        except PARSE_ERRORS:
+            return list(wanted)
+
     def _is_exact(self, edited: Self, changes: Changes) -> bool:
         wanted = {name: value for name, value in {**self.values, **changes}.items() if value}
         actual = {name: value for name, value in edited.values.items() if value}

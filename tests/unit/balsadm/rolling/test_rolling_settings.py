@@ -73,6 +73,14 @@ def test_flags_are_changed_added_and_removed_in_place() -> None:
     assert text == f"[Service]\nExecStart={command}\nRestart=always\n"
 
 
+@pytest.mark.parametrize("text", [FLAGS, WITH_ENVIRONMENT, WITH_CONFIG])
+def test_settings_are_missing_from_files_that_were_reverted(text: str) -> None:
+    changes = {"name": "b", "grpc-keepalive-timeout": "30s", "enable-v2": None}
+
+    assert unit(text).missing(changes) == ["name", "grpc-keepalive-timeout"]
+    assert unit(text).edited(changes).missing(changes) == []
+
+
 def test_an_unchanged_value_changes_no_file() -> None:
     assert unit(FLAGS).edit({"name": "etcd01", "absent": None}) == ()
 

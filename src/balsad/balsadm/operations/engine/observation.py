@@ -69,7 +69,9 @@ def require_applied(change: MemberChange, member: MemberStatus) -> None:
         remaining = [
             name for name, value in change.settings.items() if value is None and name in installation.running.flags
         ]
-        if names := [*installation.unapplied_settings(), *remaining]:
+        # The start may have generated the edited file again. The process then agrees with it, but not with the request.
+        reverted = installation.stored.missing(change.settings) if installation.stored else []
+        if names := [*installation.unapplied_settings(), *remaining, *reverted]:
             raise Problem("settings-not-applied", member=member.name, names=", ".join(dict.fromkeys(names)))
 
 
