@@ -224,6 +224,16 @@ def test_a_first_member_that_dies_later_stops_the_restart(cluster, before):
     cluster.wait()
 
 
+def test_a_sole_member_that_restarts_with_other_data_is_a_failure(single):
+    host = single[0]
+    single.put("key", "value")
+    host.script.write_text(
+        host.script.read_text().replace(f"--data-dir={host.data_dir}", f"--data-dir={host.data_dir}2")
+    )
+
+    run("restart", 1, "roll-other-data")
+
+
 def test_an_alarm_after_the_last_step_is_a_failure(single, before):
     def raise_alarm():
         request = json.dumps({"action": "ACTIVATE", "memberID": 1, "alarm": "CORRUPT"}).encode()

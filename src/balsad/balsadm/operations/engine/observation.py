@@ -36,7 +36,7 @@ def _responds(cluster: ClusterClient, name: str) -> bool:
     return any(member.name == name and member.is_alive for member in cluster.probe_if_up())
 
 
-def await_healthy(cluster: ClusterClient, change: MemberChange) -> None:
+def await_healthy(cluster: ClusterClient, change: MemberChange, old_revision: int = 0) -> None:
     """Wait until the member serves, has caught up, runs what was intended and has the leader's keys."""
     committed = 0
 
@@ -54,6 +54,9 @@ def await_healthy(cluster: ClusterClient, change: MemberChange) -> None:
         member = cluster.until("catch-up", check, change.timeout_s)
     except Problem as problem:
         raise Problem("roll-timeout", member=change.host.name, seconds=int(change.timeout_s)) from problem
+    # A sole member is its own leader, so only its past shows that it has started with other data.
+    if member.revision < old_revision:
+        raise Problem("roll-other-data", member=member.name, found=member.revision, expected=old_revision)
     require_applied(change, member)
     check_same_keys(cluster, member)
 

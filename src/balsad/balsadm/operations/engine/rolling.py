@@ -215,7 +215,8 @@ class RollingOperation(Operation[P]):
         self.journal.write(step_id, "begun", **{_RESTARTING: step_id})
         try:
             self._reconfigure(change)
-            await_healthy(self.cluster, change)
+            old_revision = max((member.revision for member in members if member.name == name), default=0)
+            await_healthy(self.cluster, change, old_revision)
             if is_observed and runtime.observe_s and not self.is_urgent:
                 runtime.output.note("roll.observing", member=name, seconds=f"{runtime.observe_s:g}")
                 observation.observe(self.cluster, change, runtime.observe_s)
