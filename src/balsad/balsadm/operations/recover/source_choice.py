@@ -94,7 +94,7 @@ def show_logs(
         if not survivor.reason
     ]
     if config is not None and recorded and not wanted and f"{chosen.cluster_id:x}" != recorded:
-        facts = {"name": config.name, "recorded": recorded, "found": f"{chosen.cluster_id:x}"}
+        facts = {"name": config.name, "noted": recorded, "found": f"{chosen.cluster_id:x}"}
         raise Problem("other-cluster", code=REFUSED, path=config.path, **facts)
     output.say("rebuild.kept", member=chosen.name)
     return [survivor.name for survivor in survivors if not survivor.reason and survivor.cluster_id == chosen.cluster_id]
