@@ -9,6 +9,7 @@ import pytest
 from tests.data_dirs import Recorded, recorded, unpack
 from tests.judges import find, judge
 from tests.kit.processes.servers import Program, balsad, our_etcdutl, run_tool, start
+from tests.kit.waiting import assert_eventually_equal
 
 NEWER = [facts for facts in recorded() if facts.level != "3.5" and not facts.was_killed]
 
@@ -42,4 +43,4 @@ def test_the_original_release_starts_on_a_backup_restored_by_balsad(facts: Recor
         directory = tmp_path / "below"
         our_etcdutl("snapshot", "restore", str(db), "--skip-hash-check", f"--data-dir={directory}")
         with start(Program("etcd 3.5", (judge("3.5"),)), directory) as older:
-            assert older.get("/version")["etcdcluster"] == "3.5.0"
+            assert_eventually_equal(lambda: older.get("/version")["etcdcluster"], "3.5.0")
