@@ -6,6 +6,7 @@ from pathlib import Path
 
 from balsad.balsadm.hosts.machine import HostUnreachable
 from balsad.balsadm.hosts.platform import Platform
+from balsad.balsadm.hosts.release import release_of_program
 from balsad.balsadm.hosts.servers import HostSurvey, describe_server
 from balsad.balsadm.hosts.settings import MemberSettings
 from balsad.balsadm.hosts.supervisor import Supervisor
@@ -63,6 +64,10 @@ class ThreadSupervisor(Supervisor):
 
     def start(self):
         self.platform.report("start", self.platform.root(self.host.ssh).name)
+
+    def release_of(self, program):
+        """The programs are scripts, which a real supervisor would not run."""
+        return release_of_program(self.host.machine, program)
 
     def disable(self):
         (self.platform.root(self.host.ssh) / "disabled").touch()
