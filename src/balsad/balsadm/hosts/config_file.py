@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import re
+import textwrap
 from contextlib import suppress
 from typing import Any, Final
 
@@ -99,25 +100,48 @@ def _config_scalar(name: str, value: str) -> str:
 
 
 def set_value(text: str, name: str, value: str | None) -> str:
+    """Replace, add or (with None) remove a setting in the first document."""
     text = ending_in_newline(text)
-    mapping: Any = yaml.compose(text)
+    mapping: Any = next(yaml.compose_all(text.replace("\t", " ")), None)
     section, key = key_of(name)
     scalar = "" if value is None else _config_scalar(name, value)
+    if mapping.flow_style and scalar:  # JSON stays JSON
+        scalar = json.dumps(yaml.safe_load(scalar))
     if section:
-        if section not in (yaml.safe_load(text) or {}):
-            return f"{text}{section}:\n  {key}: {scalar}\n"
-        mapping = yaml_entry(mapping, section)[1]
-    if all(item.value != key for item, _ in mapping.value):
-        first = mapping.value[0][0].start_mark
-        at = first.index - first.column if section else len(text)
-        return f"{text[:at]}{' ' * first.column}{key}: {scalar}\n{text[at:]}"
+        if not _has_entry(mapping, section):
+            entries = f' {{"{key}": {scalar}}}' if mapping.flow_style else f"\n  {key}: {scalar}"
+            return _add_entry(text, mapping, section, entries)
+        section_node, mapping = yaml_entry(mapping, section)
+        if mapping.value == "":
+            at = text.index("\n", section_node.end_mark.index)
+            return f"{text[:at]}\n{' ' * section_node.start_mark.column}  {key}: {scalar}{text[at:]}"
+    if not _has_entry(mapping, key):
+        return _add_entry(text, mapping, key, f" {scalar}")
     key_node, node = yaml_entry(mapping, key)
     if isinstance(node, yaml.SequenceNode):
         scalar = json.dumps((value or "").split(","))
         node = node if node.flow_style else node.value[-1]
     elif node.tag.endswith(":str") and value is not None and not _go_type(name):
         scalar = yaml_scalar(value)
-    end = node.end_mark.index
-    if value is None:
-        return text[: key_node.start_mark.index - key_node.start_mark.column] + text[text.index("\n", end) + 1 :]
-    return f"{text[: key_node.end_mark.index]}: {scalar}{text[end:]}"
+    start, end = key_node.start_mark, node.end_mark.index
+    if value is not None:
+        return f"{text[: key_node.end_mark.index]}: {scalar}{text[end:]}"
+    if not mapping.flow_style:
+        return text[: start.index - start.column] + text[text.index("\n", end) + 1 :]
+    if comma := re.match(r"\s*,\s*", text[end:]):
+        return text[: start.index] + text[end + comma.end() :]
+    return re.sub(r",\s*\Z", "", text[: start.index]) + text[end:]
+
+
+def _has_entry(mapping: Any, key: str) -> bool:
+    return any(name.value == key for name, _ in mapping.value)
+
+
+def _add_entry(text: str, mapping: Any, key: str, after_colon: str) -> str:
+    if mapping.flow_style:
+        at, separator = mapping.start_mark.index + 1, ", " if mapping.value else ""
+        return f'{text[:at]}"{key}":{after_colon}{separator}{text[at:]}'
+    first = mapping.value[0][0].start_mark
+    # The end of a section lies after the comments of the next key.
+    at = first.index - first.column if first.column else mapping.end_mark.index
+    return text[:at] + textwrap.indent(f"{key}:{after_colon}\n", " " * first.column) + text[at:]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
@@ -220,3 +221,24 @@ def test_the_report_of_systemd_219_is_understood() -> None:
     (server,) = read_units(probe, "etcd.service", [])
 
     assert (server.data_dir, server.settings.environ["A"]) == ("/data", "b c")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "---\nname: a\nmax-wals: 1\n...\n",
+        "name: a\nmax-wals:\t1\n---\nname: b\n",
+        "  name: a\n  max-wals: 1",
+        "name: a\npeer-transport-security:  # none\n  # cert-file:\nmax-wals: 1\n",
+        "name: a\npeer-transport-security: {}\nmax-wals: 1\n",
+        '{"name": "a", "max-wals": 1}',
+        '{\n\t"max-wals": 1,\n\t"name": "a"\n}',
+    ],
+)
+def test_a_config_file_of_any_layout_is_edited(text: str) -> None:
+    settings = MemberSettings(arguments=("etcd", "--config-file=/conf"), files={"/conf": text})
+
+    new = edited(settings, {"max-wals": None, "name": "new", "snapshot-count": "5", "peer-cert-file": "/a"})["/conf"]
+
+    document = json.loads(new) if text.startswith("{") else next(yaml.safe_load_all(new))
+    assert document == {"name": "new", "snapshot-count": 5, "peer-transport-security": {"cert-file": "/a"}}
