@@ -107,14 +107,20 @@ def member_of_json(stored: Mapping[str, Any]) -> KnownMember:
 
 
 def newest(found: Iterable[Membership], cluster_id: str = "") -> Membership | None:
-    """The membership with the highest index: of the cluster with this ID, else of the most often reported one."""
+    """The membership with the highest index: of the cluster with this ID, else of the most often reported one.
+
+    The indexes of different clusters are unrelated. In a tie the larger cluster wins, and then one that responds.
+    """
     reported = [membership for membership in found if membership.members]
     counts = Counter(membership.cluster_id for membership in reported)
-    return max(
-        reported,
-        key=lambda membership: (membership.cluster_id == cluster_id, counts[membership.cluster_id], membership.index),
-        default=None,
-    )
+    latest = [
+        max((item for item in reported if item.cluster_id == own_id), key=lambda item: item.index) for own_id in counts
+    ]
+
+    def rank(item: Membership) -> tuple[int, ...]:
+        return item.cluster_id == cluster_id, counts[item.cluster_id], len(item.members), bool(item.told_by), item.index
+
+    return max(latest, key=rank, default=None)
 
 
 # ---- the file

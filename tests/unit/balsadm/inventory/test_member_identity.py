@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts import host as hosts
@@ -68,3 +68,14 @@ def test_an_unresponsive_member_with_the_peer_url_of_another_is_a_zombie() -> No
 def test_a_member_that_is_listed_again_after_it_left_is_a_zombie() -> None:
     members = [member(1, 1, responds=True), member(2, 2, responds=False), member(3, 3, responds=False)]
     assert find_zombies(members, [recorded("1", "2"), recorded("1"), recorded("1", "2", "3")]) == [members[1]]
+
+
+@pytest.mark.parametrize("index", [4, 6])
+def test_the_choice_between_a_record_and_a_reinstalled_cluster_ignores_their_indexes(index: int) -> None:
+    members = tuple(KnownMember(name=name) for name in "abc")
+    reinstalled = Membership(cluster_id="2", index=index, members=members[:1], told_by="a")
+    single, larger = (Membership(cluster_id="1", index=5, members=members[:count]) for count in (1, 3))
+
+    assert newest([reinstalled, single]) == reinstalled
+    assert newest([reinstalled, single], "1") == single
+    assert newest([reinstalled, larger]) == larger
