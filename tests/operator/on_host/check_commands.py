@@ -11,9 +11,23 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.rejoining import require_rejoins
 from balsad.balsadm.operations.membership.addresses import readdressed
 from balsad.balsadm.operations.membership.program import require_installable
-from tests.operator.on_host.this_host import CLIENT, ETCD, FLAGS, PEER, UNIT, install, service, sh
+from tests.operator.on_host.this_host import (
+    CLIENT,
+    CONFIG,
+    DROP_IN,
+    ETCD,
+    FLAGS,
+    PEER,
+    UNIT,
+    VARIABLES,
+    inspect,
+    install,
+    service,
+    sh,
+)
 
 pytest_plugins = ["tests.operator.on_host.this_host"]
 COMMAND = f"{ETCD} {FLAGS} --data-dir=/srv/etcd"
@@ -80,3 +94,76 @@ def test_a_new_member_serves_in_the_client_network_of_its_model() -> None:
     changes = readdressed(model, [PEER], Machine("", "m1"), is_new_host=True)
 
     assert changes == {name: url.replace(".30:", ".31:") for name, url in model.items()}
+
+
+def refusal(arguments: str) -> str:
+    pid, report = sh("pgrep -x etcd"), balsadm(f"{arguments} --yes")
+    assert (report["code"], sh("pgrep -x etcd")) == (3, pid), report
+    return report["findings"][-1]["id"]
+
+
+def test_a_member_that_would_not_return_is_not_stopped() -> None:
+    install({UNIT: service(f"ExecStart={COMMAND}")})
+    sh("systemctl start etcd")
+
+    install({DROP_IN: service("EnvironmentFile=/srv/gone")})
+    assert refusal("restart") == refusal("recover reset") == "unit-cannot-start"
+    assert balsadm("doctor repair-blocked")["findings"][0]["facts"]["problem"] == "unit-cannot-start"
+
+    install({DROP_IN: service("Environment=ETCD_FORCE_NEW_CLUSTER=true")})
+    assert refusal("restart") == "forces-new-cluster"
+    assert balsadm("restart --unset force-new-cluster --observe 0 --yes")["code"] == 0
+
+    sh("mount --bind /srv/etcd/member/wal /srv/etcd/member/wal")
+    try:
+        assert refusal("recover reset") == "data-unmovable"
+    finally:
+        sh("umount -l /srv/etcd/member/wal")
+
+
+def test_an_edited_address_is_refused_while_the_old_one_is_in_use() -> None:
+    config, new = f"{CONFIG}data-dir: /srv/etcd\n", CLIENT.replace("2379", "2479")
+    install({UNIT: service(f"ExecStart={ETCD} --config-file=/srv/conf"), "/srv/conf": config})
+    sh("systemctl start etcd")
+    member = inspect()
+
+    for url in (f"{new},{CLIENT}", "http://0.0.0.0:2379"):
+        require_rejoins(member, {"listen-client-urls": url}, [CLIENT])
+    require_rejoins(member, {"advertise-client-urls": new}, [new])  # a proxy
+    for name in ("listen-client-urls", "listen-peer-urls"):
+        for url in (new, "http://127.0.0.1:2379", None):
+            with pytest.raises(Problem, match="listener-dropped"):
+                require_rejoins(member, {name: url}, [])
+
+    install({"/srv/conf": config.replace(CLIENT, new)})
+    assert refusal("restart") == "listener-dropped"
+    require_rejoins(inspect(), {}, [new])
+
+
+@pytest.mark.parametrize(
+    ("directive", "script", "is_editable"),
+    [
+        ("", f"exec {COMMAND}", False),
+        ("", f'exec {COMMAND} "$@"', True),
+        ("", f'exec {ETCD} --config-file=/srv/conf "$@"', False),
+        ("", f'export ETCD_QUOTA_BACKEND_BYTES=0; exec {COMMAND} "$@"', False),
+        ("EnvironmentFile=/srv/env", f"exec {ETCD}", True),
+        ("EnvironmentFile=/srv/env", f"ETCD_QUOTA_BACKEND_BYTES=0 exec {ETCD}", False),
+    ],
+)
+def test_a_setting_is_changed_only_if_the_start_script_passes_it_on(directive, script, is_editable) -> None:
+    files = {
+        "/srv/start": f"#!/bin/sh\n{script}\n",
+        "/srv/conf": f"{CONFIG}data-dir: /srv/etcd\n",
+        "/srv/env": f"{VARIABLES}ETCD_DATA_DIR=/srv/etcd\nETCD_QUOTA_BACKEND_BYTES=0\n",
+    }
+    install({UNIT: service(directive, "ExecStart=/srv/start"), **files})
+    sh("systemctl start etcd")
+    member, changes = inspect(), {"quota-backend-bytes": "999999"}
+
+    if is_editable:
+        member.host.supervisor.reconfigure(member.require_stored().edit(changes), "1")
+        assert "quota_backend_bytes 999999\n" in sh(f"systemctl start etcd && curl -s {CLIENT}/metrics")
+    else:
+        with pytest.raises(Problem, match="settings-behind-wrapper"):
+            member.require_stored().edit(changes)

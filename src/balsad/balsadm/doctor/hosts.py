@@ -17,6 +17,7 @@ from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.linux import without_prompts
 from balsad.balsadm.hosts.machine import HostUnreachable, SshMissing, on_all
+from balsad.balsadm.hosts.rejoining import require_rejoins
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.printer import Output
 
@@ -38,7 +39,7 @@ def with_host_findings(facts: Facts, connection: Connection, output: Output, *, 
         if installation.installer.owns_files or (not is_expected and _is_experiment(installation)):
             return None
         try:
-            _check_repairable(installation, member, facts.members, output)
+            _check_repairable(installation, member, facts.members, connection.endpoints, output)
         except Problem as problem:
             # Monitoring often runs without ssh access, and a lost host is reported as a member that is down.
             if isinstance(problem, HostUnreachable | SshMissing) and not (is_expected and member.responds):
@@ -61,12 +62,19 @@ def _is_experiment(installation: Installation) -> bool:
 
 
 def _check_repairable(
-    installation: Installation, member: MemberFacts, members: Sequence[MemberFacts], output: Output
+    installation: Installation,
+    member: MemberFacts,
+    members: Sequence[MemberFacts],
+    endpoints: Sequence[str],
+    output: Output,
 ) -> None:
     host = installation.require_control(Task.REPLACE_MEMBER)
+    host.supervisor.require_startable()
+    host.supervisor.require_movable_data()
     HostWork(host, "").require_space(max(other.size for other in members))
     if installation.stored is not None:
         check_next_start(output, {}, installation, member.version)
+    require_rejoins(installation, {}, endpoints)
 
 
 def _finding(name: str, problem: Problem, output: Output) -> Finding:

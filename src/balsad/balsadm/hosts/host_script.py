@@ -85,6 +85,7 @@ has_opened() {
 
 case "${1:-}" in
 stop)
+    require_movable
     stop_etcd
     echo "$name has stopped"
     ;;

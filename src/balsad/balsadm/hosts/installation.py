@@ -36,7 +36,11 @@ class Installation:
     def stored(self) -> MemberSettings | None:
         """The settings for its next start."""
         settings = None if self.next_start is None else self.next_start.settings
-        return None if settings is None else replace(settings, member=self.name)
+        if settings is None:
+            return None
+        if settings.has_start_script and self.running is not None and self.running.settings is not None:
+            settings = replace(settings, from_wrapper=frozenset(self.running.settings.given.keys() - settings.given))
+        return replace(settings, member=self.name)
 
     def require_stored(self) -> MemberSettings:
         """`stored`, with values that can be read. Raises Problem."""

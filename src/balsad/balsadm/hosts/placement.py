@@ -9,6 +9,7 @@ import os
 import shlex
 from typing import Final
 
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost
 
 IS_OPEN: Final = """
@@ -24,10 +25,41 @@ is_open() {
 }
 """
 FUNCTIONS: Final = """
-new="$data/member.new"
-aside="$data/member.$stamp"
+# A link keeps data on another disk. It stays, and its target is replaced.
+followed() {
+    if [ -L "$1" ] && target=$(readlink -f "$1") && { [ -e "$target" ] || [ -e "$target.$stamp" ]; }; then
+        printf '%s\\n' "$target"
+    else
+        printf '%s\\n' "$1"
+    fi
+}
+member=$(followed "$data/member")
+new="$member.new"
+aside="$member.$stamp"
 # A log in its usual place moves with the data.
 if [ "$wal" = "$data/member/wal" ]; then wal=''; fi
+wal=$(followed "$wal")
+
+# Prints the mount points, which cannot be renamed, and the link targets that also hold other directories.
+unmovable() {
+    for path in "$member" "$member/snap" "${wal:-$member/wal}"; do
+        if [ ! -d "$path" ]; then continue; fi
+        target=$(readlink -f "$path")
+        if cut -d ' ' -f 2 /proc/mounts | sed 's/[\\]040/ /g' | grep -qxF -- "$target"; then printf '%s\\n' "$target"
+        elif [ -L "$path" ] && ls -d "$target"/*/ > /dev/null 2>&1; then printf '%s\\n' "$target"; fi
+    done
+}
+require_movable() {
+    if [ -n "$(unmovable)" ]; then
+        echo "cannot move $(unmovable) aside: it is a mount point, or holds other directories" >&2; exit 1
+    fi
+}
+
+move_aside() {
+    if [ -L "$data/member" ] && [ "$member" != "$data/member" ]; then ln -sfn "$aside" "$data/member.$stamp"; fi
+    if [ -e "$member" ] || [ -L "$member" ]; then mv "$member" "$aside"; fi
+    if [ ! -e "$aside" ]; then rm -f "$aside"; mkdir "$aside"; fi
+}
 
 # Rename a directory, moving an existing one aside. One may already have been moved aside if this script was
 # interrupted, and an etcd that was started meanwhile made data of its own.
@@ -36,6 +68,22 @@ place() {
     if [ -e "$2.$stamp" ]; then old=$2.started.$stamp; else old=$2.$stamp; fi
     if [ -e "$2" ]; then mv "$2" "$old"; fi
     mv "$1" "$2"
+}
+
+# For `snap` and `wal`: if the old one is a link, the new one is written beside its target and gets the same link.
+stage_linked() {
+    if [ ! -L "$member/$1" ] || [ ! -d "$member/$1" ] || [ ! -d "$new/$1" ]; then return; fi
+    target=$(readlink -f "$member/$1")
+    case $target in "$(readlink -f "$member")"/*) return ;; esac
+    rm -rf "$target.new"
+    mv "$new/$1" "$target.new"
+    cp -a "$member/$1" "$new/$1"
+}
+place_linked() {
+    if [ ! -L "$new/$1" ]; then return; fi
+    target=$(readlink -f "$new/$1")
+    place "$target.new" "$target"
+    ln -sfn "$target.$stamp" "$aside/$1"
 }
 
 place_data() {
@@ -54,6 +102,7 @@ place_data() {
     fi
     # Whatever needs disk space is written before anything is moved.
     if [ ! -e "$aside" ]; then
+        require_movable
         mkdir -m 700 -p "$data"
         rm -rf "$new"
         mkdir -m 700 "$new"
@@ -68,6 +117,8 @@ place_data() {
         fi
         chown -R "$owner" "$new"
         if command -v chcon > /dev/null; then chcon -R --reference="$data" "$new" 2> /dev/null || true; fi
+        stage_linked snap
+        if [ -z "$wal" ]; then stage_linked wal; fi
     fi
     if [ -n "$wal" ] && [ -e "$new/wal" ]; then
         rm -rf "$wal.new"
@@ -75,17 +126,17 @@ place_data() {
         rm -r "$new/wal"
     fi
     sync
-    if [ ! -e "$aside" ]; then
-        if [ -e "$data/member" ]; then mv "$data/member" "$aside"; else mkdir "$aside"; fi
-    fi
+    if [ ! -e "$aside" ]; then move_aside; fi
+    place_linked snap
+    place_linked wal
     if [ -n "$wal" ]; then place "$wal.new" "$wal"; fi
-    place "$new" "$data/member"
+    place "$new" "$member"
     exec 9>&-
 }
 
 retire_data() {
     # A file replaces the member directory, so that an etcd started here cannot serve the old data.
-    if [ ! -e "$aside" ] && [ -e "$data/member" ]; then mv "$data/member" "$aside"; fi
+    if [ ! -e "$aside" ] && [ -e "$data/member" ]; then move_aside; fi
     if [ ! -e "$data/member" ]; then
         echo "$name is in no cluster now. Its data is in $aside. To add it: balsadm recover member" > "$data/member"
     fi
@@ -117,6 +168,11 @@ def variables(host: MemberHost, **more: str) -> str:
         "dependents": " ".join(host.dependents),
     }
     return "\n".join(f"{name}={shlex.quote(value)}" for name, value in (values | more).items())
+
+
+def require_movable(host: MemberHost) -> None:
+    if paths := host.machine.run(_script(host, "", "unmovable")).splitlines():
+        raise Problem("data-unmovable", code=REFUSED, member=host.name, host=host.place, path=paths[0])
 
 
 def place(host: MemberHost, archive: str, stamp: str) -> None:

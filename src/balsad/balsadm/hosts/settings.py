@@ -63,6 +63,8 @@ class MemberSettings:
     """The text of each file that holds settings, by its path on the host."""
     has_start_script: bool = False
     """Whether the program is a script, which may add settings of its own."""
+    from_wrapper: frozenset[str] = frozenset()
+    """The settings that the running process has in addition, because the start script sets them."""
     is_packaged: Callable[[str], bool] = field(default=lambda path: False, compare=False)
 
     @property
@@ -137,6 +139,8 @@ class MemberSettings:
             edited = self
             for name, value in changes.items():
                 self._require_key(name, value)
+                if not self.config_path and {name, "config-file"} & self.from_wrapper:
+                    raise KeyError(name)
                 if edited.values.get(name) != value:
                     edited = edited._with_setting(name, value)
             edited = edited._with_program(program) if program else edited

@@ -56,6 +56,14 @@ class Supervisor(ABC):
     def start(self) -> None:
         """Start the member and its dependents. Does not wait until it is ready, which may need other members."""
 
+    def require_startable(self) -> None:
+        """Refuse a member that the supervisor would not start again, whatever its data and settings."""
+        return
+
+    def require_movable_data(self) -> None:
+        """Refuse a member whose data `place_data` could not move aside."""
+        return
+
     def restart(self, timeout_s: float = STOP_WAIT_S) -> None:
         """Returns when the old process has ended."""
         self.stop(timeout_s)
@@ -149,6 +157,9 @@ class ShellSupervisor(Supervisor):
     def restart(self, timeout_s: float = STOP_WAIT_S) -> None:
         # One script: if balsadm is killed meanwhile, the host still starts the member.
         self._call("restart_etcd", timeout_s, self.running())
+
+    def require_movable_data(self) -> None:
+        placement.require_movable(self.host)
 
     def _processes(self) -> list[EtcdServer]:
         """A full survey is needed only to translate the paths of containers."""

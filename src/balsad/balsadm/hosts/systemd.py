@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -27,6 +26,7 @@ from balsad.balsadm.hosts.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.settings import PARSE_ERRORS, server_arguments
 from balsad.balsadm.hosts.supervisor import ShellSupervisor
 from balsad.balsadm.hosts.unit_settings import UnitSettings
+from balsad.balsadm.hosts.unit_start import require_startable
 
 HIDES_DIRECTORIES: Final = "docker|podman|nerdctl|(data|wal)[-_]dir|config[-_]file"
 """A start script with one of these words may give the server other directories than its unit shows."""
@@ -78,7 +78,9 @@ if [ -d /run/systemd/system ]; then
             case $property in
                 FragmentPath | DropInPaths) show $value ;;
                 EnvironmentFile*) value=${{value% (ignore_errors=*}}; (IFS=; show $value) ;;
-                ExecStart) value=${{value#*path=}}; section script "$name"; head -c 4096 "${{value%% ;*}}" ;;
+                ExecStart)
+                    value=${{value#*path=}}; value=${{value%% ;*}}; section script "$name"
+                    if [ "$(head -c 2 "$value")" = '#!' ]; then head -c 65536 "$value"; fi ;;
             esac
         done
     done
@@ -133,6 +135,9 @@ class SystemdSupervisor(ShellSupervisor):
     def functions(self) -> str:
         return FUNCTIONS + "\n".join(f"{verb}_etcd() {{ {verb}_unit; }}" for verb in ("stop", "start", "restart"))
 
+    def require_startable(self) -> None:
+        require_startable(self.host)
+
     def change_files(self, files: Sequence[FileChange], stamp: str, *, undo: bool = False) -> None:
         super().change_files(files, stamp, undo=undo)
         if files:
@@ -165,26 +170,11 @@ class SystemdSupervisor(ShellSupervisor):
                 self._run(f"rm -f {directory}/{_START_DROP_IN} && systemctl daemon-reload")
 
 
-class _Report:
-    """The output of `systemctl show` for one unit."""
-
-    def __init__(self, text: str) -> None:
-        self.lines: dict[str, list[str]] = defaultdict(list)
-        for line in text.split("\n"):
-            name, _, value = line.partition("=")
-            self.lines[name].append(value)
-        commands = re.findall(r"(?ms)^ExecStart=\{ path=.*? ; argv\[\]=(.*?) ; ignore_errors=", text)
-        self.command = commands[-1] if commands else ""
-
-    def __getitem__(self, name: str) -> str:
-        return " ".join(self.lines[name])
-
-
 def read_units(probe: Probe, service: str, running: Sequence[Process]) -> list[EtcdServer]:
     """The units that start a server. The unit `service` counts as one whatever it starts."""
     servers = {}
     for name, text in probe.sections["unit"].items():
-        report = _Report(text)
+        report = unit.Report(text)
         if report["LoadState"] != "loaded" or not report.command:
             continue
         server = _describe_unit(probe, name, report)
@@ -193,7 +183,7 @@ def read_units(probe: Probe, service: str, running: Sequence[Process]) -> list[E
     return list(servers.values())
 
 
-def _starts_server(server: EtcdServer, report: _Report, running: Sequence[Process]) -> bool:
+def _starts_server(server: EtcdServer, report: unit.Report, running: Sequence[Process]) -> bool:
     """A process that was started by hand may be in the control group of sshd or cron."""
     if pids := [process.pid for process in running if process.unit == server.unit]:
         return report["MainPID"] in pids or bool(re.search("etcd|balsad", f"{server.unit} {report.command}"))
@@ -203,7 +193,7 @@ def _starts_server(server: EtcdServer, report: _Report, running: Sequence[Proces
     return server_arguments(server.settings.command) is not None or server.settings.runs_container or is_script
 
 
-def _describe_unit(probe: Probe, name: str, report: _Report) -> EtcdServer:
+def _describe_unit(probe: Probe, name: str, report: unit.Report) -> EtcdServer:
     settings = _read_settings(probe, name, report)
     server = EtcdServer(name="", endpoints=()) if settings is None else describe_server(settings)
     if settings is not None and _hides_directories(settings, report, probe.text("script", name)):
@@ -221,7 +211,7 @@ def _describe_unit(probe: Probe, name: str, report: _Report) -> EtcdServer:
     )
 
 
-def _hides_directories(settings: UnitSettings, report: _Report, script: str) -> bool:
+def _hides_directories(settings: UnitSettings, report: unit.Report, script: str) -> bool:
     """Whether the data may be elsewhere than the settings say, because something else decides that at the start."""
     if settings.runs_container:
         return True
@@ -233,7 +223,7 @@ def _hides_directories(settings: UnitSettings, report: _Report, script: str) -> 
     return not set(used) <= settings.environ.keys()
 
 
-def _read_settings(probe: Probe, name: str, report: _Report) -> UnitSettings | None:
+def _read_settings(probe: Probe, name: str, report: unit.Report) -> UnitSettings | None:
     """None unless the unit's files have the command line that systemd reports."""
     paths = f"{report['FragmentPath']} {report['DropInPaths']}".split()
     unit_paths = tuple(path for path in paths if os.path.basename(path) != _START_DROP_IN)
@@ -251,6 +241,7 @@ def _read_settings(probe: Probe, name: str, report: _Report) -> UnitSettings | N
         mounts=_mounts(report),
         files=probe.read(*unit_paths, *environment_files),
         has_start_script=script.startswith("#!") and not is_program_file(report.command.split()[0], script),
+        script=script,
         is_packaged=cache(partial(is_packaged, probe.machine)),
     )
     with suppress(*PARSE_ERRORS):
@@ -261,13 +252,13 @@ def _read_settings(probe: Probe, name: str, report: _Report) -> UnitSettings | N
     return None
 
 
-def _environment_files(probe: Probe, report: _Report) -> Iterator[str]:
+def _environment_files(probe: Probe, report: unit.Report) -> Iterator[str]:
     for line in filter(None, (*report.lines["EnvironmentFiles"], *report.lines["EnvironmentFile"])):
         pattern = line.rpartition(" (ignore_errors=")[0]
         yield from sorted(path for path in probe.sections["file"] if PurePosixPath(path).match(pattern)) or [pattern]
 
 
-def _mounts(report: _Report) -> dict[str, str]:
+def _mounts(report: unit.Report) -> dict[str, str]:
     pairs = (item.lstrip("-").split(":") for item in report["BindPaths"].split() if ":" in item)
     root = {"": report["RootDirectory"]} if report["RootDirectory"] else {}
     return root | {pair[1].rstrip("/"): pair[0] for pair in pairs}

@@ -1,4 +1,4 @@
-"""The syntax of systemd's command lines and environment files. A test compares it with real systemd.
+"""The syntax of systemd's reports, command lines and environment files. A test compares it with real systemd.
 
 Edits replace single words in the original text, so comments, line breaks and quoting elsewhere are preserved.
 """
@@ -6,6 +6,7 @@ Edits replace single words in the original text, so comments, line breaks and qu
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -36,6 +37,21 @@ class Span:
     value: str
     start: int
     end: int
+
+
+class Report:
+    """The output of `systemctl show` for one unit."""
+
+    def __init__(self, text: str) -> None:
+        self.lines: dict[str, list[str]] = defaultdict(list)
+        for line in text.split("\n"):
+            name, _, value = line.partition("=")
+            self.lines[name].append(value)
+        commands = re.findall(r"(?ms)^ExecStart=\{ path=.*? ; argv\[\]=(.*?) ; ignore_errors=", text)
+        self.command = commands[-1] if commands else ""
+
+    def __getitem__(self, name: str) -> str:
+        return " ".join(self.lines[name])
 
 
 def directives(text: str, name: str) -> list[Span]:

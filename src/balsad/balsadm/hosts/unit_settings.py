@@ -21,6 +21,7 @@ _DROP_IN: Final = "/etc/systemd/system/{service}.d/zz-balsadm.conf"
 _SHELLS: Final = ("sh", "bash", "dash")
 _LAUNCHERS: Final = ("env", "nice", "ionice", "chrt", "taskset", "numactl")
 """Programs that run the rest of their command line unchanged."""
+_PASSES_ARGUMENTS: Final = re.compile(r"(?mi)^(?![ \t]*#).*(\$\{?[@*]|\bargv\b)")
 _SHELL_PREFIX: Final = re.compile(r"\s*(?:(?!ETCD_)\w+=(?:\$\(nproc\)|`nproc`|[\w.%]*)\s+)*(?:exec\s+)?")
 
 
@@ -31,6 +32,8 @@ class UnitSettings(MemberSettings):
     """The unit file, then its drop-ins in the order in which they apply."""
     specifiers: Mapping[str, str] = field(default_factory=dict)
     """The values that systemd gave the specifiers in `ExecStart=`, by letter."""
+    script: str = ""
+    """The text of the program, if it is a script."""
 
     @property
     def exec_start(self) -> tuple[str, unit.Span]:
@@ -62,7 +65,14 @@ class UnitSettings(MemberSettings):
     def _prefers_variables(self) -> bool:
         return "ETCD_DATA_DIR" in self.environ or (self._uses_shell and self.is_direct)
 
+    def _with_variable(self, name: str, value: str | None) -> Self:
+        if self.has_start_script and re.search(rf"(?m)^[^#\n]*\b{name}=(?!.*\$\{{?{name}\b)", self.script):
+            raise KeyError(name)
+        return MemberSettings._with_variable(self, name, value)
+
     def _with_flag(self, name: str, value: str | None) -> Self:
+        if self.has_start_script and not _PASSES_ARGUMENTS.search(self.script):
+            raise KeyError(name)
         source = unit.variable_sources(self.exec_start[1].value, self.environ).get(name, "")
         if re.fullmatch(r"\$\w+", source):  # such as Debian's $DAEMON_ARGS
             arguments = unit.set_flag(f"etcd {self.environ[source[1:]]}", name, value, quote=unit.quote_value)
@@ -114,7 +124,7 @@ class UnitSettings(MemberSettings):
         path, command = self.exec_start
         facts = {"member": self.member, "path": path}
         if not self.config_path:
-            if self._uses_shell or self.runs_container:
+            if self._uses_shell or self.runs_container or self.has_start_script:
                 wrapper = os.path.basename(self._whole_command[0])
                 return Problem("settings-behind-wrapper", code=REFUSED, names=names, wrapper=wrapper, **facts)
             sources = unit.variable_sources(command.value, self.environ)

@@ -127,9 +127,3 @@ def test_a_key_that_the_installed_program_does_not_read_is_refused(check: Check)
     assert check(f"--config-file={CONFIG}", config="name: a", changes={"peer-cert-allowed-cn": "a"}) is None
     problem = check(f"--config-file={CONFIG}", config="name: a", changes={"discovery-fallback": "exit"})
     assert problem.id == "setting-without-key"
-
-
-def test_a_forgotten_force_new_cluster_is_refused_unless_it_is_removed(check: Check) -> None:
-    assert check("--force-new-cluster").id == "forces-new-cluster"
-    assert check("", "Environment=ETCD_FORCE_NEW_CLUSTER=true").id == "forces-new-cluster"
-    assert check("--force-new-cluster", changes={"force-new-cluster": None}) is None

@@ -13,6 +13,7 @@ timing.py             all waiting times
 cluster_client.py     the cluster's API: the leader, snapshots, waiting for a member
 cluster_record.py     updates the cluster file and the recorded members
 member_hosts.py       finds the members and their hosts, also while the cluster is down
+host_checks.py        whether the members that an operation stops would start again
 installed_program.py  whether a member's program can open its data
 same_keys.py          compares a member's keys with the leader's
 leftovers.py          files that finished operations left behind

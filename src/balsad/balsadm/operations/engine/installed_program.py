@@ -41,9 +41,9 @@ def check_installed_program(output: Output, host: MemberHost, running: str = "")
     return installed
 
 
-def require_can_open(host: MemberHost, data_version: str) -> None:
+def require_can_open(member: Installation, data_version: str) -> None:
     """Raises Problem if the member's program is missing, or too old for the data that it is about to get."""
-    installed = _installed_release(reinspect(host))
+    host, installed = member.host, _installed_release(member)
     if installed is not None and not installed.balsad and installed.series < series_of(data_version):
         facts = {"member": host.name, "host": host.place, "found": installed.version}
         raise Problem("program-too-old", code=REFUSED, version=series_name(series_of(data_version)), **facts)

@@ -46,6 +46,8 @@ class Intent:
     joined: tuple[KnownMember, ...] = ()
     """Members that join, with their peer URLs."""
     restarted: tuple[MemberChange, ...] = ()
+    installed: tuple[MemberHost, ...] = ()
+    """Those of `hosts` that get a new unit and new settings."""
     data_version: str = ""
     """The oldest release that can open the data that `joined` get; empty for any."""
     clears_alarm: str = ""

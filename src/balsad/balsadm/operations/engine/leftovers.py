@@ -23,7 +23,10 @@ if TYPE_CHECKING:
     from balsad.balsadm.hosts.host import MemberHost
 
 _OF_REPAIR: Final = re.compile(r"\.(\d{8}-\d{6})$")
-_LIST: Final = """for path in {patterns}; do if [ -d "$path" ]; then du -sk "$path"; fi; done"""
+_LIST: Final = """for live in {paths}; do
+    if [ -L "$live" ]; then live=$(readlink -f "$live") || continue; fi
+    for path in "$live".*; do if [ -d "$path" ]; then du -sk "$path"; fi; done
+done"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,8 +59,9 @@ class Leftover:
 
 def on_host(host: MemberHost) -> list[Leftover]:
     """Raises Problem."""
-    starts = [f"{host.data_dir}/member.", f"{host.data_dir}/repair.", *([f"{host.wal_dir}."] if host.wal_dir else [])]
-    output = host.machine.run(_LIST.format(patterns=" ".join(f"{shlex.quote(start)}*" for start in starts)))
+    member = f"{host.data_dir}/member"
+    paths = [member, f"{host.data_dir}/repair", f"{member}/snap", host.wal_dir or f"{member}/wal"]
+    output = host.machine.run(_LIST.format(paths=shlex.join(paths)))
     leftovers = []
     for line in output.splitlines():
         size, _, path = line.partition("\t")

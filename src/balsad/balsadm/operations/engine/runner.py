@@ -32,8 +32,8 @@ from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.cluster_record import record_cluster
 from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.engine.host_checks import check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
-from balsad.balsadm.operations.engine.installed_program import require_can_open
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
 from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, refuse_second, unfinished
 from balsad.balsadm.operations.engine.lock import TargetClaim
@@ -115,7 +115,7 @@ class Runner:
                 return None
             journal.facts = {"kind": kind.KIND, "cluster": self.session.connection.title, **facts_of(planned)}
             operation = kind(cluster, journal)
-            _check_hosts(self.output, operation.intent())
+            _check_hosts(self.output, operation.intent(), self.session.connection.endpoints)
             return operation
 
         # First, because a planner would report the effects of a running operation as faults.
@@ -284,11 +284,10 @@ class Runner:
             raise problem from problem.__cause__
 
 
-def _check_hosts(output: Output, intent: Intent) -> None:
-    """Refuse programs that cannot open their new data, and name the services that are stopped with the members."""
+def _check_hosts(output: Output, intent: Intent, endpoints: Sequence[str]) -> None:
+    """Refuse members that would not start again, and name the services that are stopped with the members."""
     started = [host for host in intent.hosts if host.name in intent.started]
-    if intent.data_version:
-        on_all(started, lambda host: require_can_open(host, intent.data_version))
+    on_all(intent.hosts, lambda host: check_host(host, intent, endpoints))
     for host in intent.hosts:
         is_retired = host not in started and bool(intent.removed or intent.is_new_cluster)
         if host.dependents and (host in started or is_retired):

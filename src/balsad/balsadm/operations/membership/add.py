@@ -155,7 +155,8 @@ class AddMember(MembershipChange[AddPlan]):
 
     def intent(self) -> Intent:
         host = self.plan.installation.host
-        return Intent(hosts=(host,), joined=(KnownMember(name=host.name, peer_urls=host.peer_urls),))
+        joined = KnownMember(name=host.name, peer_urls=host.peer_urls)
+        return Intent(hosts=(host,), joined=(joined,), installed=(host,))
 
     def assumptions(self) -> object:
         return self.plan.voters

@@ -176,7 +176,7 @@ class CreateCluster(Operation[CreatePlan]):
 
     def intent(self) -> Intent:
         joined = tuple(KnownMember(name=host.name, peer_urls=host.peer_urls) for host in self.plan.hosts)
-        return Intent(hosts=self.plan.hosts, joined=joined, is_new_cluster=True)
+        return Intent(hosts=self.plan.hosts, joined=joined, installed=self.plan.hosts, is_new_cluster=True)
 
     @contextmanager
     def running(self) -> Iterator[None]:

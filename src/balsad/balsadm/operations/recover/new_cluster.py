@@ -111,6 +111,7 @@ class NewCluster(Operation[ClusterPlan]):
         return Intent(
             hosts=self.plan.hosts,
             joined=joined,
+            installed=tuple(installation.host for installation in self.plan.relocation.installations),
             data_version=self.plan.data_version,
             is_new_cluster=True,
             left_behind=self.plan.gone,

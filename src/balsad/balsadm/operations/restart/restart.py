@@ -53,7 +53,7 @@ def plan_restart(
     for name, value in settings.items():
         if value is not None and name not in FLAGS:
             raise Problem("setting-unknown", code=USAGE, name=name)
-        if name in _IDENTITY:
+        if name in _IDENTITY and (name, value) != ("force-new-cluster", None):
             raise Problem("setting-unsafe", code=REFUSED, name=name)
     members = cluster.probe_if_up()
     inspected = {member.name: member for member in inspect_members(session, cluster)}

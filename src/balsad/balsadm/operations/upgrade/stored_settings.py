@@ -109,8 +109,6 @@ class _StartCheck:
         else:
             self._check_variables()
             values = self.settings.values
-        if values.get("force-new-cluster", "").lower() in ("1", "t", "true"):
-            raise Problem("forces-new-cluster", code=REFUSED, member=self.host.name)
         self._check_rules(values)
         self._check_paths(values)
 

@@ -1,0 +1,93 @@
+"""Checks that a member's next start keeps it in its cluster, and at the addresses at which it is reached."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.host import MemberHost, is_loopback
+from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.hosts.settings import Changes
+
+_Address = tuple[str, int]
+_SOCKETS: Final = (
+    "section fd; ls -ln /proc/{pid}/fd; section tcp; grep -h ' 0A ' /proc/{pid}/net/tcp /proc/{pid}/net/tcp6"
+)
+_DEFAULTS: Final = {"listen-client-urls": "http://localhost:2379", "listen-peer-urls": "http://localhost:2380"}
+
+
+def require_rejoins(
+    member: Installation, changes: Changes, endpoints: Sequence[str], *, may_move: bool = False
+) -> None:
+    """Checks the stored settings, with `changes`. `may_move`: the operation sets its addresses. Raises Problem."""
+    stored = member.next_start
+    if stored is None or stored.settings is None or not stored.flags or member.host.start:
+        return
+    values = {name: value for name, value in {**stored.flags, **changes}.items() if value}
+    if values.get("force-new-cluster", "").lower() in ("1", "t", "true"):
+        raise Problem("forces-new-cluster", code=REFUSED, member=member.name)
+    if member.running is not None and not may_move:
+        defaults = _DEFAULTS if stored.settings.is_direct else {}
+        _require_listeners(member.host, member.running.pid, defaults | values, endpoints)
+
+
+def _require_listeners(host: MemberHost, pid: str, values: Mapping[str, str], endpoints: Sequence[str]) -> None:
+    """Raises Problem if the process serves an advertised URL or an endpoint, but would not with these settings.
+
+    The sockets are the evidence: a config file shows only the edited values, and a URL may lead through a proxy.
+    """
+    advertised = values.get("advertise-client-urls", "").split(",")
+    own = {name for name, _ in _addresses([*advertised, *host.peer_urls])}
+    used = [(name, port) for name, port in _addresses(endpoints) if name in own or (is_loopback(name) and not host.ssh)]
+    needed = {"listen-client-urls": [*_addresses(advertised), *used], "listen-peer-urls": _addresses(host.peer_urls)}
+    for setting, addresses in needed.items():
+        value = values.get(setting)
+        if not value or re.search("[$%]", value):
+            continue
+        listeners = _addresses([*value.split(","), *values.get("listen-client-http-urls", "").split(",")])
+        for name, port in addresses:
+            if not _serves(listeners, name, port) and _serves(list(_sockets(host, pid)), name, port):
+                address = f"[{name}]:{port}" if ":" in name else f"{name}:{port}"
+                facts = {"member": host.name, "host": host.place, "address": address, "name": setting, "value": value}
+                raise Problem("listener-dropped", code=REFUSED, **facts)
+
+
+def _addresses(urls: Sequence[str]) -> list[_Address]:
+    addresses = []
+    for url in urls:
+        with suppress(ValueError):  # an unresolved variable
+            parts = urlsplit(url.strip() if "//" in url else f"//{url}")
+            if parts.port:
+                addresses.append((parts.hostname or "::", parts.port))
+    return addresses
+
+
+def _serves(listeners: Sequence[_Address], name: str, port: int) -> bool:
+    """A host name may resolve to any of the host's addresses."""
+    wanted = _ip_address(name)
+    bound = [_ip_address(own) for own, own_port in listeners if own_port == port]
+    return any(not wanted or address in ("", "0.0.0.0", "::", wanted) for address in bound)
+
+
+def _ip_address(name: str) -> str:
+    try:
+        return str(ipaddress.ip_address("127.0.0.1" if name == "localhost" else name))
+    except ValueError:
+        return ""
+
+
+def _sockets(host: MemberHost, pid: str) -> Iterator[_Address]:
+    """The listening TCP sockets of a process. The kernel prints an address as 32-bit words in the host's byte order."""
+    probe = Probe(host.machine).ask(_SOCKETS.format(pid=pid))
+    inodes = re.findall(r"socket:\[(\d+)\]", probe.text("fd"))
+    for fields in map(str.split, probe.text("tcp").splitlines()):
+        if fields[9] in inodes:
+            words, _, port = fields[1].partition(":")
+            packed = b"".join(bytes.fromhex(word)[::-1] for word in re.findall(".{8}", words))
+            yield str(ipaddress.ip_address(packed)), int(port, 16)

@@ -1,0 +1,28 @@
+"""The checks of each host that an operation changes, before anything is stopped."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.rejoining import require_rejoins
+from balsad.balsadm.operations.engine.installed_program import require_can_open
+from balsad.balsadm.operations.engine.intent import Intent
+
+
+def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> None:
+    """Raises Problem unless the member's data can be replaced and the member would return, as far as intended."""
+    if host in intent.installed or intent.is_manual:
+        return
+    change = next((change for change in intent.restarted if change.host.name == host.name), None)
+    if change is None and (intent.joined or intent.removed):
+        host.supervisor.require_movable_data()
+    if host.name not in intent.started:
+        return
+    host.supervisor.require_startable()
+    member = reinspect(host)
+    if intent.data_version:
+        require_can_open(member, intent.data_version)
+    is_joining = any(joined.name == host.name for joined in intent.joined)
+    require_rejoins(member, change.settings if change else {}, endpoints, may_move=is_joining)
