@@ -35,7 +35,7 @@ def ls(context: Context) -> None:
             listed = [obj for obj in listed if obj.namespace in ("", namespace)]
         context.output.result.update(revision=state.revision, count=len(listed))
         if not listed:
-            _explain_empty_result(context, state, namespace)
+            explain_empty_result(context, state, namespace)
     if context.output.format == "json":
         context.output.result["objects"] = [
             {"kind": obj.kind, "namespace": obj.namespace, "name": obj.name, "key": obj.key} for obj in listed
@@ -51,7 +51,7 @@ def ls(context: Context) -> None:
         context.output.table(("kind", "objects"), [(name, str(counts[name])) for name in sorted(counts)], header=True)
 
 
-def _explain_empty_result(context: Context, state: State, namespace: str) -> None:
+def explain_empty_result(context: Context, state: State, namespace: str) -> None:
     """Why there are none, where a name on the command line can be the reason."""
     root = root_of(context)
     with ignored(*_NO_READ):

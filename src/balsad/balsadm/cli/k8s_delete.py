@@ -1,4 +1,4 @@
-"""`balsadm k8s delete|undo`: delete objects that the API server cannot remove directly from etcd, and restore them.
+"""`balsadm k8s delete`: delete objects directly from etcd, where the API server cannot remove them.
 
 Deleting a namespace deletes its contents; deleting a CustomResourceDefinition deletes all objects of its kind.
 """
@@ -6,19 +6,39 @@ Deleting a namespace deletes its contents; deleting a CustomResourceDefinition d
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from itertools import islice
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
-from balsad.balsadm.base.shell import quote
-from balsad.balsadm.cli.k8s import common_directory, everything, find, named, needs, needs_kind, opened, root_of
-from balsad.balsadm.cli.names import shown
-from balsad.balsadm.history import FileState, LiveState, State, differences
-from balsad.balsadm.history.copies import keep_copy, read_copy
-from balsad.balsadm.history.objects import Object, below, in_directory, is_kind
-from balsad.balsadm.history.rollback import KeyWrite, live_leases, plan_rollback, write_steps
+from balsad.balsadm.cli.k8s import (
+    common_directory,
+    everything,
+    explain_empty_result,
+    find,
+    named,
+    needs,
+    needs_kind,
+    of_kind,
+    root_of,
+)
+from balsad.balsadm.cli.names import refuse_empty, shown
+from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, PrefixScan, next_page_keys
+from balsad.balsadm.history import LiveState, State
+from balsad.balsadm.history.copies import extend_copy, keep_copy
+from balsad.balsadm.history.kinds import KindSamples, custom_kinds, is_own
+from balsad.balsadm.history.objects import (
+    Object,
+    below,
+    directory_of,
+    in_directory,
+    is_kind,
+    kind_name,
+    likely_directory,
+)
+from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import (
     How,
@@ -55,54 +75,188 @@ class Chosen:
     directory: str
     """A directory of `_HOLDERS`, or "" for an object with nothing below it."""
     inside: Sequence[Object]
-    kvs: Mapping[bytes, KeyValue]
+    state: State
 
     @property
     def all(self) -> list[Object]:
-        return [obj for obj in (*self.inside, self.about) if obj.key in self.kvs]
+        return [*self.inside, self.about]
+
+
+@dataclass(slots=True)
+class Survey:
+    """What the plan needs to know of the chosen objects' values."""
+
+    finalizers: dict[bytes, list[str]] = field(default_factory=dict)
+    """Of each object that exists."""
+    touched: list[bytes] = field(default_factory=list)
+    deleted_count: int = 0
+    unreadable_count: int = 0
 
 
 def delete(context: Context) -> None:
-    """Delete one object, and the contents of a namespace. Deleted objects are saved for `k8s undo`."""
+    """Delete an object with its contents, or all objects of a kind. They are saved for `k8s undo`."""
+    flags = context.flags
+    if flags.on("all") != (len(context.args) == 1):
+        raise Problem("arguments", code=USAGE, use="balsadm k8s delete KIND NAME|--all")
+    if flags.on("all-namespaces") and (flags.text("namespace") or not flags.on("all")):
+        raise Problem("k8s-all-namespaces", code=USAGE)
     context.session.check_cluster()
-    with needs_kind(context, _read_kind(named(context)[0])) as about:
+    if flags.on("all"):
+        _delete_kind(context, context.args[0])
+    else:
+        _delete_named(context)
+
+
+def _delete_named(context: Context) -> None:
+    with needs_kind(context, kind_to_read(named(context)[0])) as about:
         state = context.session.call(LiveState.at(context.session.client, about))
-    chosen = _choose(context, state)
-    _show(context, chosen)
-    finalizers_only = context.flags.on("finalizers-only")
-    everything = [chosen.kvs[obj.key] for obj in chosen.all]
-    touched = [kv for kv in everything if _has_foreign_finalizers(kv)] if finalizers_only else everything
-    unreadable_count = sum(1 for kv in everything if not _is_readable(kv))
-    if finalizers_only and unreadable_count:
-        context.output.find("closed-values", severity="info", count=unreadable_count)
-    if not touched:
-        is_terminating = chosen.directory and "deletionTimestamp" in _read_metadata(chosen.kvs.get(chosen.about.key))
+    chosen, finalizers_only = choose(context, state), context.flags.on("finalizers-only")
+    own = context.session.call(state.load([chosen.about.key])).get(chosen.about.key)
+    survey = _survey(context, chosen, finalizers_only)
+    _show(context, chosen, own, survey)
+    if finalizers_only and survey.unreadable_count:
+        context.output.find("closed-values", severity="info", count=survey.unreadable_count)
+    if not survey.touched:
+        is_terminating = chosen.directory and "deletionTimestamp" in read_metadata(own)
         context.output.say("k8s.own-finalizer" if is_terminating else "k8s.no-finalizers")
         return
-    change = _free if finalizers_only else lambda kv: delete_request(kv.key)
-    deleted = {kv.key for kv in touched if isinstance(change(kv), DeleteRangeRequest)}
-    plan = [context.text("k8s.step-copy", count=len(touched))]
-    if len(deleted) < len(touched):
-        plan.append(context.text("k8s.step-finalizers", count=len(touched) - len(deleted)))
-    if deleted:
-        plan.append(context.text("k8s.step-waited" if finalizers_only else "k8s.step-delete", count=len(deleted)))
-    context.confirm(plan)
-
-    facts = {"cluster": context.session.connection.title, "revision": state.revision, "about": shown(chosen.about.key)}
-    copy, path = keep_copy(os.environ, datetime.now(UTC), facts, touched)
-    context.output.result.update(copy=copy, path=path)
-    with needs(common_directory([kv.key for kv in touched]), writes=True):
-        conflicts = _write(context, touched, change)
-    _report_conflicts(context, "changed-meanwhile", sorted(conflicts))
-    if finalizers_only:
-        context.output.result["freed"] = len(touched) - len(conflicts)
-        context.output.say("k8s.freed", count=len(touched) - len(conflicts))
-    context.output.result["deleted"] = len(deleted - conflicts)
-    if deleted:
-        context.output.say("k8s.deleted", count=len(deleted - conflicts))
-    context.output.say("rollback.undo", command=context.session.for_this_cluster(f"balsadm k8s undo {copy}"))
+    _confirm(context, len(survey.touched), survey.deleted_count)
+    itself, inside = split_contents(survey.touched, shown(chosen.about.key))
+    with needs(common_directory(survey.touched), writes=True):
+        _copy_and_write(context, load_pages(context, state, inside, itself), state.revision, chosen.about.key)
     if not finalizers_only and chosen.directory:
         _report_new_objects(context, chosen)
+
+
+def _delete_kind(context: Context, kind: str) -> None:
+    """Holds one page of objects at a time."""
+    session, output, namespace = context.session, context.output, context.flags.text("namespace")
+    refuse_empty(context, "namespace")
+    if not kind.strip():
+        raise Problem("k8s-empty", code=USAGE)
+    if _holder(kind) or context.flags.on("finalizers-only"):
+        raise Problem("k8s-all-unsupported", code=USAGE)
+    with needs_kind(context, kind) as about:
+        revision = session.call(LiveState.at(session.client, about)).revision
+    directory = _directory_of_kind(context, kind, revision)
+    prefix, name = below(root_of(context), directory, namespace), kind_name(directory) or kind
+    count = _count(context, prefix) if directory else 0
+    output.result.update(kind=name, namespace=namespace, inside=count)
+    if not count:
+        output.result.update(deleted=0, remaining=0)
+        explain_empty_result(context, LiveState(session.client, revision), namespace)
+        return
+    output.say("k8s.all-in" if namespace else "k8s.all", kind=name, namespace=namespace, count=count)
+    output.say("k8s.all-warning")
+    _confirm(context, count, count)
+    with needs(prefix, writes=True):
+        _copy_and_write(context, _scan(context, prefix, count), revision, prefix)
+    output.result["remaining"] = remaining = _count(context, prefix)
+    if remaining:
+        output.find("objects-remain", about=name, count=remaining)
+        output.code = PARTLY
+    output.say("k8s.then-space", command=session.for_this_cluster("balsadm recover space"))
+
+
+def _directory_of_kind(context: Context, kind: str, revision: int) -> str:
+    """Empty for a custom kind without objects. As in kubectl, a built-in kind hides a custom one of the same name."""
+    if is_own(kind):
+        return likely_directory(kind)
+    root = root_of(context)
+    state = KindSamples(context.session.client, revision, root)
+    samples = of_kind(context, state, kind, context.flags.text("namespace"))
+    directories = {directory_of(obj.key.decode(errors="replace"), root)[0] for obj in samples}
+    names = set(map(kind_name, directories))
+    if "." not in kind:  # A kind that is already empty must not pass its name on to another one.
+        names.update(context.session.call(custom_kinds(state, root)).get(kind.lower(), ()))
+    if len(names) > 1:
+        raise Problem("k8s-several-kinds", code=USAGE, kind=kind, kinds=", ".join(sorted(names)))
+    return next(iter(directories), "")
+
+
+def _count(context: Context, prefix: bytes) -> int:
+    with needs(prefix):
+        request = context.session.client.kv.get(prefix, prefix=True, count_only=True, timeout=CALL_S)
+        return context.session.call(request).count
+
+
+def _scan(context: Context, prefix: bytes, count: int) -> Iterator[list[KeyValue]]:
+    """At most the confirmed number of objects: a client may create them faster than they are deleted."""
+    scan = PrefixScan(context.session.client, prefix, CALL_S)
+    while scan.has_more and count:
+        page = context.session.call(scan.next_page())[:count]
+        count -= len(page)
+        yield page
+
+
+def load_pages(context: Context, state: State, *groups: Sequence[bytes]) -> Iterator[list[KeyValue]]:
+    """The values of the keys that exist. No page spans two groups."""
+    for group in groups:
+        keys, limit = iter(group), FIRST_PAGE_KEYS
+        while part := list(islice(keys, limit)):
+            page = list(context.session.call(state.load(part)).values())
+            limit = next_page_keys(limit, page, PAGE_KEYS_MAX)
+            if page:
+                yield page
+
+
+def split_contents(keys: Sequence[bytes], about: str) -> tuple[list[bytes], list[bytes]]:
+    """The named object, and its contents."""
+    return [key for key in keys if shown(key) == about], [key for key in keys if shown(key) != about]
+
+
+def _survey(context: Context, chosen: Chosen, finalizers_only: bool) -> Survey:
+    survey = Survey()
+    for page in load_pages(context, chosen.state, [obj.key for obj in chosen.all]):
+        for kv in page:
+            survey.finalizers[kv.key] = _finalizers(kv)
+            survey.unreadable_count += not _is_readable(kv)
+            if not finalizers_only or _has_foreign_finalizers(kv):
+                survey.touched.append(kv.key)
+                survey.deleted_count += not finalizers_only or _waits_only_for_finalizers(kv)
+    return survey
+
+
+def _confirm(context: Context, count: int, deleted_count: int) -> None:
+    plan = [context.text("k8s.step-copy", count=count)]
+    if deleted_count < count:
+        plan.append(context.text("k8s.step-finalizers", count=count - deleted_count))
+    if deleted_count:
+        text_id = "k8s.step-waited" if context.flags.on("finalizers-only") else "k8s.step-delete"
+        plan.append(context.text(text_id, count=deleted_count))
+    context.confirm(plan)
+
+
+def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revision: int, about: bytes) -> None:
+    """Each page is synced to the copy before any of its objects changes."""
+    output, finalizers_only = context.output, context.flags.on("finalizers-only")
+    change = _free if finalizers_only else lambda kv: delete_request(kv.key)
+    facts = {"cluster": context.session.connection.title, "revision": revision, "about": shown(about)}
+    copy, path = keep_copy(os.environ, datetime.now(UTC), facts)
+    output.result.update(copy=copy, path=path)
+    conflicts, changed_count, deleted_count = set[bytes](), 0, 0
+    try:
+        with output.progress("k8s.progress") as meter:
+            for page in pages:
+                extend_copy(path, page)
+                conflicts |= _write(context, page, change)
+                changed = [kv for kv in page if kv.key not in conflicts]
+                changed_count += len(changed)
+                deleted_count += sum(isinstance(change(kv), DeleteRangeRequest) for kv in changed)
+                meter.advance(sum(len(kv.value) for kv in page))
+    except Problem as problem:
+        if changed_count:
+            problem.code = PARTLY
+        raise
+    finally:
+        report_conflicts(context, "changed-meanwhile", sorted(conflicts))
+        if finalizers_only:
+            output.result["freed"] = changed_count
+            output.say("k8s.freed", count=changed_count)
+        output.result["deleted"] = deleted_count
+        if deleted_count:
+            output.say("k8s.deleted", count=deleted_count)
+        output.say("rollback.undo", command=context.session.for_this_cluster(f"balsadm k8s undo {copy}"))
 
 
 def _holder(kind: str) -> str:
@@ -110,12 +264,12 @@ def _holder(kind: str) -> str:
     return next((directory for directory, holder in _HOLDERS.items() if is_kind(kind, holder, directory)), "")
 
 
-def _read_kind(kind: str) -> str:
+def kind_to_read(kind: str) -> str:
     """The kind that has to be read to find an object with what is below it: "" means all, as for a namespace."""
     return "" if _holder(kind) == _NAMESPACES else kind
 
 
-def _choose(context: Context, state: State) -> Chosen:
+def choose(context: Context, state: State) -> Chosen:
     kind, name = named(context)
     directory = _holder(kind)
     inside = _inside(context, state, directory, name)
@@ -126,7 +280,7 @@ def _choose(context: Context, state: State) -> Chosen:
             raise
         # Objects may outlive their namespace if a controller created them during its deletion.
         about = Object(f"{root_of(context)}/{directory}/{name}".encode(), _NAMESPACE, "", name)
-    return Chosen(about, directory, inside, context.session.call(state.load([obj.key for obj in (*inside, about)])))
+    return Chosen(about, directory, inside, state)
 
 
 def _inside(context: Context, state: State, directory: str, name: str) -> list[Object]:
@@ -146,7 +300,7 @@ def _report_new_objects(context: Context, chosen: Chosen) -> None:
     state = context.session.call(LiveState.at(context.session.client, below(root_of(context))))
     known = {obj.key for obj in chosen.inside}
     remaining = _inside(context, state, chosen.directory, chosen.about.name)
-    _report_conflicts(context, "made-meanwhile", [obj.key for obj in remaining if obj.key not in known])
+    report_conflicts(context, "made-meanwhile", [obj.key for obj in remaining if obj.key not in known])
 
 
 def _write(
@@ -160,7 +314,7 @@ def _write(
     left, changed = list(kvs), set[bytes]()
     for _ in range(_TRIES):
         conflicts = context.session.call(
-            write_steps(context.session.client, [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in left])
+            write_singly(context.session.client, [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in left])
         )
         if not conflicts:
             return changed
@@ -184,18 +338,18 @@ def _free(kv: KeyValue) -> PutRequest | DeleteRangeRequest:
     return (
         delete_request(kv.key)
         if _waits_only_for_finalizers(kv)
-        else put_request(kv.key, _freed(kv.value), lease=kv.lease)
+        else put_request(kv.key, without_foreign_finalizers(kv.value), lease=kv.lease)
     )
 
 
-def _freed(value: bytes) -> bytes:
+def without_foreign_finalizers(value: bytes) -> bytes:
     """An object without the finalizers that only its own controllers remove."""
     return without_finalizers(value, and_spec=False)
 
 
 def _waits_only_for_finalizers(kv: KeyValue) -> bool:
     """Whether an object is being deleted and only its finalizers keep it: no kubelet, no contents."""
-    metadata = _read_metadata(kv)
+    metadata = read_metadata(kv)
     is_over = bool(metadata.get("deletionTimestamp")) and not metadata.get("deletionGracePeriodSeconds")
     stored = read_stored(kv.value)
     return is_over and (stored.api_version, stored.kind) != ("v1", _NAMESPACE)
@@ -219,22 +373,23 @@ def _is_readable(kv: KeyValue) -> bool:
     return stored is not None and stored.how in (How.PROTOBUF, How.JSON)
 
 
-def _show(context: Context, chosen: Chosen) -> None:
+def _show(context: Context, chosen: Chosen, own: KeyValue | None, survey: Survey) -> None:
     about = chosen.about
     context.output.result.update(kind=about.kind, namespace=about.namespace, name=about.name, inside=len(chosen.inside))
-    since = _read_metadata(chosen.kvs.get(about.key)).get("deletionTimestamp")
-    if since:
+    since = read_metadata(own).get("deletionTimestamp")
+    if own is not None and since:
         context.output.say("k8s.terminating", kind=about.kind, name=about.name, since=since)
-        context.output.result["waits_for"] = obstacles = _obstacles(chosen.kvs[about.key])
+        context.output.result["waits_for"] = obstacles = _obstacles(own)
         for message in obstacles:
             context.output.say("k8s.obstacle", message=message)
     if chosen.directory:
         text_id = "k8s.inside" if chosen.directory == _NAMESPACES else "k8s.defined"
         context.output.say(text_id, name=about.name, count=len(chosen.inside))
-    holders = {key: names for key, kv in chosen.kvs.items() if (names := _finalizers(kv))}
+    holders = {key: names for key, names in survey.finalizers.items() if names}
+    existing = [obj for obj in chosen.all if obj.key in survey.finalizers]
     waits = {key: context.text("k8s.waits", finalizers=", ".join(names)) for key, names in holders.items()}
     rows = [
-        (obj.kind, obj.name, waits.get(obj.key, "")) for obj in sorted(chosen.all, key=lambda obj: obj.key not in waits)
+        (obj.kind, obj.name, waits.get(obj.key, "")) for obj in sorted(existing, key=lambda obj: obj.key not in waits)
     ]
     context.output.table(("kind", "name", "state"), rows[:_SHOWN])
     if len(rows) > _SHOWN:
@@ -255,14 +410,14 @@ def _obstacles(kv: KeyValue) -> list[str]:
     ]
 
 
-def _read_metadata(kv: KeyValue | None) -> dict[str, Any]:
+def read_metadata(kv: KeyValue | None) -> dict[str, Any]:
     try:
         return decode_metadata(kv.value) if kv else {}
     except UnreadableValueError:
         return {}
 
 
-def _report_conflicts(context: Context, finding: str, keys: Sequence[bytes]) -> None:
+def report_conflicts(context: Context, finding: str, keys: Sequence[bytes]) -> None:
     reported = context.output.result.get("changed_meanwhile")
     context.output.result["changed_meanwhile"] = [*(reported if isinstance(reported, list) else ()), *keys]
     listed_keys = keys if context.output.format == "json" else keys[:_SHOWN]
@@ -271,79 +426,3 @@ def _report_conflicts(context: Context, finding: str, keys: Sequence[bytes]) -> 
         context.output.code = PARTLY
     if len(keys) > len(listed_keys):
         context.output.say("restore.more", count=len(keys) - len(listed_keys))
-
-
-# ---- undo
-
-
-def undo(context: Context) -> None:
-    """Restore what `k8s delete` removed, by its ID, or an earlier version of any deleted object."""
-    if len(context.args) == 1:
-        copy = read_copy(os.environ, context.args[0])
-        context.session.check_cluster()
-        context.output.result["copy"] = context.args[0]
-        _restore_objects(context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("about")))
-        return
-    when = context.flags.text("at")
-    if not when:
-        raise Problem("undo-when", code=USAGE, kind=quote(context.args[0]), name=quote(context.args[1]))
-    context.session.check_cluster()
-    with opened(context, when, _read_kind(context.args[0])) as old:
-        chosen = _choose(context, old)
-        _restore_objects(context, old, [obj.key for obj in chosen.all], shown(chosen.about.key))
-
-
-def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about: str) -> None:
-    """Restore missing objects; those that were changed or recreated meanwhile are left unchanged."""
-    if isinstance(old, FileState):
-        old.verify()
-    prefix = common_directory(keys)
-    leases = context.session.call(live_leases(context.session.client))
-    with needs(prefix):
-        now = context.session.call(LiveState.at(context.session.client, keys[0]))
-        changes = differences(old, now, sorted(keys))
-        plan = context.session.call(
-            plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases)
-        )
-    context.output.result.update(missing=len(plan.missing), leased=len(plan.leased))
-    lost = _only_terminating(context, now, plan.changed)
-    _report_conflicts(context, "there-again", [step.key for step in plan.changed if step not in lost])
-    if plan.leased:
-        context.output.find("leased-keys", count=len(plan.leased), remedy="--without-lease")
-    # A namespace comes before what is in it.
-    steps = sorted([*plan.missing, *lost], key=lambda step: shown(step.key) != about)
-    if not steps:
-        context.output.say("restore.nothing")
-        return
-    terminating_count = sum(1 for step in steps if _read_metadata(_object(step)).get("deletionTimestamp"))
-    if terminating_count:
-        context.output.find("goes-again", severity="info", count=terminating_count)
-    context.confirm([context.text("restore.step-put", count=len(steps))])
-    with needs(prefix, writes=True):
-        conflicts = context.session.call(write_steps(context.session.client, steps))
-    _report_conflicts(context, "there-again", conflicts)
-    context.output.say("k8s.undone", count=len(steps) - len(conflicts))
-
-
-def _only_terminating(context: Context, now: LiveState, changed: Sequence[KeyWrite]) -> list[KeyWrite]:
-    """The changed objects that only lost their finalizers, or are being deleted and were not then."""
-    kvs = context.session.call(now.load([step.key for step in changed]))
-    steps = []
-    for step in changed:
-        old, new = _object(step), kvs[step.key]
-        is_terminating = "deletionTimestamp" in _read_metadata(new) and "deletionTimestamp" not in _read_metadata(old)
-        if is_terminating or _is_freed(old.value, new.value):
-            steps.append(step)
-    return steps
-
-
-def _is_freed(old: bytes, new: bytes) -> bool:
-    try:
-        return new == _freed(old)
-    except UnreadableValueError:
-        return False
-
-
-def _object(step: KeyWrite) -> KeyValue:
-    assert isinstance(step.request, PutRequest), "undo deletes nothing"
-    return KeyValue(key=step.key, value=step.request.value)

@@ -108,6 +108,7 @@ POINT: Final = {
 REPAIR: Final = {"plan": [str], "repair": str, "path": str, "done": [str]}
 TEXT: Final = bytes
 """A key or a value: a string, or {"base64": ...} where it is not valid UTF-8."""
+RESPONSIBLE: Final = {"prefix": TEXT, "kind": str, "keys": int, "size": int}
 KEY_VERSION: Final = {
     "create_revision": Maybe(int),
     "mod_revision": Maybe(int),
@@ -185,6 +186,7 @@ RESULTS: Final[dict[str, Any]] = {
         "keys": int,
         "size": int,
         "complete": bool,
+        "responsible": RESPONSIBLE,
         "prefixes": [{"prefix": TEXT, "keys": int, "size": int, "written": int}],
     },
     "explain": {"messages": [{"id": str, "message": str, "means": str, "do": str}]},
@@ -211,6 +213,8 @@ RESULTS: Final[dict[str, Any]] = {
     "recover space": {
         **REPAIR,
         "shares": [{"prefix": str, "bytes": int, "revisions": int, "keys": int}],
+        "responsible": RESPONSIBLE,
+        "auto_compaction_retention": str,
         "size_before": int,
         "size_after": int,
     },
@@ -277,6 +281,7 @@ RESULTS: Final[dict[str, Any]] = {
         "path": str,
         "deleted": int,
         "freed": int,
+        "remaining": int,
         "changed_meanwhile": [TEXT],
     },
     "k8s undo": {

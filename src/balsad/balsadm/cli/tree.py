@@ -256,6 +256,7 @@ def _past() -> list[Command]:
 def _k8s() -> Command:
     ls = [text("at"), switch("all-namespaces", "A")]
     get = [text("at"), text("output", "o", "yaml"), switch("show-managed-fields")]
+    delete = [switch("finalizers-only"), switch("all"), switch("all-namespaces", "A")]
     undo = [text("at"), switch("without-lease")]
     return Command(
         "k8s",
@@ -263,8 +264,8 @@ def _k8s() -> Command:
         commands=[
             _subcommand("ls [KIND]", "k8s:ls", *ls, *_restore_point_flags()),
             _subcommand("get KIND NAME", "k8s:get", *get, *_restore_point_flags()),
-            _subcommand("delete KIND NAME", "k8s_delete:delete", switch("finalizers-only"), *change_flags()),
-            _subcommand("undo ID|KIND [NAME]", "k8s_delete:undo", *undo, *_restore_point_flags(), *change_flags()),
+            _subcommand("delete KIND [NAME]", "k8s_delete:delete", *delete, *change_flags()),
+            _subcommand("undo ID|KIND [NAME]", "k8s_undo:undo", *undo, *_restore_point_flags(), *change_flags()),
         ],
     )
 

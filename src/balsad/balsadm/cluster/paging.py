@@ -7,11 +7,13 @@ from typing import Final
 
 from balsad.client.client import Client
 from balsad.client.errors import RpcError
+from balsad.client.kv import prefix_end
 from balsad.client.messages import KeyValue, RangeResponse
 from balsad.errors import Code
 
 FIRST_PAGE_KEYS: Final = 16
 PAGE_BYTES: Final = 8 << 20
+PAGE_KEYS_MAX: Final = 4096
 
 
 def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int) -> int:
@@ -48,3 +50,22 @@ async def get_page(
             if limit == 1 or not is_too_large(error):
                 raise
             limit = max(1, limit // 4)
+
+
+class PrefixScan:
+    """The keys below a prefix, in pages. It has no fixed revision, so a compaction does not end it."""
+
+    def __init__(self, client: Client, prefix: bytes, timeout_s: float) -> None:
+        self.has_more = True
+        self._client, self._timeout_s = client, timeout_s
+        self._start, self._end = prefix or b"\0", prefix_end(prefix) if prefix else b"\0"
+        self._limit = FIRST_PAGE_KEYS
+
+    async def next_page(self) -> list[KeyValue]:
+        """Raises RequestError."""
+        page = await get_page(self._client, self._start, self._end, self._limit, timeout_s=self._timeout_s)
+        self.has_more = page.more
+        if page.more:
+            self._start = page.kvs[-1].key + b"\0"
+            self._limit = next_page_keys(self._limit, page.kvs, PAGE_KEYS_MAX)
+        return list(page.kvs)

@@ -11,9 +11,10 @@ from __future__ import annotations
 import json
 import os
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import datetime
-from typing import Any, Final
+from typing import Any, BinaryIO, Final
 
 from balsad.balsadm.base.problem import USAGE, Problem, reason
 from balsad.balsadm.base.state_dir import new_dir, state_dir
@@ -26,48 +27,87 @@ _NUMBERS: Final = ("create_revision", "mod_revision", "version", "lease")
 
 
 class Copy:
-    """A saved copy: a state that has only these keys."""
+    """A saved copy: a state that has only these keys. Values are read on demand. Raises Problem."""
 
-    def __init__(self, source: str, facts: Mapping[str, Any], kvs: Iterable[KeyValue]) -> None:
-        self.source = source
-        self.facts = facts
-        self.revision = int(facts["revision"])
-        self._kvs = {kv.key: kv for kv in kvs}
+    def __init__(self, path: str) -> None:
+        self.source = path
+        self._rows: dict[bytes, tuple[int, int]] = {}
+        """By key: its mod_revision, and the offset of its line."""
+        with self._reading() as file:
+            self.facts: Mapping[str, Any] = json.loads(file.readline())
+            self.revision = int(self.facts["revision"])
+            offset = file.tell()
+            for line in file:
+                if line.endswith(b"\n"):  # The key of an unfinished line was not deleted.
+                    kv = _parse(line)
+                    self._rows[kv.key] = (kv.mod_revision, offset)
+                offset += len(line)
+
+    @contextmanager
+    def _reading(self) -> Iterator[BinaryIO]:
+        try:
+            with open(self.source, "rb") as file:
+                yield file
+        except OSError as error:
+            raise Problem("unreadable", path=self.source, reason=reason(error)) from error
+        except (ValueError, KeyError, TypeError) as error:
+            raise Problem("unreadable", path=self.source, reason=f"it is no copy of balsadm ({error})") from error
 
     async def keys(self, prefix: bytes) -> dict[bytes, int]:
-        return {key: self._kvs[key].mod_revision for key in sorted(self._kvs) if key.startswith(prefix)}
+        return {key: self._rows[key][0] for key in sorted(self._rows) if key.startswith(prefix)}
 
     async def load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
-        return {key: self._kvs[key] for key in keys if key in self._kvs}
+        kvs = {}
+        with self._reading() as file:
+            for key in keys:
+                if key in self._rows:
+                    file.seek(self._rows[key][1])
+                    kvs[key] = _parse(file.readline())
+        return kvs
 
     async def history(self, key: bytes, limit: int) -> list[Version]:
-        kv = self._kvs.get(key)
-        return [] if kv is None else [Version(kv.mod_revision, kv)][:limit]
+        return [Version(kv.mod_revision, kv) for kv in (await self.load([key])).values()][:limit]
+
+
+def _parse(line: bytes) -> KeyValue:
+    row = json.loads(line)
+    return KeyValue(key=b64decode(row["key"]), value=b64decode(row["value"]), **{name: row[name] for name in _NUMBERS})
+
+
+def _row(kv: KeyValue) -> dict[str, object]:
+    texts = {"key": b64encode(kv.key).decode(), "value": b64encode(kv.value).decode()}
+    return {**texts, **{name: getattr(kv, name) for name in _NUMBERS}}
 
 
 def keep_copy(
-    environ: Mapping[str, str], now: datetime, facts: Mapping[str, Any], kvs: Iterable[KeyValue]
+    environ: Mapping[str, str], now: datetime, facts: Mapping[str, Any], kvs: Iterable[KeyValue] = ()
 ) -> tuple[str, str]:
     """Write a copy and sync it; returns its id and its file. Raises Problem."""
     above = state_dir(environ, DIRECTORY)
     directory = new_dir(above, now.strftime("%Y%m%d-%H%M%S"))
     path = os.path.join(directory, FILE)
-    lines = [dict(facts)]
-    for kv in kvs:
-        texts = {"key": b64encode(kv.key).decode(), "value": b64encode(kv.value).decode()}
-        lines.append({**texts, **{field: getattr(kv, field) for field in _NUMBERS}})
+    _append(path, [dict(facts), *map(_row, kvs)], directory, above)
+    return os.path.basename(directory), path
+
+
+def extend_copy(path: str, kvs: Iterable[KeyValue]) -> None:
+    """Add keys to a copy and sync it. Raises Problem."""
+    _append(path, map(_row, kvs))
+
+
+def _append(path: str, rows: Iterable[Mapping[str, object]], *new_directories: str) -> None:
+    flags = os.O_WRONLY | (os.O_CREAT | os.O_EXCL if new_directories else os.O_APPEND)
     try:
-        with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-            file.writelines(json.dumps(line) + "\n" for line in lines)
+        with open(os.open(path, flags, 0o600), "w") as file:
+            file.writelines(json.dumps(row) + "\n" for row in rows)
             file.flush()
             os.fsync(file.fileno())
-        for one in (directory, above):
-            descriptor = os.open(one, os.O_RDONLY)
+        for directory in new_directories:
+            descriptor = os.open(directory, os.O_RDONLY)
             os.fsync(descriptor)
             os.close(descriptor)
     except OSError as error:
         raise Problem("cannot-write", path=path, reason=reason(error)) from error
-    return os.path.basename(directory), path
 
 
 def read_copy(environ: Mapping[str, str], name: str) -> Copy:
@@ -76,20 +116,4 @@ def read_copy(environ: Mapping[str, str], name: str) -> Copy:
     known = sorted(os.listdir(above), reverse=True)
     if name not in known:
         raise Problem("no-copy", code=USAGE, name=name, path=above, known=", ".join(known[:10]) or "-")
-    path = os.path.join(above, name, FILE)
-    try:
-        with open(path) as file:
-            facts, *rows = [json.loads(line) for line in file]
-        kvs = [
-            KeyValue(
-                key=b64decode(row["key"]),
-                value=b64decode(row["value"]),
-                **{field: row[field] for field in _NUMBERS},
-            )
-            for row in rows
-        ]
-        return Copy(path, facts, kvs)
-    except OSError as error:
-        raise Problem("unreadable", path=path, reason=reason(error)) from error
-    except (ValueError, KeyError, TypeError) as error:
-        raise Problem("unreadable", path=path, reason=f"it is no copy of balsadm ({error})") from error
+    return Copy(os.path.join(above, name, FILE))

@@ -6,10 +6,12 @@ import difflib
 from collections.abc import Iterable
 from typing import Any, Final
 
-from balsad.balsadm.history.objects import ROOT, SHORT, below, is_kind
+from balsad.balsadm.history.live import CALL_S, LiveState
+from balsad.balsadm.history.objects import ROOT, SHORT, below, directory_of, is_kind
 from balsad.balsadm.history.state import State
 from balsad.balsadm.k8s import UnreadableValueError, decode
 from balsad.balsadm.k8s.fields import table
+from balsad.client import Client, prefix_end
 from balsad.client.messages import KeyValue
 
 DEFINITIONS: Final = "apiextensions.k8s.io/customresourcedefinitions"
@@ -44,6 +46,33 @@ def _names(kv: KeyValue, resource: str) -> set[str]:
         return {resource}
     group = resource.partition(".")[2]
     return {resource, *(name for form in forms if form for name in (form, f"{form}.{group}"))}
+
+
+class KindSamples(LiveState):
+    """A state with all definitions, but only one object of each kind: enough to find where a kind is stored."""
+
+    def __init__(self, client: Client, revision: int, root: str) -> None:
+        super().__init__(client, revision)
+        self._root = root
+
+    async def keys(self, prefix: bytes) -> dict[bytes, int]:
+        if prefix == below(self._root, DEFINITIONS):
+            return await super().keys(prefix)
+        start, end = prefix, prefix_end(prefix)
+        samples = {}
+        while start < end:
+            page = await self._client.kv.get(
+                start, end, limit=1, revision=self.revision, keys_only=True, timeout=CALL_S
+            )
+            if not page.kvs:
+                break
+            kv = page.kvs[0]
+            samples[kv.key] = kv.mod_revision
+            directory, _, name = directory_of(kv.key.decode(errors="replace"), self._root)
+            start = kv.key + b"\0"
+            if name:
+                start = max(start, prefix_end(below(self._root, directory)))
+        return samples
 
 
 def nearest(kind: str, custom: Iterable[str]) -> str:

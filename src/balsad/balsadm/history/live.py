@@ -16,7 +16,7 @@ from balsad.balsadm.cluster.paging import get_page, is_too_large
 from balsad.balsadm.history.state import Version
 from balsad.client import Client, get_request, prefix_end
 from balsad.client.messages import KeyValue, RangeResponse
-from balsad.errors import CompactedError, PermissionDeniedError, RequestError, TooManyOpsError
+from balsad.errors import CompactedError, NoSpaceError, PermissionDeniedError, RequestError, TooManyOpsError
 
 PAGE_KEYS: Final = 10_000
 CALL_S: Final = 30.0
@@ -92,6 +92,9 @@ class LiveState:
             requests = [get_request(key, revision=revision, keys_only=keys_only) for key, revision in some]
             try:
                 found = await self._client.kv.txn(success=requests, timeout=CALL_S)
+            except NoSpaceError:  # Before 3.4.20 and 3.5.7, a full etcd refuses even a transaction that only reads.
+                responses += [await self._client.kv.do(request, timeout=CALL_S) for request in requests]
+                continue
             except RequestError as error:
                 if len(some) == 1 or not (isinstance(error, TooManyOpsError) or is_too_large(error)):
                     raise

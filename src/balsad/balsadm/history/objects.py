@@ -151,6 +151,14 @@ def likely_directory(wanted: str) -> str:
     return f"{group}/{_plural(_singular(name))}" if "." in group else ""
 
 
+def kind_name(directory: str) -> str:
+    """The name of a directory's kind on the command line: `nodes` for minions, PLURAL.GROUP for a custom resource."""
+    for kind, special in _SPECIAL.items():
+        if directory == special:
+            return kind if kind == "endpoints" else _plural(kind)
+    return ".".join(reversed(directory.split("/")))
+
+
 def _plural(singular: str) -> str:
     if singular.endswith("y") and singular[-2:-1] not in "aeiou":
         return singular[:-1] + "ies"

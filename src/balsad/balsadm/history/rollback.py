@@ -12,14 +12,17 @@ from typing import Final
 
 from balsad.balsadm.history.changes import Difference
 from balsad.client import Client, compare, delete_request, put_request
+from balsad.client.loops import sleep
 from balsad.client.messages import DeleteRangeRequest, PutRequest
-from balsad.errors import LeaseNotFoundError, PermissionDeniedError, RequestTooLargeError, TooManyOpsError
+from balsad.errors import LeaseNotFoundError, NoSpaceError, PermissionDeniedError, RequestTooLargeError, TooManyOpsError
 
 CALL_S: Final = 30.0
 TXN_OPS: Final = 128
 """The default limit of a server for one transaction (--max-txn-ops)."""
 TXN_BYTES: Final = 1 << 20
 """Below the 1.5 MiB that a request may have (--max-request-bytes)."""
+_CONCURRENT_WRITES: Final = 64
+_WRITES_PER_S: Final = 2000
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +97,34 @@ async def write_steps(client: Client, steps: Sequence[KeyWrite], txn_ops: int = 
     for batch in batches(steps, txn_ops):
         conflicts += await _write(client, batch)
     return conflicts
+
+
+async def write_singly(client: Client, steps: Sequence[KeyWrite]) -> list[bytes]:
+    """Like `write_steps`, but with a revision for each key, in any order, and at a limited rate.
+
+    A Kubernetes watcher that resumes within a revision misses its other events (kubernetes#110210).
+    """
+    loop, conflicts = client.loop, list[bytes]()
+    for group in batches(steps, _CONCURRENT_WRITES):
+        due = loop.time() + len(group) / _WRITES_PER_S
+        for task in [loop.create_task(_write_one(client, step)) for step in group]:
+            conflicts += await task
+        await sleep(loop, max(0.0, due - loop.time()))
+    return conflicts
+
+
+async def _write_one(client: Client, step: KeyWrite) -> list[bytes]:
+    try:
+        return await _write(client, [step])
+    except NoSpaceError:
+        if isinstance(step.request, PutRequest):
+            raise
+    # Before 3.4.20 and 3.5.7, a full etcd fails every transaction, possibly after it has taken effect.
+    for kv in (await client.kv.get(step.key, keys_only=True, timeout=CALL_S)).kvs:
+        if kv.mod_revision != step.guard:
+            return [step.key]
+        await client.kv.delete(step.key, timeout=CALL_S)
+    return []
 
 
 async def _write(client: Client, batch: Sequence[KeyWrite]) -> list[bytes]:

@@ -355,3 +355,55 @@ def test_an_empty_name_is_a_usage_error(member: Member, what: tuple[str, str]) -
     for command in (("get",), ("delete", "--yes"), ("undo", "--at", "now", "--yes")):
         assert k8s(member, command[0], *what, *command[1:]).code == 2
     assert content(member) == before
+
+
+def revision(member: Member) -> int:
+    return member.call(lambda client: client.kv.get("a")).header.revision
+
+
+@pytest.mark.parametrize(
+    ("args", "prefix"),
+    [
+        (["pods"], "/registry/pods/"),
+        (["po", "-n", "other"], "/registry/pods/other/"),
+        (["svc", "-A"], "/registry/services/specs/"),
+        (["widget"], "/registry/example.com/widgets/"),
+        (["secrets"], "/registry/secrets/"),
+    ],
+)
+def test_a_kind_is_deleted_with_a_revision_for_each_object_and_restored(member: Member, args, prefix) -> None:
+    before, first = content(member), revision(member)
+    kept = {key: value for key, value in before.items() if not key.startswith(prefix)}
+
+    assert k8s(member, "delete", *args, "--all", "--dry-run").code == 0
+    deleted = k8s(member, "delete", *args, "--all", "--yes", "-w", "json")
+
+    result = deleted.json["result"]
+    assert (deleted.code, content(member)) == (0, kept)
+    assert result["deleted"] == revision(member) - first == len(before) - len(kept)
+    with open(result["path"], "a") as copy:
+        copy.write('{"key": "L3Jl')  # as if balsadm had been killed while it copied another page
+    assert k8s(member, "undo", result["copy"], "--yes").code == 0
+    assert content(member) == before
+
+
+@pytest.mark.parametrize(
+    "args",
+    [
+        ["pods"],
+        ["pods", "lantern-0", "--all"],
+        ["", "--all"],
+        ["pods", "--all", "-n", ""],
+        ["pods", "--all", "-n", "other", "-A"],
+        ["pods", "--all", "--finalizers-only"],
+        ["namespaces", "--all"],
+        ["pdos", "--all"],
+        ["widgets", "--all"],
+    ],
+)
+def test_an_unclear_deletion_of_a_kind_is_refused(member: Member, args) -> None:
+    member.call(lambda client: client.kv.put("/registry/example.org/widgets/harbour/w1", VALUES["Widget"]))
+    before = revision(member)
+
+    assert k8s(member, "delete", *args, "--yes").code == 2
+    assert revision(member) == before

@@ -1,0 +1,125 @@
+"""`balsadm k8s undo`: restore deleted objects from a saved copy, an earlier revision or a backup."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cli.k8s import (
+    common_directory,
+    needs,
+    opened,
+)
+from balsad.balsadm.cli.k8s_delete import (
+    choose,
+    kind_to_read,
+    load_pages,
+    read_metadata,
+    report_conflicts,
+    split_contents,
+    without_foreign_finalizers,
+)
+from balsad.balsadm.cli.names import shown
+from balsad.balsadm.history import FileState, LiveState, State, differences
+from balsad.balsadm.history.copies import read_copy
+from balsad.balsadm.history.objects import (
+    is_being_deleted,
+)
+from balsad.balsadm.history.rollback import KeyWrite, Plan, live_leases, plan_rollback, write_singly
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.k8s import (
+    UnreadableValueError,
+)
+from balsad.client.messages import KeyValue, PutRequest
+
+
+def undo(context: Context) -> None:
+    """Restore what `k8s delete` removed, by its ID, or an earlier version of any deleted object."""
+    if len(context.args) == 1:
+        copy = read_copy(os.environ, context.args[0])
+        context.session.check_cluster()
+        context.output.result["copy"] = context.args[0]
+        _restore_objects(context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("about")))
+        return
+    when = context.flags.text("at")
+    if not when:
+        raise Problem("undo-when", code=USAGE, kind=quote(context.args[0]), name=quote(context.args[1]))
+    context.session.check_cluster()
+    with opened(context, when, kind_to_read(context.args[0])) as old:
+        chosen = choose(context, old)
+        _restore_objects(context, old, [obj.key for obj in chosen.all], shown(chosen.about.key))
+
+
+def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about: str) -> None:
+    """Restore missing objects; those that were changed or recreated meanwhile are left unchanged."""
+    if isinstance(old, FileState):
+        old.verify()
+    if not keys:
+        context.output.say("restore.nothing")
+        return
+    prefix = common_directory(keys)
+    restorable, skipped = [], []
+    missing_count = leased_count = terminating_count = 0
+    with needs(prefix):
+        for plan, steps in _plan_pages(context, old, sorted(keys)):
+            written = {step.key for step in steps}
+            restorable += sorted(written)
+            skipped += [step.key for step in plan.changed if step.key not in written]
+            missing_count += len(plan.missing)
+            leased_count += len(plan.leased)
+            terminating_count += sum(is_being_deleted(_object(step).value) for step in steps)
+    context.output.result.update(missing=missing_count, leased=leased_count)
+    report_conflicts(context, "there-again", skipped)
+    if leased_count:
+        context.output.find("leased-keys", count=leased_count, remedy="--without-lease")
+    if not restorable:
+        context.output.say("restore.nothing")
+        return
+    if terminating_count:
+        context.output.find("goes-again", severity="info", count=terminating_count)
+    context.confirm([context.text("restore.step-put", count=len(restorable))])
+    left = set(restorable)
+    with needs(prefix, writes=True):
+        # A namespace comes before what is in it.
+        for _, steps in _plan_pages(context, old, *split_contents(restorable, about)):
+            conflicts = context.session.call(write_singly(context.session.client, steps))
+            left -= {step.key for step in steps}.difference(conflicts)
+    report_conflicts(context, "there-again", sorted(left))
+    context.output.say("k8s.undone", count=len(restorable) - len(left))
+
+
+def _plan_pages(context: Context, old: State, *groups: Sequence[bytes]) -> Iterator[tuple[Plan, list[KeyWrite]]]:
+    """For each page of old objects: how it differs from the cluster, and the writes that may restore it."""
+    session = context.session
+    leases = session.call(live_leases(session.client))
+    for page in load_pages(context, old, *groups):
+        now = session.call(LiveState.at(session.client, page[0].key))
+        changes = differences(old, now, [kv.key for kv in page])
+        plan = session.call(plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases))
+        yield plan, [*plan.missing, *_only_terminating(context, now, plan.changed)]
+
+
+def _only_terminating(context: Context, now: LiveState, changed: Sequence[KeyWrite]) -> list[KeyWrite]:
+    """The changed objects that only lost their finalizers, or are being deleted and were not then."""
+    kvs = context.session.call(now.load([step.key for step in changed]))
+    steps = []
+    for step in changed:
+        old, new = _object(step), kvs[step.key]
+        is_terminating = "deletionTimestamp" in read_metadata(new) and "deletionTimestamp" not in read_metadata(old)
+        if is_terminating or _is_freed(old.value, new.value):
+            steps.append(step)
+    return steps
+
+
+def _is_freed(old: bytes, new: bytes) -> bool:
+    try:
+        return new == without_foreign_finalizers(old)
+    except UnreadableValueError:
+        return False
+
+
+def _object(step: KeyWrite) -> KeyValue:
+    assert isinstance(step.request, PutRequest), "undo deletes nothing"
+    return KeyValue(key=step.key, value=step.request.value)
