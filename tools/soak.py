@@ -78,6 +78,7 @@ PARTS: Final = (
     Part("kubernetes", "Kubernetes' storage tests, and API servers with custom resources", 25, (
         "tests/interop/test_interop_kubernetes.py",
         "tests/interop/test_interop_kubernetes_objects.py",
+        "tests/interop/test_interop_kubernetes_full.py",
     ), workers=1),
     Part("overload", "overload beside etcd, and a Kubernetes API server, under real memory limits", 20, (
         "tests/interop/test_interop_overload.py",

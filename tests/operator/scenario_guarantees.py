@@ -43,6 +43,14 @@ def quota_is_raised_when_full(cluster: TlsCluster) -> None:
     cluster.request(lambda client: client.kv.put("big/new", "x" * 100_000, timeout=30))
 
 
+def stopped_and_full(cluster: TlsCluster) -> None:
+    """Follows `quota_is_raised_when_full`."""
+    cluster.balsadm("restart", "--set=quota-backend-bytes=1000000", "--yes", code=1)
+    cluster.hosts[0].run("systemctl stop etcd")
+    follow(cluster, cluster.balsadm("recover", "space", "--yes", code=1)["next"][0])
+    cluster.request(lambda client: client.kv.put("big/new", "x" * 100_000, timeout=30))
+
+
 def late_crash(cluster: TlsCluster) -> None:
     """Members die some seconds after they have started with the setting."""
     script = 'if grep -q max-txn-ops /proc/$1/cmdline; then systemd-run sh -c "sleep 15; kill $1"; fi'

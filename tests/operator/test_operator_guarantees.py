@@ -16,7 +16,7 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
 @pytest.mark.parametrize(
     "scenarios",
     [
-        "quota_is_raised_when_full+pending_ca_restart+rejected_certificates_are_undone",
+        "quota_is_raised_when_full+stopped_and_full+pending_ca_restart+rejected_certificates_are_undone",
         "closed_peer_port",
         pytest.param("self_signed+late_crash", marks=soak),
         pytest.param("trial_is_not_copied", marks=soak),

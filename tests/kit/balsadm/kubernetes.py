@@ -43,7 +43,7 @@ class Kubernetes:
 
     def __init__(self, folder: Path, url: str) -> None:
         self._folder = folder
-        self._url = url
+        self.url = url
         config = {
             "apiVersion": "v1",
             "kind": "Config",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cli.space import advising_if_stopped, report_responsible
 from balsad.balsadm.history.usage import Usage, describe_growth, label, measure_cluster, measure_file
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
@@ -32,6 +33,7 @@ def run(context: Context) -> None:
     if len(shown) < len(everything):
         output.say("du.more", count=len(everything) - len(shown))
     output.say("du.total", keys=keys, size=humanize_bytes(size), revision=usage.revision)
+    report_responsible(context.session, output, usage.responsible, size)
     if growth := describe_growth(texts, usage):
         output.line(growth)
     if not usage.is_complete:
@@ -41,7 +43,8 @@ def run(context: Context) -> None:
 def _measure(context: Context, root: bytes, depth: int) -> Usage:
     backup = context.flags.text("backup")
     if not backup:
-        return context.session.call(measure_cluster(context.session.client, root, depth))
+        with advising_if_stopped(context.session, context.output):
+            return context.session.call(measure_cluster(context.session.client, root, depth))
     from balsad.balsadm.history.file import reading
     from balsad.balsadm.history.sources import snapshot_file
 

@@ -15,11 +15,11 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import make_runner, start
+from balsad.balsadm.cli.space import advising_if_stopped, report_contents
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden
-from balsad.balsadm.history.contents import shares
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -32,6 +32,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
+from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.journal import Journal, unfinished
 from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
 from balsad.balsadm.operations.engine.lock import locked
@@ -45,7 +46,6 @@ from balsad.balsadm.operations.recover.free_space import BACKUP, FreeSpace, Spac
 from balsad.balsadm.operations.recover.replace_member import MemberPlan, ReplaceMember, find_member, old_version
 from balsad.ctl.go_text import humanize_bytes
 
-_SHARES_SHOWN: Final = 5
 _ALL: Final = "all"
 """As --keep: no history is dropped."""
 
@@ -132,13 +132,14 @@ def _old_hosts(context: Context, members: Sequence[MemberStatus]) -> tuple[Membe
 def space(context: Context) -> None:
     refuse_empty(context, "keep")
     runner, output = start(context), context.output
-    context.session.check_cluster()
+    with advising_if_stopped(context.session, output):
+        context.session.check_cluster(context.session.cluster_id())
     cluster = connect(context.session)
 
     @cache  # the second plan compacts at the confirmed revision
     def history() -> tuple[str, int]:
         source = save_history(cluster, journal.path(BACKUP))
-        _show_shares(context, journal.path(BACKUP))
+        report_contents(context.session, output, journal.path(BACKUP), known_member(source))
         return source.name, _kept(context) or source.revision
 
     def make_plan() -> SpacePlan:
@@ -168,22 +169,6 @@ def _kept(context: Context) -> int:
     if not revision:
         raise Problem("no-clock", code=USAGE, name=context.session.connection.title)
     return revision
-
-
-def _show_shares(context: Context, path: str) -> None:
-    prefix_shares = shares(path)
-    total, left = sum(share.size for share in prefix_shares), sum(share.size_left for share in prefix_shares)
-    context.output.result["shares"] = [
-        {"prefix": share.prefix, "bytes": share.size, "revisions": share.revisions, "keys": len(share.latest)}
-        for share in prefix_shares[:_SHARES_SHOWN]
-    ]
-    rows = [
-        (share.prefix.decode(errors="backslashreplace") or "-", humanize_bytes(share.size))
-        + (str(share.revisions), str(len(share.latest)))
-        for share in prefix_shares[:_SHARES_SHOWN]
-    ]
-    context.output.table(("prefix", "bytes", "revisions", "keys"), rows, header=True)
-    context.output.say("space.left", total=humanize_bytes(total), left=humanize_bytes(left))
 
 
 # ---- recover resume, recover abandon

@@ -5,13 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsad.balsadm.base.problem import FAILED, USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import why_unreachable
 from balsad.errors import RequestError
 
 _USER_WANTED: Final = ("permission denied", "user name is empty", "user name not found")
 """Refusals of a client without a user. The last one means that its certificate has a name that no user has."""
 _LOGIN_FAILED: Final = "invalid user ID or password"
+
+
+class UnreachableError(Problem):
+    """No endpoint accepts connections."""
 
 
 def problem_of_call(error: RequestError, asked: Sequence[str], user: str) -> Problem:
@@ -24,8 +28,9 @@ def problem_of_call(error: RequestError, asked: Sequence[str], user: str) -> Pro
         if cause is None:
             return Problem("no-answer", endpoints=endpoints)
         reason = why_unreachable(cause)
-        code = USAGE if _is_our_certificate(reason) else FAILED
-        return Problem("unreachable", code=code, endpoints=endpoints, reason=reason)
+        if _is_our_certificate(reason):
+            return Problem("unreachable", code=USAGE, endpoints=endpoints, reason=reason)
+        return UnreachableError("unreachable", endpoints=endpoints, reason=reason)
     if not user and any(phrase in error.text for phrase in _USER_WANTED):
         return Problem("user-wanted", code=USAGE, reason=error.text)
     if "permission denied" in error.text:

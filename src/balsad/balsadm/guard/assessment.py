@@ -41,7 +41,6 @@ _WAL_BYTES: Final = 128 << 20
 _FREE_KIB: Final = """d={path}
 until [ -e "$d" ]; do d=$(dirname "$d"); done
 df -Pk "$d" | awk 'NR == 2 {{ print $4 }}'"""
-_NO_AUTO_COMPACTION: Final = ("", "0", "0s", "0m", "0h")
 _DEGRADED: Final = (Health.LAGGING, Health.PARTITIONED, Health.NO_QUORUM)
 _REPLACEABLE: Final = (Health.STOPPED, Health.HUNG, Health.DOWN)
 
@@ -184,7 +183,7 @@ def _compaction_obstacles(context: Context, due: Decision) -> Iterator[str]:
         host, server = installation.host, installation.server
         if server is None:
             yield context.text("guard.flags-unknown", member=name, host=host.place)
-        elif (retention := server.flags.get("auto-compaction-retention", "")) not in _NO_AUTO_COMPACTION:
+        elif retention := server.auto_compaction_retention:
             yield context.text("guard.compacts-itself", member=name, value=retention)
     with closing(SilentContext(context)) as silent:
         stored = stored_revision(silent.backups)

@@ -10,6 +10,7 @@
     segments.py       the versions of a key in the continuous backup
     changes.py        the differences between two states
     rollback.py       restores a prefix to an earlier state, guarded by revisions
+    usage.py          space by prefix; `descent.py` finds the prefix that is responsible
     copies.py         copies of keys that a command is about to delete
     objects.py        Kubernetes objects by key; `kinds.py` resolves the names of their kinds
     audit.py          searches the audit logs of members; `audit_rows.py` formats the entries

@@ -24,6 +24,8 @@ class Share:
     revisions: int = 0
     latest: dict[bytes, int] = field(default_factory=dict)
     """Sizes of the values that a compaction leaves, by key."""
+    written: dict[bytes, int] = field(default_factory=dict)
+    """Sizes of all revisions, by key."""
 
     @property
     def size_left(self) -> int:
@@ -54,6 +56,7 @@ def _count(by_prefix: dict[bytes, Share], value: bytes, *, is_tombstone: bool) -
         share = by_prefix[prefix] = Share(prefix)
     share.size += len(value)
     share.revisions += 1
+    share.written[key] = share.written.get(key, 0) + len(value)
     if is_tombstone:
         share.latest.pop(key, None)
     else:

@@ -11,21 +11,25 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
+from balsad.balsadm.cluster.paging import PAGE_KEYS_MAX, PrefixScan
+from balsad.balsadm.history.descent import Descent, Subtree, descend
+from balsad.balsadm.history.objects import kind_name
 from balsad.client.encoding import decode
 from balsad.client.errors import CallTimeoutError
-from balsad.client.kv import prefix_end
 from balsad.client.messages import KeyValue
 from balsad.errors import CompactedError
 
 if TYPE_CHECKING:
     from balsad.balsadm.texts import Texts
     from balsad.client.client import Client
+    from balsad.client.messages import WatchResponse
+    from balsad.client.watch import Watcher
 
 DEPTH: Final = 2
 """Groups Kubernetes objects by kind, as in /registry/pods/."""
-RECENT_REVISIONS: Final = 10_000
-_PAGE_KEYS_MAX: Final = 4096
+RECENT_REVISIONS: Final = 1000
+"""One batch of an etcd watch. Each further batch would reread all later revisions under a lock that blocks writes."""
+_SILENCE_S: Final = 0.5
 _REQUEST_TIMEOUT_S: Final = 30.0
 _REVISION_BYTES: Final = 17
 """The length of a key in the db's key bucket. A tombstone has one more byte."""
@@ -53,6 +57,8 @@ class Usage:
     is_complete: bool = True
     """False if the time budget ran out, so that the numbers are lower bounds."""
     prefixes: dict[bytes, PrefixUsage] = field(default_factory=dict)
+    responsible: Subtree | None = None
+    """The deepest prefix, or the kind, that has most of the current bytes."""
 
     def largest(self, count: int | None = None) -> list[PrefixUsage]:
         return sorted(self.prefixes.values(), key=lambda usage: (-usage.size, -usage.written, usage.prefix))[:count]
@@ -92,46 +98,56 @@ async def measure_cluster(
     first = await client.kv.get(root or b"\0", count_only=True, timeout=_REQUEST_TIMEOUT_S)
     usage = Usage(root, depth, first.header.revision)
     await _add_recent_writes(client, usage, started + min(budget_s / 2, _REQUEST_TIMEOUT_S))
-    start, end, limit = root or b"\0", prefix_end(root) if root else b"\0", FIRST_PAGE_KEYS
-    while True:
-        # No fixed revision: a compaction during a long scan would end it.
-        page = await get_page(client, start, end, limit, timeout_s=_REQUEST_TIMEOUT_S)
-        for kv in page.kvs:
-            usage.add_key(kv.key, len(kv.key) + len(kv.value))
-        if not page.more:
-            return usage
-        if client.loop.time() >= started + budget_s:
+    scan, descent = PrefixScan(client, root, _REQUEST_TIMEOUT_S), Descent(root)
+    while scan.has_more:
+        for kv in await scan.next_page():
+            size = len(kv.key) + len(kv.value)
+            usage.add_key(kv.key, size)
+            descent.add(kv.key, size)
+        if scan.has_more and client.loop.time() >= started + budget_s:
             usage.is_complete = False
             return usage
-        start = page.kvs[-1].key + b"\0"
-        limit = next_page_keys(limit, page.kvs, _PAGE_KEYS_MAX)
+    usage.responsible = descent.finish()
+    return usage
 
 
 async def _add_recent_writes(client: Client, usage: Usage, deadline: float) -> None:
     """Replay the recent revisions that have not been compacted. Revision 1 is the empty store."""
     next_revision = max(2, usage.revision - RECENT_REVISIONS + 1)
     while next_revision <= usage.revision:
-        # All keys are watched, so that an event marks the last revision.
-        watcher = client.watch.watch(b"", prefix=True, revision=next_revision, fragment=True, verify_history=False)
+        watcher = client.watch.watch(
+            usage.root, prefix=True, revision=next_revision, fragment=True, verify_history=False
+        )
         try:
             while next_revision <= usage.revision:
-                response = await watcher.next(timeout=max(0.0, deadline - client.loop.time()))
+                response = await _next_response(client, watcher, deadline)
                 if response is not None and isinstance(watcher.error, CompactedError) and response.canceled:
                     next_revision = response.compact_revision + 1
                     break
                 if response is None or response.canceled:
                     raise watcher.error or CallTimeoutError()
-                events = [event for event in response.events if event.kv.mod_revision <= usage.revision]
-                for event in events:
-                    usage.add_write(event.kv.key, len(event.kv.key) + len(event.kv.value))
-                usage.recent_revisions += len({event.kv.mod_revision for event in events})
-                if response.events:
-                    next_revision = response.events[-1].kv.mod_revision + 1
+                for event in response.events:
+                    if event.kv.mod_revision <= usage.revision:
+                        usage.add_write(event.kv.key, len(event.kv.key) + len(event.kv.value))
+                reached = response.events[-1].kv.mod_revision if response.events else response.header.revision
+                usage.recent_revisions += min(reached, usage.revision) + 1 - next_revision
+                next_revision = reached + 1
         except CallTimeoutError:
             usage.is_complete = False
             return
         finally:
             watcher.cancel()
+
+
+async def _next_response(client: Client, watcher: Watcher, deadline: float) -> WatchResponse | None:
+    """The last revisions may have no event below the prefix. Only a progress notification shows that they are past."""
+    while True:
+        try:
+            return await watcher.next(timeout=_SILENCE_S)
+        except CallTimeoutError:
+            if client.loop.time() >= deadline:
+                raise
+            client.watch.request_progress()
 
 
 def measure_file(path: str, root: bytes = b"", depth: int = DEPTH) -> Usage:
@@ -144,7 +160,7 @@ def measure_file(path: str, root: bytes = b"", depth: int = DEPTH) -> Usage:
     recent: deque[tuple[int, bytes, int]] = deque()
     with open_buckets(path) as buckets:
         start = b""
-        while page := buckets.scan(schema.KEY, start, None, _PAGE_KEYS_MAX):
+        while page := buckets.scan(schema.KEY, start, None, PAGE_KEYS_MAX):
             for position, record in page:
                 usage.revision = int.from_bytes(position[:8], "big")
                 kv = decode(KeyValue, bytes(record))
@@ -163,6 +179,7 @@ def measure_file(path: str, root: bytes = b"", depth: int = DEPTH) -> Usage:
         usage.add_key(key, size)
     for _, key, size in recent:
         usage.add_write(key, size)
+    usage.responsible = descend(sizes, root)
     usage.recent_revisions = len({revision for revision, _, _ in recent})
     return usage
 
@@ -176,12 +193,21 @@ def label(texts: Texts, prefix: bytes) -> str:
 
 
 def describe(texts: Texts, usage: Usage, count: int = 3) -> str:
-    """The largest and the fastest-growing prefixes in two sentences, for an alert."""
+    """The largest and the fastest-growing prefixes, for an alert."""
     largest = [f"{label(texts, part.prefix)} ({humanize_bytes(part.size)})" for part in usage.largest(count)]
     text = texts("du.largest", prefixes=", ".join(largest) or "-")
+    if usage.responsible is not None:
+        text += " " + describe_responsible(texts, usage.responsible, sum(part.size for part in usage.largest()))
     if growing := describe_growth(texts, usage, count):
         text += f" {growing}"
     return text if usage.is_complete else f"{text} {texts('du.partial')}"
+
+
+def describe_responsible(texts: Texts, tree: Subtree, total: int) -> str:
+    fields = {"keys": tree.keys, "size": humanize_bytes(tree.size), "share": 100 * tree.size // total}
+    if kind := kind_name(tree.kind_directory).encode():
+        return texts("space.responsible-kind", kind=label(texts, kind), prefix=label(texts, tree.prefix), **fields)
+    return texts("space.responsible", prefix=label(texts, tree.prefix), **fields)
 
 
 def describe_growth(texts: Texts, usage: Usage, count: int = 3) -> str:

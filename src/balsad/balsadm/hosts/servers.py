@@ -68,6 +68,12 @@ class EtcdServer:
             return {"cacert": ca, "cert": kubeadm[0], "key": kubeadm[1]}
         return {"cacert": ca, "cert": self.path("cert-file"), "key": self.path("key-file")}
 
+    @property
+    def auto_compaction_retention(self) -> str:
+        """Empty if automatic compaction is off."""
+        retention = self.flags.get("auto-compaction-retention", "")
+        return "" if retention in ("", "0", "0s", "0m", "0h") else retention
+
     def has_address(self, urls: Sequence[str]) -> bool:
         """Whether its settings name one of these peer or client URLs."""
         own = [*self.peer_urls, *self.endpoints, *_urls(self.flags.get("listen-peer-urls", ""))]

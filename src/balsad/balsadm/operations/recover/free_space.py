@@ -31,6 +31,8 @@ from balsad.errors import CompactedError
 
 BACKUP: Final = "before.db"
 _STILL_S: Final = 5.0
+_WATCHERS_S: Final = 20
+_SLOW_WATCHERS: Final = "etcd_debugging_mvcc_slow_watcher_total"
 _UNEVEN_BYTES: Final = 256 << 10
 
 
@@ -113,7 +115,18 @@ class FreeSpace(Operation[SpacePlan]):
         result = {"size_before": plan.size_before, "size_after": plan.size_after}
         return Outcome(result=result, sentences=tuple(sentences))
 
+    def _await_watchers(self) -> None:
+        """A watcher that is behind loses its previous values, and before etcd 3.5.18 even the last delete event."""
+        deadline = time.monotonic() + _WATCHERS_S
+        for voter in self._voters():
+            while (self.cluster.metrics(voter).value(_SLOW_WATCHERS) or 0) > 0:
+                if time.monotonic() > deadline:
+                    self.runtime.output.find("watchers-behind", about=voter.name, seconds=_WATCHERS_S)
+                    break
+                time.sleep(0.5)
+
     def _compact(self) -> None:
+        self._await_watchers()
         try:
             endpoint, revision = self.cluster.leader().endpoint, self.plan.revision
             self.cluster.at(endpoint, lambda client: client.kv.compact(revision, physical=True, timeout=LONG_S))

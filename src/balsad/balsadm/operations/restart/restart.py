@@ -62,7 +62,8 @@ def plan_restart(
             raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(sorted(inspected)))
     leaders = [member.name for member in members if member.role == "leader"]
     selected = [inspected[name] for name in sorted(set(names) or inspected, key=lambda name: (name in leaders, name))]
-    cures = "NOSPACE" if _QUOTA in settings and cluster_health(members).has_alarm("NOSPACE") else ""
+    may_be_full = not members or cluster_health(members).has_alarm("NOSPACE")  # an alarm outlasts a stop
+    cures = "NOSPACE" if _QUOTA in settings and may_be_full else ""
     down = [member.name for member in selected if _is_revived(member, members, settings, is_named=bool(names))]
     if not down:
         check_ready(cluster, cures=cures)

@@ -22,6 +22,7 @@ from balsad.balsadm.texts.en import (
     repair,
     rolling,
     schedule,
+    space,
     ui,
     upgrade,
 )
@@ -32,6 +33,7 @@ TEXTS: Final[dict[str, str]] = {
     **backup.TEXTS,
     **changes.TEXTS,
     **repair.TEXTS,
+    **space.TEXTS,
     **operations.TEXTS,
     **past.TEXTS,
     **k8s.TEXTS,

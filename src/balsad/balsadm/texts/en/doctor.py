@@ -109,7 +109,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.space-forecast.nearly-full": "The database of {about} uses {share} % of its quota. At 100 % the cluster rejects writes.",
     "finding.space-forecast.full": "The database of {about} uses {share} % of its quota. The next write to it will raise the NOSPACE alarm, and the cluster will reject writes.",
     "finding.fragmented": "{share} % of the database file of {about} is free space that defragmentation would reclaim.",
-    "finding.no-compaction": "The history has never been compacted and has {revision} revisions. To keep only the last hour (older revisions can then no longer be read or watched), start etcd with:",
+    "finding.no-compaction": "The history has never been compacted and has {revision} revisions: automatic compaction is off, or its retention has not passed yet. To keep only the last hour (older revisions can then no longer be read or watched), start etcd with:",
     "finding.disk-slow": "WAL syncs on {about} have taken {ms} ms since it started (99th percentile); etcd recommends at most 10 ms. To see the load on its disk, run on its host:",
     "finding.peer-slow": "The round trip from {about} to {peer} takes {ms} ms (median), more than a tenth of the election timeout. To measure the network, run on the host of {about}:",
     "finding.leader-changes": "The leader changed {count} times in {hours} h. The usual cause is a slow disk or network:",

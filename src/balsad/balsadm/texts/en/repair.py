@@ -50,7 +50,7 @@ TEXTS: Final[dict[str, str]] = {
     "space.full": "{name} refuses writes because its database is full. Largest prefixes:",
     "space.not-full": "{name} accepts writes. Largest prefixes:",
     "space.left": "Total: {total}; without history: {left}.",
-    "space.done": "{name} accepts writes. Its largest database file went from {before} to {after}. The dropped history is saved in {path}. To prevent a recurrence, enable automatic compaction: etcd --auto-compaction-retention=1h",
+    "space.done": "{name} accepts writes. Its largest database file went from {before} to {after}. The dropped history is saved in {path}.",
     "space.defragmented": "{name} accepts writes. Its largest database file went from {before} to {after}. The history was kept.",
     "space.then-member": "{member} was skipped because it does not respond. Next: balsadm recover member {quoted}",
     "space.left-out": "Skipping members that do not respond: {members}. While another member is defragmented, the cluster may have no quorum and requests will wait.",

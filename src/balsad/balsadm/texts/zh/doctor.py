@@ -109,7 +109,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.space-forecast.nearly-full": "{about} 的数据库已占配额的 {share} %。达到 100 % 时集群将拒绝写入。",
     "finding.space-forecast.full": "{about} 的数据库已占配额的 {share} %。下一次写入将触发 NOSPACE 告警，集群随即拒绝写入。",
     "finding.fragmented": "{about} 的数据库文件中有 {share} % 是可通过碎片整理回收的空间。",
-    "finding.no-compaction": "历史从未压缩，已有 {revision} 个修订版本。如只保留最近一小时（更早的修订版本将无法读取或 watch），请用以下参数启动 etcd：",
+    "finding.no-compaction": "历史从未压缩，已有 {revision} 个修订版本：自动压缩未启用，或其保留期尚未到期。如只保留最近一小时（更早的修订版本将无法读取或 watch），请用以下参数启动 etcd：",
     "finding.disk-slow": "{about} 启动以来的 WAL 同步耗时为 {ms} ms（第 99 百分位），etcd 建议不超过 10 ms。在其主机上查看磁盘负载：",
     "finding.peer-slow": "{about} 到 {peer} 的往返耗时为 {ms} ms（中位数），超过选举超时的十分之一。在 {about} 的主机上测试网络：",
     "finding.leader-changes": "leader 在 {hours} 小时内变更了 {count} 次。常见原因是磁盘或网络过慢：",

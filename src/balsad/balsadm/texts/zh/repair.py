@@ -50,7 +50,7 @@ TEXTS: Final[dict[str, str]] = {
     "space.full": "{name} 的数据库已满，拒绝写入。占用最多的前缀：",
     "space.not-full": "{name} 可以写入。占用最多的前缀：",
     "space.left": "合计 {total}；不含历史为 {left}。",
-    "space.done": "{name} 可以写入。最大的数据库文件从 {before} 变为 {after}。被丢弃的历史保存在 {path}。为避免再次写满，请启用自动压缩：etcd --auto-compaction-retention=1h",
+    "space.done": "{name} 可以写入。最大的数据库文件从 {before} 变为 {after}。被丢弃的历史保存在 {path}。",
     "space.defragmented": "{name} 可以写入。最大的数据库文件从 {before} 变为 {after}。历史已保留。",
     "space.then-member": "{member} 无响应，已跳过。下一步：balsadm recover member {quoted}",
     "space.left-out": "跳过无响应的成员：{members}。对其他成员做碎片整理时，集群可能没有多数派，请求会等待。",

@@ -1,0 +1,122 @@
+"""What `du` and `recover space` say about a full database: what filled it, and the way out."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.call_problem import UnreachableError
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.history.contents import shares
+from balsad.balsadm.history.descent import Subtree, descend
+from balsad.balsadm.history.objects import ROOT, kind_name
+from balsad.balsadm.history.usage import describe_responsible, label
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.operations.engine.cluster_client import connect
+from balsad.balsadm.operations.engine.member_hosts import inspect_member, list_members
+from balsad.balsadm.output.printer import Output
+
+_SHARES_SHOWN: Final = 5
+_FULL_SHARE: Final = 0.9
+
+
+def report_responsible(session: ClusterSession, output: Output, tree: Subtree | None, total: int) -> None:
+    """Name the prefix that has most of the current keys' bytes."""
+    if tree is None:
+        return
+    _report_prefix(output, tree, total)
+    directory = tree.kind_directory
+    is_custom = "." in directory and not directory.startswith(("apiextensions.k8s.io/", "apiregistration.k8s.io/"))
+    if (is_custom or directory == "events") and 2 * tree.size > total:
+        command = f"balsadm k8s delete {quote(kind_name(directory))} --all --dry-run"
+        if tree.kubernetes_root != ROOT:
+            command += f" --etcd-prefix {tree.kubernetes_root}"
+        output.say("space.delete-kind", command=session.for_this_cluster(command))
+
+
+def _report_prefix(output: Output, tree: Subtree, total: int) -> None:
+    kind = kind_name(tree.kind_directory)
+    output.result["responsible"] = {"prefix": tree.prefix, "kind": kind, "keys": tree.keys, "size": tree.size}
+    output.line(describe_responsible(output.text, tree, total))
+
+
+def report_contents(session: ClusterSession, output: Output, path: str, member: KnownMember) -> None:
+    """Show what fills `path`, a snapshot of `member`: its history or its current keys."""
+    found = shares(path)
+    total, left = sum(share.size for share in found), sum(share.size_left for share in found)
+    output.result["shares"] = [
+        {"prefix": share.prefix, "bytes": share.size, "revisions": share.revisions, "keys": len(share.latest)}
+        for share in found[:_SHARES_SHOWN]
+    ]
+    rows = [
+        (label(output.text, share.prefix), humanize_bytes(share.size), str(share.revisions), str(len(share.latest)))
+        for share in found[:_SHARES_SHOWN]
+    ]
+    output.table(("prefix", "bytes", "revisions", "keys"), rows, header=True)
+    output.say("space.left", total=humanize_bytes(total), left=humanize_bytes(left))
+    if 2 * left >= total:
+        tree = descend({key: size for share in found for key, size in share.latest.items()})
+        report_responsible(session, output, tree, left)
+        return
+    if tree := descend({key: size for share in found for key, size in share.written.items()}):
+        _report_prefix(output, tree, total)
+    if tree and tree.kubernetes_root:
+        output.say("space.history.kubernetes")
+    else:
+        _advise_on_compaction(session, output, member)
+
+
+def _advise_on_compaction(session: ClusterSession, output: Output, member: KnownMember) -> None:
+    server = inspect_member(session, member).running
+    if server is None:
+        output.say("space.history.unknown", member=member.name)
+    elif retention := server.auto_compaction_retention:
+        output.result["auto_compaction_retention"] = retention
+        command = session.for_this_cluster("balsadm restart --set auto-compaction-retention=VALUE")
+        output.say("space.history.too-long", member=member.name, retention=retention, command=command)
+    else:
+        command = "balsadm restart --set auto-compaction-mode=periodic --set auto-compaction-retention=1h"
+        output.say("space.history.unlimited", member=member.name, command=session.for_this_cluster(command))
+
+
+@contextmanager
+def advising_if_stopped(session: ClusterSession, output: Output) -> Iterator[None]:
+    """If no member responds, say how to measure and to start a full member.
+
+    Space is never freed offline: the WAL may have writes that the database lacks.
+    """
+    try:
+        yield
+    except UnreachableError as problem:
+        try:
+            stopped = _stopped_sole_member(session)
+        except Problem:
+            stopped = None  # The general advice needs no access to the host.
+        if stopped is None:
+            output.note("space.if-stopped")
+            raise
+        host, size = stopped
+        start = f"balsadm restart {quote(host.name)}"
+        if host.quota_bytes and size >= _FULL_SHARE * host.quota_bytes:
+            start += f" --set quota-backend-bytes={2 * size}"
+        fields = {"member": host.name, "host": host.place, "size": humanize_bytes(size), "quoted": quote(host.data_dir)}
+        output.note("space.stopped", **fields, command=session.for_this_cluster(start))
+        problem.suggest(start)
+        raise
+
+
+def _stopped_sole_member(session: ClusterSession) -> tuple[MemberHost, int] | None:
+    """Its host, and the size of its database. Raises Problem."""
+    members = list_members(session, connect(session, may_be_down=True))
+    if len(members) != 1:
+        return None
+    installation = inspect_member(session, members[0])
+    if installation.running is not None or installation.problem is not None:
+        return None
+    host = installation.host
+    return host, int(host.machine.run(f"wc -c < {quote(host.data_dir)}/member/snap/db"))
