@@ -9,6 +9,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final
 
 # Comment lines may appear between continuation lines.
@@ -193,6 +194,11 @@ def set_flag(command: str, name: str, value: str | None, *, quote: Callable[[str
 
 def variables(text: str) -> dict[str, str]:
     """The variables of an environment file. `export NAME=VALUE` sets nothing."""
+    return dict(_parse_variables(text))
+
+
+@lru_cache(maxsize=32)  # each access to a setting reads the file again
+def _parse_variables(text: str) -> dict[str, str]:
     values = {}
     for line in _LINE.finditer(text):
         if re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", line["name"] or ""):

@@ -25,12 +25,14 @@ from balsad.balsadm.operations.engine.timing import TIMING
 
 _UNRENEWED_TTL_S: Final = 60
 """For the lock of an earlier release, which has no `#` and is never renewed."""
-_READ: Final = """if text=$(readlink {lock}) && at=$(stat -c %Y {lock}); then echo "$(date +%s) $at $text"; fi"""
+_READ: Final = """test -L {lock} || exit 0
+if text=$(readlink {lock}) && at=$(stat -c %Y {lock}); then echo "$(date +%s) $at $text"; fi"""
 # The last `ln` reports why there can be no link.
 _TAKE: Final = """test -d {directory} || {{ echo missing; exit; }}
-if [ "$(readlink {lock})" = {expired} ]; then rm -f {lock}; fi
+if [ -L {lock} ] && [ "$(readlink {lock})" = {expired} ]; then rm -f {lock}; fi
 ln -s {owner} {lock} 2> /dev/null || readlink {lock} || ln -s {owner} {lock}"""
 _IF_OWN: Final = """case "$(readlink {lock})" in *{mark}) ACTION {lock} ;; *) readlink {lock} || true ;; esac"""
+_RELEASE: Final = """case "$(readlink {lock})" in *{mark} | *{origin}) rm -f {lock} ;; esac"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,7 +103,9 @@ class HostLock:
     def take(self, *, creates: bool = False) -> bool:
         """Returns False if there is no data dir, unless it `creates` one. Raises LockedError."""
         script = f"mkdir -m 700 -p {{directory}} || exit\n{_TAKE}" if creates else _TAKE
-        holder = self._run(script, expired=self.await_free() or "-")
+        holder = self._run(script, expired="-")
+        if holder and holder != "missing":
+            holder = self._run(script, expired=self.await_free() or "-")
         if holder and holder != "missing":
             raise self._refusal(holder)
         return not holder
@@ -124,8 +128,7 @@ class HostLock:
         self._run(_IF_OWN.replace("ACTION", "touch -h -t 200001010000"))
 
     def release(self) -> None:
-        if self.is_marked():
-            self._run("rm -f {lock}")
+        self._run(_RELEASE, origin=self.owner.origin)
 
     def _is_own(self, text: str) -> bool:
         return any(owner.has_written(text) for owner in (self.owner, self.predecessor) if owner)

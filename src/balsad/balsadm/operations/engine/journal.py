@@ -44,6 +44,7 @@ class Journal:
     def __init__(self, directory: str) -> None:
         self.directory = directory
         self.facts: dict[str, Any] = {}
+        """Replaced on each change, so that readers can cache what they derive from it."""
         self.done: set[str] = set()
         self.begun: set[str] = set()
         self.supersedes: Journal | None = None
@@ -152,7 +153,8 @@ class Journal:
         self._take(json.loads(json.dumps(entry)))
 
     def _take(self, entry: Mapping[str, Any]) -> None:
-        self.facts |= entry["facts"]
+        if entry["facts"]:
+            self.facts = self.facts | entry["facts"]
         if entry["state"] == "done":
             self.done.add(entry["step"])
         else:

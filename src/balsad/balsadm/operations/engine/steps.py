@@ -97,12 +97,14 @@ class Operation(Generic[P]):
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         self.cluster = cluster
         self.journal = journal
+        self._parsed: tuple[Facts, P] | None = None
 
     @property
     def plan(self) -> P:
         """The plan, with all that the steps have learned so far."""
-        plan: P = plan_of(self.PLAN, self.journal)
-        return plan
+        if self._parsed is None or self._parsed[0] is not self.journal.facts:
+            self._parsed = (self.journal.facts, plan_of(self.PLAN, self.journal))
+        return self._parsed[1]
 
     @property
     def command_line(self) -> str:
