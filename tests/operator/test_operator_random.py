@@ -2,6 +2,7 @@
 
 import os
 import re
+import subprocess
 
 import pytest
 
@@ -41,6 +42,19 @@ def test_a_seed_on_real_systemd_with_real_etcd(seed, tmp_path):
 def test_a_planted_fault_is_found(fault, tmp_path):
     first = PLANTED[fault].first_seed
     sandbox.run(f"threads,{first}-{first + 40},{fault}", tmp_path, 7000, body=PROGRAM)
+
+
+@soak
+@pytest.mark.parametrize("subcommand", ["resume", "abandon"])
+def test_operations_that_the_previous_release_left_unfinished(subcommand, tmp_path):
+    require_hosts()
+    INSTALLATIONS["kubespray"].require()
+    command = ["git", "archive", "--prefix=release/", "98a4ed6d", "src", "tests/__init__.py", "tests/kit"]
+    archive = subprocess.run(command, cwd=sandbox.ROOT, capture_output=True)
+    if archive.returncode:
+        pytest.skip("the git history with the first release is not available")
+    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=tmp_path, check=True)
+    sandbox.run(subcommand, tmp_path, 2400, body=f"{PROGRAM}.earlier_release")
 
 
 def test_the_oracle_imports_only_the_standard_library():

@@ -9,5 +9,7 @@ command.py       balsadm in a child process that pauses at its prompt and around
 planted.py       known faults of balsadm, put back to show that the oracle finds them
 thread_hosts.py  hosts whose members are threads of this process
 platform.py      those hosts behind balsadm's host interface
+shortcuts.py     what those hosts do differently to save CPU time
 real_hosts.py    hosts with real systemd and etcd
+earlier_release.py  finishes the operations that an earlier release began
 """

@@ -11,6 +11,7 @@ from pathlib import Path
 from random import Random
 
 from tests.kit.hosts.network import command
+from tests.kit.random_operator import shortcuts
 from tests.kit.random_operator.command import preload
 from tests.kit.random_operator.operator import RandomOperator
 from tests.kit.random_operator.planted import PLANTED
@@ -46,9 +47,12 @@ def main():
     logging.disable()  # the members' logs
     preload()
     gc.freeze()
+    gc.set_threshold(20_000)
     if kind == "threads":
         command("mount", "-t", "tmpfs", "tmpfs", str(directory))
         prepare_network()
+        shortcuts.use_small_wal_segments()
+        shortcuts.reduce_idle_work()
     violations = (play(kind, seed, directory / str(seed), planted) for seed in range(first, last + 1))
     if planted:
         return 0 if any(re.search(PLANTED[planted].violation, violation) for violation in violations) else 1

@@ -4,6 +4,7 @@ The children are forked from a server that has balsadm loaded, because starting 
 """
 
 import datetime
+import gc
 import json
 import multiprocessing
 import os
@@ -24,6 +25,7 @@ from balsad.balsadm.hosts.platform import use_platform
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.journal import END, Journal
 from balsad.ctl.console import Console
+from tests.kit.random_operator import shortcuts
 from tests.kit.random_operator.planted import PLANTED
 from tests.kit.random_operator.platform import ThreadPlatform
 
@@ -59,7 +61,9 @@ def preload():
     modules = [module.name for module in pkgutil.walk_packages(balsad.balsadm.__path__, "balsad.balsadm.")]
     unused = (".ui", ".demo", ".zh", ".sftp", ".objects", ".s3_listing")
     needed = [name for name in modules if not any(part in name for part in unused)]
-    _FORKS.set_forkserver_preload([__name__, "balsad.server.embed", "balsad.server.offline.restore", *needed])
+    needed += [f"balsad.client.{name}" for name in ("cluster", "continuity", "lease", "maintenance", "watch")]
+    needed += [f"balsad.server.{name}" for name in ("embed", "offline.restore", "offline.new_member")]
+    _FORKS.set_forkserver_preload([__name__, "balsad.base.tls.client", "encodings.idna", "_strptime", *needed])
 
 
 def run_balsadm(workstation, arguments, on_event):
@@ -87,6 +91,7 @@ def run_balsadm(workstation, arguments, on_event):
 
 
 def _main(workstation, arguments, pipe, out_path, log_path, path):
+    gc.disable()  # a collection would copy all pages of the fork server
     for descriptor, target in ((1, out_path), (2, log_path)):
         os.dup2(os.open(target, os.O_WRONLY), descriptor)
     os.environ |= {
@@ -105,6 +110,10 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
             pipe.recv()
 
     _report_progress(report)
+    if workstation.has_thread_hosts:
+        os.environ["LC_ALL"] = "C"  # or each program on a host would load a locale
+        shortcuts.use_small_wal_segments()
+        shortcuts.run_restore_tests_in_process()
     if workstation.clock_offset_s:
         _shift_clock(workstation.clock_offset_s)
     if workstation.planted:

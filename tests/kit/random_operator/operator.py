@@ -57,6 +57,16 @@ class RandomOperator:
             print(f"== {prepare.__name__} with the fault {fault.__name__}")
             self._attempt(task, fault, names)
 
+    def take_over(self, task, subcommand):
+        """Resume or abandon a task that was interrupted before."""
+        self.is_outage_planned = bool({"restore", "quorum"}.intersection(task.arguments))
+        result = self._run(["recover", subcommand, "--yes"])
+        assert result.code == 0, result.log
+        if subcommand == "resume":
+            self._check_success(task, None, {}, {})
+        else:
+            self._follow_advice(task, result)
+
     def _choose(self, weights):
         return self.random.choices(list(weights), list(weights.values()))[0]
 

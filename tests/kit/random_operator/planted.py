@@ -43,8 +43,6 @@ PLANTED = {
     "no-observation": Planted(
         "set_fatal_value", "none", "got the fatal setting|the quorum was lost", {"engine.observation.observe": _skip}
     ),
-    "no-peer-check": Planted(
-        "add_member", "port_closed", "is closed", {"engine.verification.require_peer_ports": _skip}
-    ),
+    "no-peer-check": Planted("add_member", "port_closed", "is closed", {"engine.peer_ports.require_peer_ports": _skip}),
     "no-abandon": Planted("upgrade", "host_destroyed", "dead end", {"engine.journal.Journal.abandon": _skip}),
 }

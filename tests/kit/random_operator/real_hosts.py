@@ -70,8 +70,8 @@ class RealHost:
 
 
 @contextmanager
-def real_site(directory, random):
-    name = random.choice(sorted(SETTINGS_PATHS))
+def real_site(directory, random, name=""):
+    name = name or random.choice(sorted(SETTINGS_PATHS))
     print(f"installation: {name}")
     with installed_cluster(name, directory, {"quota-backend-bytes": QUOTA_BYTES}) as cluster:
         installation = cluster.installation

@@ -35,7 +35,7 @@ from tests.kit.random_operator.tasks import FATAL_AFTER_S, FATAL_VALUE, QUOTA_BY
 _RELEASES = {"3.5": LEVEL_3_5.release, "3.6": LEVEL_3_6.release, "3.7": LEVEL_3_7.release}
 _OWN_DIRECTORIES = ("/srv", "/opt", os.path.dirname(UNIT))
 _PIDS = itertools.count(10_000_000)
-_TIMING = "observe_s=0,lock_ttl_s=12,poll_s=0.25,settle_s=6,wait_s=25"
+_TIMING = "observe_s=0,poll_s=0.5,settle_s=8,wait_s=25"
 
 
 def _write_program(path, series):
@@ -201,8 +201,8 @@ def _install(host, members, pki):
         "initial-advertise-peer-urls": peer,
         "initial-cluster": ",".join(f"{member.name}=http://{member.address}:2380" for member in members),
         "quota-backend-bytes": QUOTA_BYTES,
-        "heartbeat-interval": 250,
-        "election-timeout": 1250,
+        "heartbeat-interval": 400,
+        "election-timeout": 2000,
         "strict-reconfig-check": "false",  # so that only balsadm protects the quorum
         "unsafe-no-fsync": "true",
     }

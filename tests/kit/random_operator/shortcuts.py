@@ -1,0 +1,42 @@
+"""What thread hosts do differently to save CPU time. Real hosts use none of it."""
+
+import asyncio
+import tempfile
+from pathlib import Path
+from unittest.mock import patch
+
+from balsad.balsadm.backup.drill import Drill, examine
+from balsad.server.offline import wal_scan
+from balsad.server.storage.wal import WalOptions
+
+SEGMENT_BYTES = 256_000
+
+
+def use_small_wal_segments():
+    """Each start would allocate 128 MB in memory, and each repair would copy, hash and compress 64 MB."""
+    WalOptions.__init__.__kwdefaults__["segment_bytes"] = wal_scan.SEGMENT_BYTES = SEGMENT_BYTES
+
+
+def reduce_idle_work():
+    """Members mostly wait, so their shortest timers would use more time than their requests."""
+    intervals_s = {
+        "api.mount.CHECK_INTERVAL_S": 60,  # for logging slow calls
+        "peer.prober.INTERVAL_S": 60,  # for logging round-trip times
+        "peer.stream_reader.REDIAL_S": 0.5,
+        "core.maintenance.publish.CHECK_INTERVAL_S": 0.1,
+    }
+    for name, interval_s in intervals_s.items():
+        patch(f"balsad.server.{name}", interval_s).start()
+
+
+def run_restore_tests_in_process():
+    """Another interpreter would need a second to start."""
+
+    def run(drill, path, revision, ask_live, expect, *, pages=True, read_all=False):
+        live = ask_live()
+        request = {"path": path, "revision": revision, "expect": expect, "pages": pages, "read_all": read_all}
+        with tempfile.TemporaryDirectory(dir=Path(path).parent) as scratch:
+            return asyncio.run(examine(scratch, lambda: live.compacted if live else 0, **request))
+
+    Drill.__init__ = Drill.close = lambda drill: None
+    Drill.run = run
