@@ -16,10 +16,13 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import HostUnreachable
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import gate, observation, verification
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.engine.leftovers import Leftover
 from balsad.balsadm.operations.engine.runner import KINDS, Runner
 from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.engine.timing import TIMING
@@ -253,6 +256,33 @@ def test_a_database_that_stays_almost_full_is_a_failure(single):
     assert "almost-full" in [finding["id"] for finding in run("restart")["findings"]]
 
     assert run("recover space", 1, "almost-full")["next"][0].startswith("balsadm restart --set quota-backend-bytes=")
+
+
+def test_a_quota_that_is_not_reported_is_read_from_the_process(single, monkeypatch):
+    monkeypatch.setattr(ClusterClient, "quota_bytes", lambda *_: None)
+    assert "quota-read-from-process" in [finding["id"] for finding in run("recover space")["findings"]]
+
+    monkeypatch.setattr(MemberHost, "survey", Mock(side_effect=HostUnreachable("m1", "m1", "refused")))
+    findings = run("recover space", 1, "quota-unobserved")["findings"]
+    assert "hosts-not-inspected" in [finding["id"] for finding in findings]
+
+
+def test_cleaning_holds_the_lock_and_is_verified(single, before, monkeypatch):
+    run("restart")
+    monkeypatch.setattr(Leftover, "remove", lambda _: None)
+    before(Leftover, "remove", lambda: run_elsewhere(single, "restart", 3, "cluster-locked"))
+
+    run("recover clean --older-than 0s", 1, "leftover-remains")
+
+    assert locks(single) == []
+
+
+def test_next_commands_have_the_user_without_the_password(single):
+    kill_at(2, "recover space")
+
+    refusal = run("restart --user root:secret", 3, "repair-unfinished")
+
+    assert refusal["next"][0] == "balsadm -C prod --user=root recover resume"
 
 
 def test_the_lock_and_the_write_probe_leave_the_revision_unchanged(single):

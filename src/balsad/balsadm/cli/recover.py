@@ -33,15 +33,15 @@ from balsad.balsadm.operations.engine.cluster_client import ClusterClient, conne
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
 from balsad.balsadm.operations.engine.intent import known_member
-from balsad.balsadm.operations.engine.journal import Journal, unfinished
-from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
-from balsad.balsadm.operations.engine.lock import locked
+from balsad.balsadm.operations.engine.journal import Journal, refuse_second, unfinished
+from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host, removal
 from balsad.balsadm.operations.engine.member_hosts import (
     has_data,
     inspect_member,
     refuse_host_of_another,
     report_data_dir,
 )
+from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.recover.free_space import BACKUP, FreeSpace, SpacePlan, plan_space, save_history
 from balsad.balsadm.operations.recover.replace_member import MemberPlan, ReplaceMember, find_member, old_version
 from balsad.ctl.go_text import humanize_bytes
@@ -237,9 +237,11 @@ def clean(context: Context) -> None:
         context.output.say("clean.all-new", age=age)
         return
     context.confirm([context.text("step.clean", count=len(old), size=total)])
-    with locked(connect(context.session), [leftover.host for leftover in old if leftover.host is not None]):
-        for leftover in old:
-            leftover.remove()
+    action = removal(old)
+    # An operation may have been interrupted during the prompt. Taking over its locks would prevent its resumption.
+    refuse_second(repairs, context.session.connection.title)
+    on_all(action.hosts, lambda host: HostLock(host, Owner.unique()).refuse_marked())
+    run_action(context.session, action)
     context.output.say("clean.done", size=total)
 
 

@@ -186,14 +186,15 @@ class ClusterSession:
         return etcdctl_command(endpoints, connection.etcdctl_credentials, *arguments)
 
     def for_this_cluster(self, command: str) -> str:
-        """A command of ours that is copied must not act on the default cluster where another one was named."""
-        given = given_flags(self._flags, "cluster", "endpoints", "cacert", "cert", "key", "discovery-srv")
-        if not given or "balsadm " not in command:
-            return command
-        if f"balsadm {join(given)} " in command:
+        """Add this command's cluster and credentials to a printed command. It will ask for the password."""
+        address = given_flags(self._flags, "cluster", "endpoints", "discovery-srv")
+        login = given_flags(self._flags, "cacert", "cert", "key", "insecure-skip-tls-verify")
+        login += [flag.partition(":")[0] for flag in given_flags(self._flags, "user")]
+        if not (address or login) or "balsadm " not in command or "balsadm -C" in command:
             return command
         named = self._flags.text("cluster") or self.connection.name
-        return of_cluster(command, named) if named else command.replace("balsadm ", f"balsadm {join(given)} ", 1)
+        prefix = join(["balsadm", *(["-C", named] if named else address), *login])
+        return command if f"{prefix} " in command else command.replace("balsadm ", f"{prefix} ", 1)
 
 
 def given_flags(flags: FlagSet, *names: str) -> list[str]:

@@ -31,10 +31,9 @@ from balsad.balsadm.guard.rules import COMPACTION, MEMBER, RULES, Decision, Poli
 from balsad.balsadm.guard.state import ActionState
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import error_texts, run_balsadm
-from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.host_lock import LockedError
-from balsad.balsadm.operations.engine.lock import locked
-from balsad.errors import CompactedError
+from balsad.balsadm.operations.engine.runner import run_action
+from balsad.balsadm.operations.recover.compaction import compaction
 
 _OVERTAKEN: Final = ("cluster-locked", "host-taken", "guard-busy", "repair-runs", "plan-changed")
 """Refusals that mean that an operator was first."""
@@ -326,11 +325,9 @@ class Actions:
         return ActionOutcome(Result.UNHEALTHY if result["code"] == PARTLY else Result.FAILED, detail)
 
     def _compact(self, revision: int) -> ActionOutcome:
-        with closing(SilentContext(self._context)) as silent, suppress(CompactedError):  # already compacted
-            session = silent.session
+        with closing(SilentContext(self._context)) as silent:
             try:
-                with locked(connect(session)):
-                    session.loop.run(session.client.kv.compact(revision, timeout=session.timeout_s))
+                run_action(silent.session, compaction(revision))
             except LockedError as error:
                 return ActionOutcome(Result.CANCELLED, problem_text(silent.text, error))
         return ActionOutcome(Result.DONE)

@@ -27,6 +27,10 @@ _DEFAULT_PEER_PORT: Final = 2380
 _DEFAULT_QUOTA_BYTES: Final = 2 << 30
 
 
+class NoSupervisor(Problem):
+    """Nothing was found that could stop and start the member."""
+
+
 def inspect_installation(
     member: KnownMember, settings: Mapping[str, str], *, has_new_address: bool = False
 ) -> Installation:
@@ -290,7 +294,8 @@ class _Inspection:
         elif stored is not None and stored.manifest:
             host = replace(host, manifest=stored.manifest, has_openrc=self.survey.has_openrc)
         elif stored is None or not (stored.unit or stored.start) or (running is not None and stored.is_stopped):
-            raise self._refusal("no-service", service=server.source if server else host.service)
+            service = server.source if server else host.service
+            raise NoSupervisor("no-service", code=REFUSED, member=host.name, host=host.place, service=service)
         else:
             host = self._with_service(host, stored)
         self.result = replace(self.result, host=replace(host, is_certain=True))

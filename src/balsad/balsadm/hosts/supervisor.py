@@ -6,6 +6,7 @@ All methods raise Problem, need no response from the cluster, and may be repeate
 from __future__ import annotations
 
 import math
+import re
 import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -42,6 +43,8 @@ await_exit() {
     wait_for has_exited "$wait_s" || { echo "etcd is still running on $data after $wait_s s; $1" >&2; exit 1; }
 }
 """
+_SOCKET_STATES: Final = "cat /proc/{pid}/net/tcp* 2> /dev/null | awk '$2 ~ /:({ports})$/ {{ print $4 }}'"
+_ESTABLISHED: Final = "01"
 
 
 class Supervisor(ABC):
@@ -115,6 +118,16 @@ class Supervisor(ABC):
         """The ID of the member's process; empty if it is not running."""
         process = self.running()
         return "" if process is None else process.pid
+
+    def has_peer_connections(self) -> bool | None:
+        """Whether the member's process has accepted a connection on a peer port; None if that is not visible."""
+        process = self.running()
+        if process is None:
+            return None
+        ports = re.findall(r":(\d+)/?(?:,|$)", process.flags.get("listen-peer-urls") or ",".join(self.host.peer_urls))
+        hexadecimal = "|".join(f"{int(port):04X}" for port in ports)
+        states = self.host.machine.run(_SOCKET_STATES.format(pid=shlex.quote(process.pid), ports=hexadecimal)).split()
+        return _ESTABLISHED in states if states else None
 
     def release_of(self, program: str) -> Release | None:
         """The release of a program file on the host; None if it is missing or is not a server."""

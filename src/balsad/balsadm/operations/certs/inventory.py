@@ -19,7 +19,7 @@ from cryptography import x509
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.machine import Machine, on_all
+from balsad.balsadm.hosts.machine import HostFailed, Machine, on_all
 from balsad.balsadm.operations.certs import pem
 
 
@@ -235,8 +235,6 @@ def _read_all(machine: Machine, uses: Sequence[tuple[str, Use]]) -> list[Certifi
             file.certificates = certificates
         except ValueError:
             file.error = "no valid PEM certificate"
-        except Problem as problem:
-            if problem.id != "host-failed":
-                raise
+        except HostFailed as problem:
             file.error = str(problem.facts["reason"])
     return list(files.values())

@@ -36,6 +36,10 @@ _LATEST: Final = datetime(9999, 12, 31, tzinfo=UTC)
 _NOT_COPIED: Final = (x509.AuthorityKeyIdentifier, x509.SubjectKeyIdentifier, x509.SubjectAlternativeName)
 
 
+class CaKeyMissing(Problem):
+    """None of the files that were tried holds the key of a CA."""
+
+
 @dataclass(frozen=True, slots=True)
 class Issuer:
     """A CA certificate and the location of its key. It holds no secret and can be part of a plan."""
@@ -125,7 +129,7 @@ def find_issuer(inventory: Inventory, ca: x509.Certificate, given: Sequence[KeyF
                 _require_keys_of_other_cas(inventory, given)
             return Issuer(pem.encode([ca]), key)
     tried = ", ".join(map(str, candidates)) or "-"
-    raise Problem("no-ca-key", code=REFUSED, subject=ca.subject.rfc4514_string(), tried=tried)
+    raise CaKeyMissing("no-ca-key", code=REFUSED, subject=ca.subject.rfc4514_string(), tried=tried)
 
 
 def _require_keys_of_other_cas(inventory: Inventory, given: Sequence[KeyFile]) -> None:

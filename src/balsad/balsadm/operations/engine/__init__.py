@@ -8,6 +8,7 @@ gate.py               whether the quorum survives a step
 rolling.py            restarts members one at a time, and undoes a failed change
 observation.py        the checks of a restarted member
 verification.py       the checks of the result
+peer_ports.py         whether the members reach each other
 abandon.py            gives up an interrupted operation
 timing.py             all waiting times
 cluster_client.py     the cluster's API: the leader, snapshots, waiting for a member

@@ -44,6 +44,10 @@ LONG_S: Final = 1800.0
 """Defragmenting and hashing take as long as the file is large."""
 
 
+class WaitExpired(Problem):
+    """The cluster did not reach a state in time."""
+
+
 class BlockingClient:
     """A client with its event loop."""
 
@@ -72,7 +76,7 @@ class BlockingClient:
             if self._loop.time() > until:
                 reasons = (str(problem.facts.get("reason", "timed out")) for problem in self._errors.values())
                 last = last or next(reasons, "-")
-                raise Problem("not-in-time", code=FAILED, what=what, seconds=int(seconds), reason=last)
+                raise WaitExpired("not-in-time", code=FAILED, what=what, seconds=int(seconds), reason=last)
             self.run(sleep(self._loop, TIMING.poll_s))
 
 

@@ -13,8 +13,10 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.files import FileChange
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.output.printer import Output
 
 TIMEOUT_S: Final = 300.0
 
@@ -76,7 +78,7 @@ class Baseline:
     """All hosts that could be inspected, including those that do not change."""
 
 
-def take_baseline(cluster: ClusterClient, connection: Connection, intent: Intent) -> Baseline:
+def take_baseline(cluster: ClusterClient, connection: Connection, output: Output, intent: Intent) -> Baseline:
     members = [] if intent.is_new_cluster else cluster.probe_if_up()
     changed = {host.name for host in intent.hosts}
     others = [
@@ -87,15 +89,18 @@ def take_baseline(cluster: ClusterClient, connection: Connection, intent: Intent
         if member.name not in changed and not intent.is_manual
     ]
 
-    def inspect(member: MemberStatus) -> MemberHost | None:
-        installation = inspect_installation(known_member(member), connection.host_settings(member.name))
-        # The operation does not change this host, so it does not depend on access to it.
-        return installation.host if installation.host.data_dir and installation.problem is None else None
+    def inspect(member: MemberStatus) -> Installation:
+        return inspect_installation(known_member(member), connection.host_settings(member.name))
 
+    installations = on_all(others, inspect)
+    inspected = [found.host for found in installations if found.host.data_dir and found.problem is None]
+    # The operation does not change these hosts, so it does not depend on access to them.
+    if skipped := [found.name for found in installations if found.host not in inspected]:
+        output.find("hosts-not-inspected", severity="info", members=", ".join(skipped))
     return Baseline(
         members=tuple(map(known_member, members)),
         healthy=tuple(f"{member.member.ID:x}" for member in members if member.is_healthy),
-        hosts=(*intent.hosts, *filter(None, on_all(others, inspect))),
+        hosts=(*intent.hosts, *inspected),
     )
 
 

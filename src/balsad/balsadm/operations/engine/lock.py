@@ -11,8 +11,8 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Protocol
 
 from balsad.balsadm.base.problem import Problem
@@ -111,17 +111,6 @@ def acquire(lock: ClusterLock, hosts: Sequence[MemberHost], claim: TargetClaim |
     lock.take_hosts(hosts)
     if claim is not None:
         lock.take_claim(claim)
-
-
-@contextmanager
-def locked(cluster: ClusterClient, hosts: Sequence[MemberHost] = ()) -> Iterator[None]:
-    """Hold the lock for a single action that needs no journal. Raises LockedError."""
-    lock = ClusterLock(cluster, Owner.unique())
-    try:
-        acquire(lock, hosts)
-        yield
-    finally:
-        lock.release()
 
 
 class _Renewer:

@@ -5,7 +5,8 @@
     with runner.prepared() as journal:       a working directory, removed unless the operation begins
         runner.carry_out(cluster, journal, Kind, make_plan)
 
-To add a kind of operation, subclass `steps.Operation` and add a row to `KINDS`.
+To add a kind of operation, subclass `steps.Operation` and add a row to `KINDS`. `run_action` runs the changes
+that need no journal.
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, refuse_
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.steps import (
     COMMAND_LINE,
+    Action,
     Operation,
     Runtime,
     Step,
@@ -129,7 +131,7 @@ class Runner:
         self.confirm([self._describe(step) for step in operation.steps()])
         claim = self._claim(journal)
         with _releasing(cluster_lock, journal):
-            baseline = take_baseline(cluster, self.session.connection, operation.intent())
+            baseline = take_baseline(cluster, self.session.connection, self.output, operation.intent())
             lock.acquire(cluster_lock, baseline.hosts, claim)
             operation = plan_again(self.output, operation, plan)
             self._begin(operation, cluster_lock, baseline)
@@ -154,7 +156,7 @@ class Runner:
                 if _BASELINE in journal.facts:
                     baseline = of_plain(Baseline, journal.facts[_BASELINE])
                 else:
-                    baseline = take_baseline(operation.cluster, self.session.connection, intent)
+                    baseline = take_baseline(operation.cluster, self.session.connection, self.output, intent)
                 lock.acquire(cluster_lock, baseline.hosts, claim)
                 operation.check_resumable()
                 self._perform(operation, cluster_lock, claim, baseline)
@@ -282,6 +284,19 @@ class Runner:
                 problem.code = PARTLY
                 problem.suggest("balsadm recover resume", "balsadm recover abandon")
             raise problem from problem.__cause__
+
+
+def run_action(session: ClusterSession, action: Action) -> None:
+    """Lock, act, and verify with a new connection. Raises Problem, RequestError, OSError."""
+    cluster = connect(session)
+    cluster_lock = lock.ClusterLock(cluster, Owner.unique())
+    try:
+        lock.acquire(cluster_lock, action.hosts)
+        action.do(cluster)
+        with cluster.reconnected() as fresh:
+            action.verify(fresh)
+    finally:
+        cluster_lock.release()
 
 
 def _check_hosts(output: Output, intent: Intent, endpoints: Sequence[str]) -> None:

@@ -3,6 +3,7 @@
 plan      a frozen dataclass: what cannot be looked up once the operation has begun, and what its steps learn
 Step      one idempotent action; after an interruption it is repeated from its start
 Operation a plan and its steps; each kind of operation is a subclass
+Action    a single change without a journal
 perform   runs the remaining steps in order and journals each
 Outcome   the JSON fields and the messages of the result
 
@@ -23,6 +24,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.intent import Baseline, Intent
@@ -51,6 +53,17 @@ class Step:
     """Values for its text, `step.ID`. Steps that share a text have IDs of the form `ID:SUFFIX`."""
     disrupts: Disruption | None = None
     """The member that it takes out of service. The runner asks the quorum gate first."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Action:
+    """A change that stops no member and leaves nothing to resume. It has no journal, so it works on a full disk."""
+
+    do: Callable[[ClusterClient], object]
+    verify: Callable[[ClusterClient], None]
+    """Raises Problem unless it observes the result."""
+    hosts: Sequence[MemberHost] = ()
+    """The hosts that it changes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

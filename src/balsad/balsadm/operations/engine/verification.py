@@ -9,8 +9,7 @@ old members no other cluster serves at the addresses of members that were left b
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
-from functools import partial
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
@@ -20,7 +19,9 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, log_in
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine import peer_ports
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
 from balsad.balsadm.operations.engine.observation import await_dependents, require_applied
@@ -47,13 +48,12 @@ def verify(cluster: ClusterClient, output: Output, intent: Intent, baseline: Bas
         healthy = [member for member in members if member.is_healthy]
         fresh.follow([member.endpoint for member in healthy if not member.member.isLearner])
         _require_writes(fresh, members)
-        _require_space(fresh, output, healthy, is_goal=intent.clears_alarm == "NOSPACE")
+        _require_space(fresh, output, healthy, baseline.hosts, is_goal=intent.clears_alarm == "NOSPACE")
     for change in intent.restarted:
         require_applied(change, next(member for member in members if member.name == change.host.name))
     on_all([host for host in intent.hosts if host.name in intent.started], await_dependents)
     urls = {member.name: tuple(member.member.peerURLs) for member in healthy}
-    hosts = [host for host in baseline.hosts if host.name in urls]
-    require_peer_ports(output, hosts, urls, intent.started)
+    peer_ports.require_peer_ports(output, baseline.hosts, urls, intent.started)
 
 
 def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:
@@ -101,13 +101,21 @@ def _require_writes(cluster: ClusterClient, members: Sequence[MemberStatus]) -> 
         raise problem.suggest(_quota_command(max(status.dbSize for status in statuses)), "balsadm recover space")
 
 
-def _require_space(cluster: ClusterClient, output: Output, members: Sequence[MemberStatus], *, is_goal: bool) -> None:
+def _require_space(
+    cluster: ClusterClient,
+    output: Output,
+    members: Sequence[MemberStatus],
+    hosts: Sequence[MemberHost],
+    *,
+    is_goal: bool,
+) -> None:
     """`is_goal`: whether the operation was meant to free space, and so has failed without it."""
     for member in members:
         assert member.status is not None
         used, quota = member.status.dbSizeInUse, cluster.quota_bytes(member)
         if quota is None and is_goal:
-            output.find("quota-unobserved", about=member.name)
+            quota = _quota_of_process(member.name, hosts)
+            output.find("quota-read-from-process", severity="info", about=member.name)
         if quota and used >= _ALMOST_FULL_SHARE * quota:
             facts = {"member": member.name, "size": humanize_bytes(used), "quota": humanize_bytes(quota)}
             if is_goal and used >= _FULL_SHARE * quota:
@@ -116,28 +124,15 @@ def _require_space(cluster: ClusterClient, output: Output, members: Sequence[Mem
             return
 
 
+def _quota_of_process(name: str, hosts: Sequence[MemberHost]) -> int:
+    """0 without a limit."""
+    installation = next((reinspect(host) for host in hosts if host.name == name), None)
+    if installation is not None and installation.running is not None:
+        is_unlimited = installation.running.flags.get("quota-backend-bytes", "").startswith("-")
+        if installation.host.quota_bytes or is_unlimited:
+            return installation.host.quota_bytes
+    raise Problem("quota-unobserved", member=name).suggest("balsadm status")
+
+
 def _quota_command(size: int) -> str:
     return f"balsadm restart --set quota-backend-bytes={2 * size}"
-
-
-def require_peer_ports(
-    output: Output, hosts: Sequence[MemberHost], urls: Mapping[str, Sequence[str]], changed: Collection[str]
-) -> None:
-    """Connect from these hosts to the peer `urls` of the other members, where one of the two has `changed`.
-
-    A member with a closed peer port seems healthy, because it connects to the others itself.
-    """
-
-    def reaches(host: MemberHost, name: str) -> bool:
-        return any(host.machine.can_connect(url) for url in urls[name] if url.startswith("http"))
-
-    for name in urls:
-        sources = [host for host in hosts if host.name != name and (name in changed or host.name in changed)]
-        results = on_all(sources, partial(reaches, name=name))
-        for source in (source for source, is_open in zip(sources, results, strict=True) if not is_open):
-            facts = {"member": name, "url": urls[name][0], "host": source.place}
-            if not reaches(source, source.name):
-                # The host is outside the members' network, as with containers, or has no tool to connect with.
-                output.report(Finding(id="peer-port-unobserved", about=name, remedy="", facts=facts))
-            elif not reaches(source, name):
-                raise Problem("peer-port-closed", code=FAILED, **facts)

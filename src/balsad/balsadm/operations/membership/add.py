@@ -17,6 +17,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import log_in
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.inspection import NoSupervisor
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Installer, Task
 from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable
@@ -24,7 +25,7 @@ from balsad.balsadm.hosts.release import numbers
 from balsad.balsadm.hosts.static_pods import is_stacked
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine import verification
+from balsad.balsadm.operations.engine import peer_ports
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import require_healthy
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
@@ -118,7 +119,8 @@ def _choose_model(output: Output, members: Sequence[Installation], request: AddR
             raise Problem("kubeadm-joins", code=REFUSED, name=request.name).suggest("balsadm status")
     model = min(filter(can_be_model, members), key=_novelty, default=None)
     if model is None:
-        unreachable = [member.problem for member in members if member.problem and member.problem.id != "no-service"]
+        problems = [member.problem for member in members if member.problem]
+        unreachable = [problem for problem in problems if not isinstance(problem, NoSupervisor)]
         problem = next(iter(unreachable), Problem("no-model"))
         problem.code = REFUSED
         raise problem
@@ -269,8 +271,9 @@ class AddMember(MembershipChange[AddPlan]):
     def _require_peer_ports(self) -> None:
         """Before the promotion, a member that the others cannot reach can still be removed without a risk."""
         urls = {member.name: member.member.peerURLs for member in self.cluster.probe() if member.is_alive}
-        hosts = [host for host in self.runtime.baseline.hosts if host.name in urls]
-        verification.require_peer_ports(self.runtime.output, hosts, urls, [self.plan.installation.host.name])
+        peer_ports.require_peer_ports(
+            self.runtime.output, self.runtime.baseline.hosts, urls, [self.plan.installation.host.name]
+        )
 
     @contextmanager
     def _removing_learner_on_failure(self) -> Iterator[None]:

@@ -26,6 +26,7 @@ from balsad.balsadm.hosts.machine import HostUnreachable, on_all, ssh_to
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.engine.cluster_client import WaitExpired
 from balsad.balsadm.operations.engine.gate import Disruption, require_healthy
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
@@ -237,9 +238,7 @@ class MoveMember(MembershipChange[MovePlan]):
 
         try:
             self.cluster.until("members", stays_reachable, plan.change.timeout_s)
-        except Problem as problem:
-            if problem.id != "not-in-time":
-                raise
+        except WaitExpired as problem:
             raise Problem("peer-url-unreachable", url=url, host=source.place, member=plan.change.host.name) from problem
 
     def _update(self) -> None:

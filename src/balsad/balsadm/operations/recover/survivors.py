@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.machine import HostFailed, on_all
 from balsad.server.env import Disk
 from balsad.server.env.real import real_env
 from balsad.server.raft.messages import EntryType, HardState
@@ -57,9 +57,7 @@ def _fetch_log(host: HostWork, directory: str) -> Survivor:
         host.fetch("wal", target)
         written = max((file.stat().st_mtime for file in os.scandir(target)), default=0.0)
         return replace(read_survivor(real_env().disk, host.name, target), written=written)
-    except Problem as problem:
-        if problem.id != "host-failed":
-            raise
+    except HostFailed as problem:
         return Survivor(name=host.name, reason=str(problem.facts["reason"]))
     finally:
         shutil.rmtree(target, ignore_errors=True)
