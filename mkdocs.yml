@@ -44,6 +44,7 @@ nav:
       - guides/server-problems.md
       - guides/replace-member.md
       - guides/lost-majority.md
+      - guides/pods.md
       - guides/damaged-data.md
       - guides/database-space.md
       - guides/deleted-keys.md

@@ -70,6 +70,9 @@ class RandomOperator:
     def _choose(self, weights):
         return self.random.choices(list(weights), list(weights.values()))[0]
 
+    def _choose_moment(self, fault):
+        return faults.FIXED_MOMENTS.get(fault, self.random.randint(1, self.random.choice([6, 12, 20])))
+
     def destroy(self, name):
         self.hosts[name].power_off()
         self.gone.add(name)
@@ -86,7 +89,7 @@ class RandomOperator:
         candidates = sorted({*names, *task.members} - self.gone)
         victim = self.hosts[self.random.choice([task.subject, ""]) or self.random.choice(candidates)]
         self._fault, self._remove_fault = (fault, victim), None
-        self._countdown = faults.FIXED_MOMENTS.get(fault, self.random.randint(1, self.random.choice([6, 12, 20])))
+        self._countdown = self._choose_moment(fault)
         if not self._countdown:
             self._inject()
         processes = self.oracle.processes()

@@ -6,9 +6,12 @@ import json
 import re
 import time
 from collections.abc import Callable, Sequence
+from contextlib import closing
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.ahead import in_order
+from balsad.balsadm.cluster import routes
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -67,15 +70,15 @@ class MemberHttp:
     def _get(self, endpoint: str, path: str) -> tuple[str, bytes] | None:
         """The Date header and the body."""
         from http.client import HTTPException
-        from urllib.request import HTTPSHandler, ProxyHandler, build_opener
 
-        if "://" not in endpoint:
-            endpoint = f"{'http' if self._tls is None else 'https'}://{endpoint}"
-        if not endpoint.startswith(("http://", "https://")):
+        if endpoint.startswith(("unix:", "unixs:")):
             return None
-        opener = build_opener(ProxyHandler({}), HTTPSHandler(context=self._tls))
         try:
-            with opener.open(endpoint.rstrip("/") + path, timeout=_TIMEOUT_S) as response:
-                return response.headers.get("Date", ""), response.read(_BYTES_MAX)
+            with closing(routes.connect_http(endpoint, self._tls, _TIMEOUT_S)) as connection:
+                connection.request("GET", path)
+                with connection.getresponse() as response:
+                    if response.status != HTTPStatus.OK:
+                        return None
+                    return response.headers.get("Date", ""), response.read(_BYTES_MAX)
         except (OSError, HTTPException, ValueError):
             return None

@@ -64,6 +64,8 @@ def _run_subcommand(context: Context) -> int:
         context.output.fail(Problem("interrupted", code=PARTLY))
     except Exit as ended:  # standard output cannot be written, which has been reported
         return ended.status
+    finally:
+        context.session.release_routes()
     if sys.orig_argv[1:4] == _CHILD_OF_OLD_GUARD and context.output.format == "json":
         from balsad.balsadm.guard.upgrade import adapt_for_old_guard
 

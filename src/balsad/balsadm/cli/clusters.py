@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, make_client
+from balsad.balsadm.cluster.member_records import Membership, listed_members, note, notes_path
 from balsad.balsadm.cluster.members import reach
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.hosts.installers import find_local_distribution
 from balsad.balsadm.hosts.linux import find_running
 from balsad.balsadm.invocation.context import Context
 from balsad.client.client import Client
@@ -38,43 +42,66 @@ def add(context: Context) -> None:
     name = context.args[0]
     require_valid_name(name)
     require_new_name(context, name)
-    connection = _choose_connection(context)
-    context.session.connection = connection
-    context.session.call(
-        reach(context.session.client, connection.command_timeout_s, patience_s=connection.dial_timeout_s)
-    )
-    listed = context.session.call(
-        context.session.client.cluster.members(linearizable=False, timeout=connection.command_timeout_s)
-    )
-    endpoints = _all_endpoints(context, connection, listed)
-    settings: dict[str, Any] = {"id": f"{listed.header.cluster_id:x}", "endpoints": endpoints}
-    for field in ("cacert", "cert", "key"):
-        if value := getattr(connection, field):
-            settings[field] = os.path.abspath(value)
-    if connection.user:
-        settings["user"] = connection.user_name
-    if connection.insecure_skip_tls_verify:
-        settings["insecure-skip-tls-verify"] = True
+    if context.given("kubernetes"):
+        from balsad.balsadm.cli.pods import discover
+
+        settings, membership = discover(context)
+    else:
+        settings, membership = _ask_cluster(context)
+    connection = context.session.connection
+    settings |= _credentials(connection, referenced=settings.get("kubernetes", ()))
     for cluster in context.session.cluster_file.clusters.values():
-        if cluster.text("id") == settings["id"]:
+        if cluster.text("id") == settings.get("id"):
             context.output.note("cluster.same", name=cluster.name, path=cluster.path)
     path = cluster_file.path_to_write(os.environ)
     is_default = not context.session.cluster_file.default
     cluster_file.add(path, name, settings, make_default=is_default)
     known = cluster_file.KnownCluster(name=name, path=path, settings=settings)
     context.session.connection = replace(connection, cluster=known)
-    with suppress(Problem):
-        context.session.probe()  # records the members, for use when the cluster is unreachable
+    if "id" in settings:
+        with suppress(Problem):
+            context.session.probe()  # records the members, for use when the cluster is unreachable
+    elif all(member.peer_urls for member in membership.members):
+        note(notes_path(path), name, membership, is_new=True)
     context.output.result.update(_facts(known, is_default=is_default))
-    context.output.say("cluster.added", name=name, count=len(listed.members), path=path)
+    context.output.say("cluster.added", name=name, count=len(membership.members), path=path)
     context.output.say("cluster.next", name=name)
+
+
+def _ask_cluster(context: Context) -> tuple[dict[str, Any], Membership]:
+    """The cluster's ID and endpoints, and its members."""
+    if flags := context.given("context", "container", "helper-image"):
+        raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
+    session = context.session
+    session.connection = connection = _choose_connection(context)
+    session.call(reach(session.client, connection.command_timeout_s, patience_s=connection.dial_timeout_s))
+    listed = session.call(session.client.cluster.members(linearizable=False, timeout=connection.command_timeout_s))
+    settings = {"id": f"{listed.header.cluster_id:x}", "endpoints": _all_endpoints(context, connection, listed)}
+    return settings, listed_members(listed, 0, context.name)
+
+
+def _credentials(connection: Connection, *, referenced: Collection[str]) -> dict[str, Any]:
+    """`referenced`: the settings that come from Secrets."""
+    settings: dict[str, Any] = {}
+    for field in ("cacert", "cert", "key"):
+        if field not in referenced and (value := getattr(connection, field)):
+            settings[field] = os.path.abspath(value)
+    if connection.user:
+        settings["user"] = connection.user_name
+    if connection.insecure_skip_tls_verify:
+        settings["insecure-skip-tls-verify"] = True
+    return settings
 
 
 def _choose_connection(context: Context) -> Connection:
     """The connection given by flags or the environment, otherwise one to the local etcd."""
     has_connection_flags = any(context.flags.flags[name].changed for name in _CONNECTION_FLAGS)
     if has_connection_flags or any(os.environ.get("ETCDCTL_" + name) for name in ("ENDPOINTS", "CACERT", "CERT")):
-        return replace(context.session.connection, cluster=None)
+        connection = context.session.connection
+        return replace(connection, cluster=None, statefulset=routes.select(None))
+    if distribution := find_local_distribution():
+        context.output.note("cluster.found-distribution", installer=distribution[0].value)
+        return Connection(**distribution[1])
     servers = find_running()
     if not servers:
         raise Problem("no-local-etcd", code=USAGE, name=context.args[0])

@@ -18,6 +18,7 @@ from balsad.balsadm.operations.engine.timing import TIMING
 def make_runner(context: Context) -> Runner:
     """From now on, every failure of the command names the next commands. Raises Problem."""
     TIMING.load(os.environ)
+    refuse_for_pods(context)
     common = {*context.command.root.persistent_flags.flags, "yes"}
     given = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)
     flags = [word for name in given for word in _as_typed(context, name)]
@@ -31,6 +32,14 @@ def make_runner(context: Context) -> Runner:
         make_claim=partial(Window, context),
         observe_s=_observe_s(context.flag("observe")),
     )
+
+
+def refuse_for_pods(context: Context) -> None:
+    """Raises Problem if the members run in pods, and the command or one of its flags does not apply to those."""
+    if statefulset := context.session.connection.statefulset:
+        from balsad.balsadm.cli.pods import refuse_unsupported
+
+        refuse_unsupported(context, statefulset)
 
 
 def start(context: Context, *, supersedes: bool = False) -> Runner:

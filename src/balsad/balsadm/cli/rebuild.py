@@ -11,7 +11,7 @@ from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.damaged_data import salvage_member
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.operation import make_runner, start
+from balsad.balsadm.cli.operation import make_runner, refuse_for_pods, start
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.reporting import describe_source
@@ -179,6 +179,7 @@ def members_flag(context: Context) -> Membership:
 
 
 def print_hosts(context: Context, path: str) -> None:
+    refuse_for_pods(context)
     directory = os.path.abspath(context.flags.text("print"))
     named = members_flag(context)
     known = named if named.members else _members_of_source(context, path)

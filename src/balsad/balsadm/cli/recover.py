@@ -23,9 +23,9 @@ from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hid
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.inspection import find_host, host_for_script
-from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.installers import ClusterNames, Task
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.hosts.release import series_name
 from balsad.balsadm.invocation.context import Context
@@ -68,6 +68,8 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
     named = [peer for peer in members if context.args[0] in (peer.member.name, f"{peer.member.ID:x}")]
     if zombie := next((peer for peer in named if peer in zombies), None):
         raise Problem("zombie-member", code=REFUSED, name=zombie.name, member_id=f"{zombie.member.ID:x}")
+    if not named and not peer_url:
+        peer_url = _peer_url_of_pod(context)
     old, others = find_member(members, context.args[0], peer_url)
     if old.status is None and old.member.ID:
         refuse_expired_certificates(context, cluster.client, [old])
@@ -78,7 +80,9 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
     if script_dir:
         host = host_for_script(known, context.session.connection.host_settings(old.name), Task.REPLACE_MEMBER)
     else:
-        host = inspect_member(context.session, known).require_control(Task.REPLACE_MEMBER)
+        survivor = max(others, key=lambda other: other.is_healthy).member
+        names = ClusterNames(survivor=hostname_of(survivor.peerURLs[0]), member_id=known.id)
+        host = inspect_member(context.session, known).require_control(Task.REPLACE_MEMBER, names)
     refuse_host_of_another(host, old, others)
     report_data_dir(context.output, host)
     db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
@@ -99,6 +103,16 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
     report_finalizing(context.output, cluster, old, others)
     _report_member(context, old, others, host)
     return plan
+
+
+def _peer_url_of_pod(context: Context) -> str:
+    """Bitnami's pre-stop hook removes a member whenever its pod is deleted."""
+    statefulset, name = context.session.connection.statefulset, context.args[0]
+    if statefulset is None or name not in statefulset.pod_names:
+        return ""
+    from balsad.balsadm.hosts.pods.member_pod import MemberPod
+
+    return next(iter(MemberPod(statefulset, name).peer_urls), "")
 
 
 def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberStatus], host: MemberHost) -> None:

@@ -280,7 +280,7 @@ def _cluster() -> Command:
     return Command(
         "cluster",
         commands=[
-            _subcommand("add NAME", "clusters:add"),
+            _subcommand("add NAME", "clusters:add", *texts("kubernetes", "context", "container", "helper-image")),
             _subcommand(
                 "create NAME",
                 "membership:create",

@@ -15,6 +15,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.problem import USAGE, Problem, reason
+from balsad.balsadm.cluster import routes
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.context import make_tls
 from balsad.ctl.flags import FlagSet
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
     from balsad.balsadm.config.cluster_file import ClusterFile, KnownCluster
+    from balsad.balsadm.kubectl.statefulset import StatefulSet
     from balsad.client.client import Client
     from balsad.client.loop_protocols import Loop
     from balsad.errors import RequestError
@@ -39,6 +41,8 @@ class Connection:
 
     endpoints: tuple[str, ...]
     cluster: KnownCluster | None = None
+    statefulset: StatefulSet | None = None
+    """Set if the members run in its pods."""
     cacert: str = ""
     cert: str = ""
     key: str = ""
@@ -88,7 +92,13 @@ class Connection:
 
 def connection_of(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile) -> Connection:
     """Raises Problem for an unknown cluster."""
-    base = _base(flags, environ, known)
+    connection = with_flags(_base(flags, environ, known), flags)
+    cluster = connection.cluster or known.by_endpoints(list(connection.endpoints))
+    table = None if cluster is None else cluster.settings.get("kubernetes")
+    return replace(connection, cluster=cluster, statefulset=routes.select(table, connection.endpoints))
+
+
+def with_flags(base: Connection, flags: FlagSet) -> Connection:
     changed = _texts([name for name in _TEXTS if flags.flags[name].changed], flags.text)
     if flags.flags["insecure-skip-tls-verify"].changed:
         changed["insecure_skip_tls_verify"] = flags.on("insecure-skip-tls-verify")
@@ -98,29 +108,26 @@ def connection_of(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile
             raise Problem("no-endpoints", code=USAGE)
         changed["is_named"] = True
     changed |= {f"{name.replace('-', '_')}_s": flags.seconds(name) for name in ("dial-timeout", "command-timeout")}
-    found = replace(base, **changed)
-    if found.cluster is None:
-        found = replace(found, cluster=known.by_endpoints(list(found.endpoints)))
-    return found
+    return replace(base, **changed)
 
 
 def _base(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile) -> Connection:
     """The connection before the flags for endpoints, certificates and user are applied."""
     if flags.text("cluster"):
-        return _of_cluster(known.get(flags.text("cluster")))
+        return connection_of_cluster(known.get(flags.text("cluster")))
     from_environment = _of_environment(environ)
     if from_environment is not None:
         return from_environment
     if flags.flags["endpoints"].changed or flags.flags["discovery-srv"].changed:
         # Another cluster's certificates have no business there, unless it is that one.
         cluster = known.by_endpoints(flags.texts("endpoints"))
-        return Connection(endpoints=(LOCAL,)) if cluster is None else _of_cluster(cluster)
+        return Connection(endpoints=(LOCAL,)) if cluster is None else connection_of_cluster(cluster)
     if name := environ.get("BALSAD_CLUSTER"):
-        return _of_cluster(known.get(name))
+        return connection_of_cluster(known.get(name))
     if known.default:
-        return replace(_of_cluster(known.get(known.default)), is_named=False)
+        return replace(connection_of_cluster(known.get(known.default)), is_named=False)
     if len(known.clusters) == 1:
-        return replace(_of_cluster(next(iter(known.clusters.values()))), is_named=False)
+        return replace(connection_of_cluster(next(iter(known.clusters.values()))), is_named=False)
     return Connection(endpoints=(LOCAL,), is_named=False)
 
 
@@ -128,13 +135,17 @@ def _texts(names: Sequence[str], get: Callable[[str], str]) -> dict[str, Any]:
     return {name.replace("-", "_"): get(name) for name in names}
 
 
-def _of_cluster(cluster: KnownCluster) -> Connection:
+def connection_of_cluster(cluster: KnownCluster) -> Connection:
     if not cluster.endpoints:
         raise Problem("cluster-without-endpoints", code=USAGE, name=cluster.name, path=cluster.path)
     texts = _texts(_TEXTS, cluster.text) | {"password": _read_password(cluster.text("password-file"))}
     is_insecure = bool(cluster.settings.get("insecure-skip-tls-verify", False))
     endpoints = tuple(cluster.endpoints)
-    return Connection(cluster=cluster, endpoints=endpoints, insecure_skip_tls_verify=is_insecure, **texts)
+    if statefulset := routes.select(cluster.settings.get("kubernetes"), endpoints):
+        texts |= {name: texts[name] or statefulset.local_path(name) for name in ("cacert", "cert", "key")}
+    return Connection(
+        cluster=cluster, endpoints=endpoints, statefulset=statefulset, insecure_skip_tls_verify=is_insecure, **texts
+    )
 
 
 def _read_password(path: str) -> str:
@@ -178,7 +189,7 @@ def make_client(connection: Connection, loop: Loop, console: Console) -> Client:
         dial_timeout_s=connection.dial_timeout_s,
         # A long answer, such as a snapshot, ends when its member is gone.
         keepalive_time_s=KEEPALIVE_S,
-        loop=loop,
+        loop=routes.routed_loop(loop, endpoints),
         either_mode=True,
     )
     # Problems say it.
@@ -191,7 +202,15 @@ def login_of(connection: Connection, console: Console) -> tuple[str, str]:
     if not connection.user or connection.password:
         return connection.user, connection.password
     user, colon, password = connection.user.partition(":")
-    return user, password if colon else _ask_password(console, user)
+    return user, password if colon else _password_in_secret(connection) or _ask_password(console, user)
+
+
+def _password_in_secret(connection: Connection) -> str:
+    statefulset, cluster = connection.statefulset, connection.cluster
+    if statefulset is None or cluster is None or connection.user != cluster.text("user"):
+        return ""
+    reference = statefulset.settings.get("password")
+    return statefulset.content(reference).decode(errors="replace").rstrip("\n") if reference else ""
 
 
 @cache
@@ -212,6 +231,8 @@ def _tls(connection: Connection, endpoints: Sequence[str]) -> SSLContext | None:
     files = (connection.cert, connection.key, connection.cacert)
     if not any(files) and not any(one.lower().startswith(("https:", "unixs:")) for one in endpoints):
         return None
+    if connection.statefulset is not None:
+        connection.statefulset.fetch_files(*files)
     try:
         return make_tls(*files, insecure_skip_verify=connection.insecure_skip_tls_verify)
     except Failure as failure:

@@ -149,7 +149,7 @@ def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) ->
     if not found.members or not all(member.name for member in found.members):
         return False  # one that was just added has no name yet
     last = recorded[-1] if recorded else None
-    if last is not None:
+    if last is not None and last.cluster_id:
         is_same = last.cluster_id == found.cluster_id
         if (not is_same and not is_new) or (is_same and (found.members == last.members or found.index < last.index)):
             return False

@@ -6,11 +6,10 @@ import time
 from contextlib import closing
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPSConnection
 from ssl import SSLContext
 from typing import Final
-from urllib.parse import urlsplit
 
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import PROBE_TIMEOUT_S
 from balsad.balsadm.cluster.metrics import Metrics
 
@@ -19,15 +18,7 @@ _METRICS_BYTES_MAX: Final = 16 << 20
 
 def fetch_metrics(endpoint: str, tls: SSLContext | None) -> tuple[Metrics, tuple[float, float] | None]:
     """`/metrics` and the bounds of the server's clock. Raises OSError, HTTPException; ValueError for an HTTP error."""
-    url = urlsplit(endpoint if "://" in endpoint else f"{'https' if tls else 'http'}://{endpoint}")
-    host, port = url.hostname or "", url.port
-    connection: HTTPConnection
-    if url.scheme == "https" and tls is not None:
-        connection = HTTPSConnection(host, port, timeout=PROBE_TIMEOUT_S, context=tls)
-    else:
-        connection = HTTPConnection(host, port, timeout=PROBE_TIMEOUT_S)
-    with closing(connection):
-        connection.connect()
+    with closing(routes.connect_http(endpoint, tls, PROBE_TIMEOUT_S)) as connection:
         requested = time.monotonic()
         connection.request("GET", "/metrics")
         response = connection.getresponse()

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.verdict import Contact, Probe, Progress, Read
 from balsad.client.errors import is_passing
 from balsad.client.loops import sleep, wake
@@ -43,7 +44,7 @@ class Probed:
 async def probe_member(client: Client, member: Member, cluster_id: int, timeout_s: float) -> Probed:
     """Try the member's client URLs until one responds. `timeout_s` applies to each step."""
     probed = Probed(Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.NO_URL), error="-")
-    for endpoint in member.clientURLs:
+    for endpoint in routes.member_urls(member.clientURLs):
         probed = await probe_endpoint(client, member, endpoint, cluster_id, timeout_s)
         if probed.is_broken:
             probed = await probe_endpoint(client, member, endpoint, cluster_id, timeout_s)

@@ -9,7 +9,6 @@ from shlex import join, quote
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, reason
-from balsad.balsadm.base.shell import etcdctl_command
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.flags import FlagSet
 from balsad.errors import RequestError, UserEmptyError
@@ -105,6 +104,13 @@ class ClusterSession:
         for name in ("client", "loop", "connection", "cluster_file"):
             vars(self).pop(name, None)
 
+    def release_routes(self) -> None:
+        """At the end of the command: close its port forwards, and remove its helper pods."""
+        if "cluster_file" in vars(self):
+            from balsad.balsadm.cluster import routes
+
+            routes.close()
+
     @property
     def recorded(self) -> tuple[Membership, ...]:
         """The members of the cluster whenever they were seen to have changed, the oldest first."""
@@ -179,11 +185,13 @@ class ClusterSession:
 
     def etcdctl(self, *arguments: str, user: str = "") -> str:
         """An etcdctl command that acts on this cluster in any shell. `user` replaces the session's user."""
+        from balsad.balsadm.cluster import routes
+
         connection = self.connection.of_user(user, "") if user else self.connection
         # Only the client knows the endpoints that were discovered.
         is_discovered = connection.discovery_srv and "client" in vars(self)
         endpoints = self.client.endpoints if is_discovered else connection.endpoints
-        return etcdctl_command(endpoints, connection.etcdctl_credentials, *arguments)
+        return routes.etcdctl(endpoints, connection.etcdctl_credentials, *arguments)
 
     def for_this_cluster(self, command: str) -> str:
         """Add this command's cluster and credentials to a printed command. It will ask for the password."""

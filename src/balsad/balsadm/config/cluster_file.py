@@ -111,7 +111,7 @@ def load(environ: Mapping[str, str]) -> ClusterFile:
 def _require_endpoints(whole: ClusterFile) -> None:
     """A misspelt name in `[clusters.prod.guard]` defines another cluster, whose settings would never be used."""
     for cluster in whole.clusters.values():
-        if not cluster.endpoints and cluster.settings.keys() & {"backup", "guard", "hosts"}:
+        if not cluster.endpoints and cluster.settings.keys() & {"backup", "guard", "hosts", "kubernetes"}:
             known = ", ".join(other.name for other in whole.clusters.values() if other.endpoints)
             problem = "cluster-misspelt" if known else "cluster-without-endpoints"
             raise Problem(problem, code=USAGE, name=cluster.name, path=cluster.path, known=known)

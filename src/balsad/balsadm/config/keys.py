@@ -90,6 +90,23 @@ _HOST: Final = {
     "program-dir": _string("Directory on the host below which new releases are installed. Default: `/opt`."),
     "distribution": _string("`talos`, `k3s` or `rke2`, for a host without ssh. Commands then print its own procedure."),
 }
+_KUBERNETES: Final = {
+    "statefulset": _string("`NAMESPACE/NAME` of the StatefulSet whose pods run the members. Required."),
+    "uid": _string("The UID of the StatefulSet. Commands refuse to run if they find another one."),
+    "context": _string("The kubeconfig context. Omit it in a pod, to use the service account and direct connections."),
+    "kubeconfig": _path("The kubeconfig files, as in `KUBECONFIG`."),
+    "container": _string("The container that runs etcd. Default: the only one, or the one named `etcd`."),
+    "cacert": _string("Reference to the CA file: `secret/NAME/KEY` or `configmap/NAME/KEY`."),
+    "cert": _string("Reference to the client certificate."),
+    "key": _string("Reference to the private key of the client certificate."),
+    "password": _string("Reference to the password of `user`, or `env/VARIABLE` for a value in the pod template."),
+    "helper-image": _string("Image of the helper pods, with BusyBox's tools. Default: `busybox:1.37` from Docker Hub."),
+    "operator-paused": Key(Kind.BOOLEAN, "Allow repairs although an operator controls the StatefulSet."),
+    "harmless-hook": Key(Kind.BOOLEAN, "The pods' pre-stop hook neither removes the member nor deletes data."),
+    "backs-kubernetes": Key(
+        Kind.BOOLEAN, "This etcd stores the Kubernetes cluster that runs it, so no pod is stopped."
+    ),
+}
 _CHANNEL: Final = {
     "command": Key(Kind.STRINGS, "Program and arguments to run for each alert.", is_secret=True),
     "webhook": _secret("URL to which alerts are posted."),
@@ -121,6 +138,7 @@ CLUSTER: Final = {
     "insecure-skip-tls-verify": Key(Kind.BOOLEAN, "Accept any server certificate. For tests only."),
     "backup": _BACKUP,
     "hosts": Named("MEMBER", _HOST),
+    "kubernetes": _KUBERNETES,
     "guard": _GUARD,
 }
 FILE: Final = {

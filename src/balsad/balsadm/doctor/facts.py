@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.shell import etcdctl_command
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 
@@ -209,7 +209,7 @@ class Facts:
     def etcdctl(self, *arguments: str, endpoints: Sequence[str] = ()) -> str:
         """An etcdctl command that acts on this cluster; by default through its healthy voters."""
         healthy = [member.endpoint for member in self.voters if member.health is Health.HEALTHY]
-        return etcdctl_command(endpoints or healthy or self.endpoints, self.credentials, *arguments)
+        return routes.etcdctl(endpoints or healthy or self.endpoints, self.credentials, *arguments)
 
     @property
     def flags(self) -> Mapping[str, str]:

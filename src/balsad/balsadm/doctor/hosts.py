@@ -71,7 +71,8 @@ def _check_repairable(
     host = installation.require_control(Task.REPLACE_MEMBER)
     host.supervisor.require_startable()
     host.supervisor.require_movable_data()
-    HostWork(host, "").require_space(max(other.size for other in members))
+    if not host.pod:  # a check must not start helper pods
+        HostWork(host, "").require_space(max(other.size for other in members))
     if installation.stored is not None:
         check_next_start(output, {}, installation, member.version)
     require_rejoins(installation, {}, endpoints)

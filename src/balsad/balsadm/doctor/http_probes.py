@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -11,6 +10,7 @@ from ssl import SSLContext
 from typing import TypeVar
 from urllib.parse import urlsplit
 
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import why_unreachable
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.doctor.facts import CertificateFacts, MemberFacts
@@ -44,7 +44,7 @@ def read_metrics(member: MemberFacts, tls: SSLContext | None) -> MemberFacts:
 def connect(url: str) -> None:
     """Open and close a TCP connection. Raises OSError, ValueError."""
     parts = urlsplit(url)
-    socket.create_connection((parts.hostname or "", parts.port or 0), timeout=REQUEST_S).close()
+    routes.connect(parts.hostname or "", parts.port or 0, REQUEST_S).close()
 
 
 def presented_certificates(
@@ -63,7 +63,7 @@ def _presented_certificate(about: str, endpoint: str, tls: SSLContext) -> Certif
     url = urlsplit(endpoint)
     host = url.hostname or ""
     with (
-        socket.create_connection((host, url.port or 443), timeout=REQUEST_S) as plain,
+        routes.connect(host, url.port or 443, REQUEST_S) as plain,
         tls.wrap_socket(plain, server_hostname=host) as secure,
     ):
         return _read(about, secure.getpeercert(binary_form=True) or b"", host)

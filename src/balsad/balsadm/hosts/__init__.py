@@ -9,6 +9,7 @@ Operations use two things: `inspection.inspect_installation` and `MemberHost.sup
                          one module for each supervisor: what it reports, and how it is controlled
     unit_start.py, rejoining.py
                          whether systemd would start a member again, and whether it would return to its cluster
+    pods/                members in the pods of a StatefulSet: their platform and supervisor
     platform.py          the seam below all of this; linux.py implements it with ssh, probe.py and processes.py
     servers.py           the servers that a platform reports
     settings.py          flags, variables and the config file; unit_settings.py and pod_settings.py edit their formats

@@ -19,6 +19,10 @@ from balsad.balsadm.hosts.host_script import archive_name, write_script
 _PACK: Final = """test -d {source} || {{ echo "no such directory: "{source} >&2; exit 1; }}
 s=; tar --help 2>&1 | grep -q -e --sparse && s=S
 tar -C {source} -ch${{s}}f - . || test $? = 1"""
+# BusyBox would send the zeros of the last segment, and of the preallocated next one, through the API server.
+_PACK_IN_POD: Final = """cd {source} 2> /dev/null || {{ echo "no such directory: "{source} >&2; exit 1; }}
+files=$(find . -follow -type f ! -name '[01].tmp')
+tar -ch{z}f - ${{files:-.}} || test $? = 1"""
 _FREE_KIB: Final = """p={path}; while [ ! -e "$p" ]; do p=$(dirname "$p"); done
 df -Pk "$p" 2> /dev/null | awk 'NR == 2 {{ print $4 }}'; true"""
 
@@ -44,7 +48,7 @@ class HostWork:
     @property
     def old_data_dir(self) -> str:
         """The directory to which its old data is moved."""
-        return os.path.join(self.host.data_dir, f"member.{self.stamp}")
+        return os.path.join(self.host.repair_dir, f"member.{self.stamp}")
 
     def stop(self) -> None:
         """Returns once its member does not run any more, which then holds no lock on its data."""
@@ -86,7 +90,8 @@ class HostWork:
         wal = self.host.wal_dir
         source = wal if wal and below == "wal" else f"{self.host.data_dir}/member/{below}"
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        self.host.machine.fetch(_PACK.format(source=shlex.quote(source)), directory)
+        script = _PACK_IN_POD if self.host.pod else _PACK
+        self.host.machine.fetch(script.format(source=shlex.quote(source), z="z" if below == "wal" else ""), directory)
         if wal and below == ".":
             shutil.rmtree(os.path.join(directory, "wal"), ignore_errors=True)
             if self.host.machine.run(f"test ! -d {shlex.quote(wal)} || echo present"):

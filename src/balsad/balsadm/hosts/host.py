@@ -10,8 +10,9 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.machine import Machine, ssh_to
-from balsad.balsadm.hosts.platform import current_platform
+from balsad.balsadm.hosts.platform import POD_PREFIX, current_platform
 
 if TYPE_CHECKING:
     from balsad.balsadm.hosts.servers import HostSurvey
@@ -57,14 +58,26 @@ class MemberHost:
     uses_sudo: bool = False
     program_dir: str = DEFAULT_PROGRAM_DIR
     """The directory below which new releases are installed."""
+    side_dir: str = ""
+    """Replaces the data dir as `repair_dir` where a start script may empty that. It is on the same file system."""
+
+    @property
+    def repair_dir(self) -> str:
+        """The directory of its lock, and of the data that repairs move aside."""
+        return self.side_dir or self.data_dir
+
+    @property
+    def pod(self) -> str:
+        """The name of its pod in a StatefulSet; empty for any other host."""
+        return self.ssh.partition("/")[2] if self.ssh.startswith(POD_PREFIX) else ""
 
     @property
     def supervisor(self) -> Supervisor:
-        return current_platform().supervisor(self)
+        return current_platform(self.ssh).supervisor(self)
 
     def survey(self, *, with_containers: bool = False) -> HostSurvey:
         """All servers on the host, including those of other members. Raises Problem."""
-        return current_platform().survey(self, with_containers=with_containers)
+        return current_platform(self.ssh).survey(self, with_containers=with_containers)
 
     def command_from_here(self, command: str) -> str:
         """What the operator types on this machine to run one program as root on the host."""
@@ -98,6 +111,8 @@ class MemberHost:
         return self._from_here(f"{self.stop} && {self.start}" if self.stop and self.start else self.start, "restart")
 
     def _from_here(self, own: str, action: str) -> str:
+        if self.pod and (statefulset := routes.selected()):
+            return statefulset.kubectl.typed("delete", "pod", self.pod)
         unit = "kubelet" if self.manifest else self.service.removesuffix(".service")
         if own:
             return self._over_ssh(own, is_quoted=True)
@@ -115,7 +130,10 @@ def configured_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, 
         named[key] = named.get(key, "").rstrip("/")
     endpoints = named.pop("endpoints", "").split(",")
     named.pop("distribution", None)
-    if "ssh" in named:
+    if statefulset := routes.selected():
+        named.pop("ssh", None)
+        ssh = f"{POD_PREFIX}{statefulset.namespace}/{statefulset.pod_named_by(address) or name}"
+    elif "ssh" in named:
         ssh = named.pop("ssh")
     elif is_loopback(address):
         # Such a peer URL says nothing about the machine, except that all members share it.

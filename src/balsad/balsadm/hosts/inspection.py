@@ -20,6 +20,7 @@ from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Installer, Task, recognize
 from balsad.balsadm.hosts.linux import without_prompts
 from balsad.balsadm.hosts.machine import HostUnreachable
+from balsad.balsadm.hosts.platform import current_platform
 from balsad.balsadm.hosts.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.static_pods import KUBEADM_MANIFEST
 
@@ -108,7 +109,7 @@ def start_of(
     host = configured_host(name, peer_urls, settings)
     if not host.ssh and not host.start:
         host = inspect_installation(KnownMember(name=name, peer_urls=tuple(peer_urls)), settings).host
-    if not (host.is_certain or host.start or "service" in settings):
+    if not (host.is_certain or host.start or host.pod or "service" in settings):
         if not are_pods():
             return ""
         host = replace(host, manifest=KUBEADM_MANIFEST)
@@ -128,6 +129,8 @@ class _Inspection:
         self.result = Installation(host=host)
 
     def run(self) -> Installation:
+        if described := current_platform(self.configured.ssh).describe(self.configured):
+            return described
         try:
             self._select_servers()
             if self.result.installer.owns_files:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost, hostname_of
-from balsad.balsadm.hosts.installers import DATA_DIRS, Installer, Task, refuse_owned
+from balsad.balsadm.hosts.installers import DATA_DIRS, ClusterNames, Installer, Task, refuse_owned
 from balsad.balsadm.hosts.release import Release, release_of_image, release_of_process
 from balsad.balsadm.hosts.servers import EtcdServer
 from balsad.balsadm.hosts.settings import PARSE_ERRORS, MemberSettings
@@ -57,13 +57,13 @@ class Installation:
             pass
         raise Problem("settings-unreadable", code=REFUSED, member=self.name, host=host.place, source=source)
 
-    def refuse_owned(self, task: Task) -> None:
+    def refuse_owned(self, task: Task, names: ClusterNames | None = None) -> None:
         """Raises Problem, with the distribution's own procedure, on k3s, RKE2 and Talos."""
-        refuse_owned(self.installer, self.name, task, hostname_of(next(iter(self.host.peer_urls), "")))
+        refuse_owned(self.installer, self.name, task, hostname_of(next(iter(self.host.peer_urls), "")), names)
 
-    def require_control(self, task: Task) -> MemberHost:
+    def require_control(self, task: Task, names: ClusterNames | None = None) -> MemberHost:
         """The host, if balsadm may stop, start and change the member. Raises Problem."""
-        self.refuse_owned(task)
+        self.refuse_owned(task, names)
         if self.problem is not None:
             self.problem.code = REFUSED
             raise self.problem

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Iterable
+from dataclasses import dataclass
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
@@ -87,12 +89,34 @@ DATA_DIRS: Final = {
     Installer.RKE2: "/var/lib/rancher/rke2/server/db/etcd",
 }
 _UNITS: Final = {Installer.K3S: "k3s", Installer.RKE2: "rke2-server"}
+_JOIN_PORTS: Final = {Installer.K3S: 6443, Installer.RKE2: 9345}
 # k3s embeds etcd, so there is no process to find, and after a disaster there may be no data directory either.
 PROBE: Final = """section distribution
 for name in k3s rke2; do
     if [ -d /var/lib/rancher/$name/server ]; then echo $name; break; fi
 done
 if [ -d /system/secrets/etcd ]; then echo talos; fi"""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterNames:
+    """The names in a distribution's procedure. Where one is unknown, the procedure has a placeholder."""
+
+    addresses: tuple[str, ...] = ()
+    """The hosts of all members."""
+    survivor: str = ""
+    """The host of the responding member with the newest data."""
+    member_id: str = ""
+
+
+def find_local_distribution() -> tuple[Installer, dict[str, Any]] | None:
+    """k3s or RKE2, with a client's connection settings, if it runs an etcd on this machine."""
+    for installer, data_dir in DATA_DIRS.items():
+        if os.path.exists(f"{data_dir}/config"):  # the certificates also exist with SQLite
+            tls = os.path.normpath(f"{data_dir}/../../tls/etcd")
+            files = {"cacert": f"{tls}/server-ca.crt", "cert": f"{tls}/client.crt", "key": f"{tls}/client.key"}
+            return installer, {"endpoints": ("https://127.0.0.1:2379",), **files}
+    return None
 
 
 def recognize(paths: Iterable[str], *, is_static_pod: bool) -> Installer:
@@ -109,7 +133,9 @@ def own_command(installer: Installer, task: Task) -> str:
     return _COMMANDS[installer][task]
 
 
-def refuse_owned(installer: Installer, member: str, task: Task, address: str) -> None:
+def refuse_owned(
+    installer: Installer, member: str, task: Task, address: str, names: ClusterNames | None = None
+) -> None:
     """Raises Problem, with the installer's own procedure, if balsadm must leave the task to the installer."""
     if not installer.owns_files:
         return
@@ -119,6 +145,17 @@ def refuse_owned(installer: Installer, member: str, task: Task, address: str) ->
     if task in _COMMANDS[installer]:
         command = own_command(installer, task).replace("NODE", "NODE" if task is Task.ADD_MEMBER else node)
         raise Problem("installer-owns", code=REFUSED, command=command, **facts)
+    names = names or ClusterNames()
+    # Any host can restore a snapshot.
+    first = address if task is Task.RESTORE else names.survivor
+    others = [other for other in names.addresses if other != first] if first and names.addresses else ["OTHERS"]
+    facts |= {
+        "nodes": quote(",".join(names.addresses) or "NODES"),
+        "survivor": quote(first or "SURVIVOR"),
+        "others": ", ".join(others) or "-",
+        "member_id": names.member_id or "MEMBER-ID",
+    }
     if installer is Installer.TALOS:
         raise Problem(f"talos-{task}", code=REFUSED, node=node, **facts)
+    facts["url"] = f"https://{f'[{first}]' if ':' in first else first or 'SURVIVOR'}:{_JOIN_PORTS[installer]}"
     raise Problem(f"rancher-{task}", code=REFUSED, node=node, host=address, unit=_UNITS[installer], **facts)

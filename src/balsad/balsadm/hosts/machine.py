@@ -22,8 +22,9 @@ T = TypeVar("T")
 R = TypeVar("R")
 _SSH_FAILED: Final = 255
 _BLOCK_BYTES: Final = 1 << 20
+# Debian's BusyBox has no `nc -z`.
 _CONNECT: Final = """if command -v bash > /dev/null; then timeout 5 bash -c ': < "/dev/tcp/$0/$1"' {host} {port}
-else nc -z -w 5 {host} {port}; fi"""
+else nc -z -w 5 {host} {port} || busybox nc -w 5 {host} {port} -e true; fi"""
 
 
 class HostUnreachable(Problem):
@@ -61,6 +62,8 @@ class Machine:
 
     def run(self, command: str, *, send: str = "") -> str:
         """Run a command of the shell, with a file as its input; returns what it printed."""
+        if not send and (output := current_platform(self.ssh).run(self, command)) is not None:
+            return output
         # Files, not pipes: a server that the command starts may keep them open.
         with open(send or os.devnull, "rb") as source, tempfile.TemporaryFile() as out:
             with self._started(command, source, out):
@@ -74,17 +77,23 @@ class Machine:
         Raises OSError if the local directory cannot be written, which is not a fault of the remote machine.
         """
         broken: tarfile.TarError | None = None
-        with self._started(command, subprocess.DEVNULL, subprocess.PIPE) as process:
-            assert process.stdout is not None
+
+        def unpack(stream: IO[bytes]) -> None:
+            nonlocal broken
             try:
-                with tarfile.open(fileobj=process.stdout, mode="r|", bufsize=_BLOCK_BYTES) as archive:
+                with tarfile.open(fileobj=stream, mode="r|*", bufsize=_BLOCK_BYTES) as archive:
                     archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # from Python 3.11.4 on
                     # With the default, each read of 16 KiB copies the rest of the block.
                     archive.copybufsize = _BLOCK_BYTES  # type: ignore[attr-defined]
                     archive.extractall(directory)
-                process.stdout.read()  # padding, which tar has to get rid of
+                stream.read()  # padding, which tar has to get rid of
             except tarfile.TarError as error:
                 broken = error  # unless the command says why
+
+        if current_platform(self.ssh).run(self, command, unpack) is None:
+            with self._started(command, subprocess.DEVNULL, subprocess.PIPE) as process:
+                assert process.stdout is not None
+                unpack(process.stdout)
         if broken is not None:
             raise HostFailed(self.place, self.member, str(broken)) from broken
 
@@ -97,7 +106,7 @@ class Machine:
             command = f"umask 022; {command}"  # the member's user must be able to enter new directories
         with tempfile.TemporaryFile() as errors:
             try:
-                argv = current_platform().command_line(self.ssh, command, as_root=self.as_root)
+                argv = current_platform(self.ssh).command_line(self.ssh, command, as_root=self.as_root)
                 process = subprocess.Popen(argv, stdin=source, stdout=out, stderr=errors)
             except OSError as error:
                 raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
@@ -109,7 +118,7 @@ class Machine:
                 kind = HostUnreachable if self.ssh and code == _SSH_FAILED else HostFailed
                 output = [line for line in output if not line.startswith("tar: Exiting with")]  # names no cause
                 why = output[-1] if output else f"exit code {code}"
-                raise kind(self.place, self.member, why)
+                raise current_platform(self.ssh).failure(self, code, output) or kind(self.place, self.member, why)
 
     def can_connect(self, url: str) -> bool:
         """Whether the host can open a TCP connection to a URL."""

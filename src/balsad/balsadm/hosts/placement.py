@@ -36,6 +36,7 @@ followed() {
 member=$(followed "$data/member")
 new="$member.new"
 aside="$member.$stamp"
+if [ -n "${side:-}" ]; then new="$side/member.new" aside="$side/member.$stamp"; fi
 # A log in its usual place moves with the data.
 if [ "$wal" = "$data/member/wal" ]; then wal=''; fi
 wal=$(followed "$wal")
@@ -115,7 +116,7 @@ place_data() {
             case "$user" in *:*) owner=$user ;; *) owner=$(id -u "$user"):$(id -g "$user") ;; esac
             chown "$owner" "$data"
         fi
-        chown -R "$owner" "$new"
+        if [ -z "${runs_as_member:-}" ]; then chown -R "$owner" "$new"; fi
         if command -v chcon > /dev/null; then chcon -R --reference="$data" "$new" 2> /dev/null || true; fi
         stage_linked snap
         if [ -z "$wal" ]; then stage_linked wal; fi
@@ -126,7 +127,10 @@ place_data() {
         rm -r "$new/wal"
     fi
     sync
-    if [ ! -e "$aside" ]; then move_aside; fi
+    if [ ! -e "$aside" ]; then
+        if is_open; then echo "etcd was started on $data meanwhile" >&2; exit 1; fi
+        move_aside
+    fi
     place_linked snap
     place_linked wal
     if [ -n "$wal" ]; then place "$wal.new" "$wal"; fi
@@ -144,7 +148,7 @@ retire_data() {
 }
 """
 # The directory is beside the data, where there is disk space. A connection that breaks ends the input too.
-_RECEIVE: Final = """work="$data/repair.$stamp" archive=data.$$.tar.gz
+_RECEIVE: Final = """work="${{side:-$data}}/repair.$stamp" archive=data.$$.tar.gz
 mkdir -m 700 -p "$data" "$work"
 cd "$work"
 rm -f data.*.tar.gz
@@ -161,6 +165,7 @@ def variables(host: MemberHost, **more: str) -> str:
     values = {
         "name": host.name,
         "data": host.data_dir,
+        "side": host.side_dir,
         "wal": host.wal_dir,
         "unit": host.service,
         "manifest": host.manifest,

@@ -11,7 +11,7 @@ import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import Final
+from typing import ClassVar, Final
 
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.files import FileChange, apply_change, kept_path, undo_change
@@ -48,6 +48,11 @@ _ESTABLISHED: Final = "01"
 
 
 class Supervisor(ABC):
+    needs_release: ClassVar[bool] = False
+    """Whether `stop` leaves the member in a state that only `start` or `release` ends."""
+    stale_address_s: ClassVar[float] = 0.0
+    """How long the member's name may resolve to its previous address after a start."""
+
     def __init__(self, host: MemberHost) -> None:
         self.host = host
 
@@ -65,6 +70,10 @@ class Supervisor(ABC):
 
     def require_movable_data(self) -> None:
         """Refuse a member whose data `place_data` could not move aside."""
+        return
+
+    def release(self) -> None:
+        """Return control of the member to its supervisor when an operation ends, in whatever way."""
         return
 
     def restart(self, timeout_s: float = STOP_WAIT_S) -> None:

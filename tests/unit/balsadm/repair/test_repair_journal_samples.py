@@ -71,7 +71,10 @@ def test_a_plan_with_replaced_files_loads_completely(tmp_path: Path) -> None:
 
     assert not journal.is_damaged
     assert plan.installation.replaced == ("/etc/systemd/system/etcd.service",)
-    stored, added = journal.facts["installation"], {"dependents": [], "uses_sudo": False, "program_dir": "/opt"}
+    stored, added = (
+        journal.facts["installation"],
+        {"dependents": [], "uses_sudo": False, "program_dir": "/opt", "side_dir": ""},
+    )
     expected = stored | {name: stored[name] | added for name in ("host", "model")}
     assert json.loads(json.dumps(facts_of(plan)))["installation"] == expected
 

@@ -46,6 +46,8 @@ _HEADER: Final = """\
 
 def manifests(job: Job) -> str:
     """The YAML for `kubectl apply`. Raises Problem."""
+    if "kubernetes" in job.cluster.settings:
+        raise Problem("schedule-for-pods", code=USAGE, name=job.cluster.name)
     if not job.target_url:
         raise Problem("schedule-no-target", code=USAGE, name=job.cluster.name)
     name = re.sub(r"[^a-z0-9]+", "-", job.name.lower())[:_NAME_CHARS_MAX].strip("-")

@@ -64,10 +64,13 @@ def find_requirements(
         paths.append(GOOGLE_CREDENTIALS)
     if scheme == "s3" and settings.get("profile"):
         paths.append(AWS_CREDENTIALS)
+    kubernetes = cluster.settings.get("kubernetes", {})
+    if kubernetes:
+        names.append("PATH")  # for kubectl and its login plugins
     is_user_file = not environ.get("BALSAD_CONFIG") and cluster.path != SYSTEM_FILE
     if is_user_file:
         paths.append("XDG_CONFIG_HOME")
-    if is_user_file or scheme == "sftp" or settings.get("profile"):
+    if is_user_file or kubernetes or scheme == "sftp" or settings.get("profile"):
         paths.append("HOME")
 
     variables = {name: os.path.abspath(environ[name]) for name in paths if environ.get(name)}
@@ -85,7 +88,8 @@ def find_requirements(
         unavailable.append(Unavailable.SESSION_TOKEN)
     if scheme == "sftp" and not settings.get("ssh-key") and environ.get("SSH_AUTH_SOCK"):
         unavailable.append(Unavailable.SSH_AGENT)
-    if cluster.text("user") and ":" not in cluster.text("user") and not cluster.text("password-file"):
+    has_password = ":" in cluster.text("user") or cluster.text("password-file") or "password" in kubernetes
+    if cluster.text("user") and not has_password:
         unavailable.append(Unavailable.PASSWORD)
     return Requirements(variables, secrets, tuple(unavailable))
 

@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
+from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.lease_lock import LeaseLock
 from balsad.balsadm.operations.engine.lock import attempt_release
@@ -20,10 +21,24 @@ LOCKED: Final = "locked_hosts"
 
 def abandon(cluster: ClusterClient, journal: Journal, changed: Sequence[MemberHost]) -> None:
     """Close a journal and release the locks that can be reached. Earlier releases locked only the `changed` hosts."""
-    journal.abandon()
     owner = Owner.of(journal)
+    on_all(locked_hosts(journal), lambda host: _release_member(host, owner))
+    journal.abandon()
     releases = [HostLock(host, owner).release for host in locked_hosts(journal) or changed]
     on_all([*releases, LeaseLock(cluster, owner).release], attempt_release)
+
+
+def _release_member(host: MemberHost, owner: Owner) -> None:
+    """Raises LockedError if another operation is running, which may need the member to stay stopped."""
+    if not host.supervisor.needs_release:
+        return
+    try:
+        HostLock(host, owner).await_free()
+    except LockedError:
+        raise
+    except Problem:
+        pass  # no other operation can work on this host either
+    host.supervisor.release()
 
 
 def locked_hosts(journal: Journal) -> list[MemberHost]:

@@ -27,7 +27,7 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
     """Record the members. Returns the new URL of each endpoint in the cluster file whose member has moved."""
     config, recorded, statuses = session.connection.cluster, session.recorded[-1:], cluster.probe()
     session.note_members(statuses, is_new=bool(outcome.cluster_id))
-    if config is None:
+    if config is None or session.connection.statefulset is not None:  # its endpoints name the pods
         return {}
     before = [*outcome.known, *(member for membership in recorded for member in membership.members)]
     return {

@@ -139,12 +139,12 @@ class HostLock:
 
     @property
     def _path(self) -> str:
-        return f"{self.host.data_dir}/repair.lock"
+        return f"{self.host.repair_dir}/repair.lock"
 
     def _run(self, script: str, **values: str) -> str:
         user = os.environ.get("SUDO_USER") or os.environ.get("USER") or str(os.getuid())
         mark = self.owner.mark
-        values |= {"directory": self.host.data_dir, "lock": self._path, "owner": user + mark, "mark": mark}
+        values |= {"directory": self.host.repair_dir, "lock": self._path, "owner": user + mark, "mark": mark}
         return self.host.machine.run(script.format(**{name: shlex.quote(text) for name, text in values.items()}))
 
     def _refusal(self, holder: str) -> LockedError:

@@ -79,7 +79,12 @@ def removal(leftovers: Sequence[Leftover]) -> Action:
 def on_host(host: MemberHost) -> list[Leftover]:
     """Raises Problem."""
     member = f"{host.data_dir}/member"
-    paths = [member, f"{host.data_dir}/repair", f"{member}/snap", host.wal_dir or f"{member}/wal"]
+    paths = [
+        f"{host.repair_dir}/member",
+        f"{host.repair_dir}/repair",
+        f"{member}/snap",
+        host.wal_dir or f"{member}/wal",
+    ]
     output = host.machine.run(_LIST.format(paths=shlex.join(paths)))
     leftovers = []
     for line in output.splitlines():

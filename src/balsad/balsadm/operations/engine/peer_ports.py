@@ -11,7 +11,7 @@ first of these counts, and is reported as what it is:
 
 from __future__ import annotations
 
-import socket
+import time
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -19,6 +19,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import FAILED, Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.output.printer import Output
@@ -41,9 +42,12 @@ def require_peer_ports(
             return True
         if not reaches(source, source):
             return False
-        if not reaches(source, target):
-            place = by_name[source].place
-            raise Problem("peer-port-closed", code=FAILED, member=target, url=tcp_urls[target][0], host=place)
+        deadline = time.monotonic() + by_name[source].supervisor.stale_address_s
+        while not reaches(source, target):
+            if time.monotonic() >= deadline:
+                place = by_name[source].place
+                raise Problem("peer-port-closed", code=FAILED, member=target, url=tcp_urls[target][0], host=place)
+            time.sleep(1)
         return True
 
     for target in (name for name in urls if tcp_urls[name]):
@@ -79,6 +83,6 @@ def _require_other_evidence(
 
 def _connects_from_here(url: str) -> bool:
     parts = urlsplit(url)
-    with suppress(OSError), socket.create_connection((parts.hostname, parts.port or 0), _CONNECT_S):
+    with suppress(OSError), routes.connect(parts.hostname or "", parts.port or 0, _CONNECT_S):
         return True
     return False

@@ -237,7 +237,7 @@ class Runner:
             pass_gate=pass_gate,
             observe_s=self.observe_s,
         )
-        with operation.running():
+        with _releasing_members(cluster_lock, journal), operation.running():
             steps = operation.steps()
             perform(journal, steps, on_step)
             output.result["done"] = [step.id for step in steps]
@@ -364,6 +364,16 @@ def _refuse_overtaken(journal: Journal) -> None:
     marks = on_all(abandon.locked_hosts(journal), is_marked)
     if False in marks and True not in marks:
         raise Problem("operation-overtaken", code=REFUSED, repair=journal.id)
+
+
+@contextmanager
+def _releasing_members(cluster_lock: lock.ClusterLock, journal: Journal) -> Iterator[None]:
+    """An operation that has ended leaves no pod held, even if it has failed."""
+    try:
+        yield
+    finally:
+        if END in journal.done:
+            on_all(cluster_lock.hosts, lambda host: host.supervisor.release())
 
 
 @contextmanager

@@ -233,11 +233,24 @@ class NewCluster(Operation[ClusterPlan]):
         verification.require_silent(self.cluster, self.plan.gone)  # the last moment at which there is only one cluster
         if (plan := self.plan).origin is not None:  # before an archiver can meet the new cluster
             start_timeline(self.runtime.session, self.runtime.output, plan.origin, plan.made_id, plan.revision)
+        self._require_still_stopped()
         on_all(self._all, HostWork.stop_again)
         if others := [host for host in self._all if host not in self._hosts]:
             on_all(others, lambda host: host.retire())
+        # No member starts before all have their data: a StatefulSet creates a missing pod once the lower ones run.
+        hosts = [work.host for work in self._hosts]
+        on_all(hosts, lambda host: host.supervisor.place_data(self.journal.path(archive_name(host.name)), plan.stamp))
         # All at once: a service that counts as started only when it serves waits for the others.
-        on_all(self._hosts, lambda host: host.replace(self.journal.path(archive_name(host.name))))
+        on_all(hosts, lambda host: host.supervisor.start())
+
+    def _require_still_stopped(self) -> None:
+        """A majority that a reboot or an eviction has started may have acknowledged writes. Resuming fetches them."""
+        if not self.plan.source:
+            return
+        pids = on_all(self._all, lambda work: work.host.supervisor.pid())
+        running = [work.name for work, pid in zip(self._all, pids, strict=True) if pid]
+        if 2 * len(running) > len(self._all) and not any(on_all(self._all, HostWork.is_replaced)):
+            raise Problem("members-started-again", members=", ".join(running))
 
     def _compare(self) -> ClusterPlan:
         """Raises Problem if not all serve the same keys."""

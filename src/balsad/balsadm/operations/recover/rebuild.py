@@ -17,9 +17,9 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, newes
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.installers import ClusterNames, Task
 from balsad.balsadm.hosts.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
@@ -67,6 +67,7 @@ class RebuildPlanner:
         """What `find_members` first returned."""
         self._planned = Membership()
         """The members of the plan; the newest data may have corrected them."""
+        self._responses: Sequence[Membership] = ()
         self._first: ClusterPlan | None = None
 
     def plan(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
@@ -148,7 +149,7 @@ class RebuildPlanner:
         if self.request.members.members:
             return self.request.members
         recorded = [membership for membership in session.recorded if session.recorded_id in ("", membership.cluster_id)]
-        responses = self.cluster.memberships([*session.connection.endpoints, *session.other_urls])
+        self._responses = responses = self.cluster.memberships([*session.connection.endpoints, *session.other_urls])
         if (known := newest([*responses, *recorded[-1:]], session.recorded_id)) is not None:
             _refuse_gone_that_responds(self.request, known, responses)
             return with_strays(known, responses)
@@ -212,11 +213,21 @@ class RebuildPlanner:
             gone=tuple(member if member.client_urls else recorded.get(member.name, member) for member in gone),
         )
 
+    def _names(self) -> ClusterNames:
+        members = [member for member in self._planned.members if member.name not in self.request.gone]
+        addresses = {member.name: hostname_of(member.peer_urls[0]) for member in members}
+        reporter = newest(self._responses, self.session.recorded_id)
+        responding = next((member.name for member in members if reporter and member.id == reporter.told_by), "")
+        survivor = addresses.get(self.request.source or responding, "")
+        return ClusterNames(addresses=tuple(addresses.values()), survivor=survivor)
+
     def _find_host(self, member: KnownMember) -> MemberHost:
         settings, request = self.session.connection.host_settings(member.name), self.request
         installation = inspect_installation(member, settings, has_new_address=bool(request.members.members))
         try:
-            return installation.require_control(Task.RECOVER_QUORUM if request.needs_outage else Task.RESTORE)
+            return installation.require_control(
+                Task.RECOVER_QUORUM if request.needs_outage else Task.RESTORE, self._names()
+            )
         except HostUnreachable as problem:
             # It may run anyway, and serve old data beside the new cluster.
             raise Problem("host-silent", code=REFUSED, **problem.facts) from problem

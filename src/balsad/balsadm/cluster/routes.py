@@ -1,0 +1,179 @@
+"""Every connection to a member is opened here, because members in pods are not reached at their own addresses.
+
+Their URLs stay as they are everywhere else, so certificates are verified against the members' real names. A process
+works on one cluster, which `select` names.
+"""
+
+from __future__ import annotations
+
+import socket
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final, cast
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line, etcdctl_command
+
+if TYPE_CHECKING:
+    from concurrent.futures import Future
+    from http.client import HTTPConnection
+    from ssl import SSLContext
+
+    from balsad.balsadm.kubectl.statefulset import StatefulSet
+    from balsad.client.loop_protocols import Loop
+
+_POLL_S: Final = 0.005
+_OPEN_S: Final = 15.0
+
+
+class _Selection:
+    def __init__(self) -> None:
+        self.statefulset: StatefulSet | None = None
+        self.direct: set[tuple[str, int]] = set()
+        """Endpoints that are no pods, such as a load balancer."""
+        self.opened: list[StatefulSet] = []
+
+
+_selection: Final = _Selection()
+
+
+def select(settings: Mapping[str, Any] | None, endpoints: Sequence[str] = ()) -> StatefulSet | None:
+    """`settings` are the cluster's `kubernetes` table. Contacts nothing. Raises Problem."""
+    if settings is None:
+        _selection.statefulset = None
+        return None
+    from balsad.balsadm.kubectl.statefulset import StatefulSet
+
+    statefulset = next((opened for opened in _selection.opened if opened.settings == settings), None)
+    if statefulset is None:
+        statefulset = StatefulSet(settings)
+        _selection.opened.append(statefulset)
+    _selection.statefulset = statefulset
+    _selection.direct = {address for address in map(_split, endpoints) if not statefulset.pod_named_by(address[0])}
+    return statefulset
+
+
+def selected() -> StatefulSet | None:
+    return _selection.statefulset
+
+
+def close() -> None:
+    """End the port forwards and remove the helper pods. The end of the process does that too, but does not wait."""
+    _selection.statefulset = None
+    while _selection.opened:
+        _selection.opened.pop().cleanups.close()
+
+
+def member_urls(urls: Sequence[str]) -> Sequence[str]:
+    """A member's client URLs, without that of a Service which all pods advertise."""
+    statefulset = selected()
+    return [url for url in urls if statefulset and statefulset.pod_named_by(_split(url)[0])] or urls
+
+
+def etcdctl(endpoints: Sequence[str], credentials: Mapping[str, str], *arguments: str) -> str:
+    """An etcdctl command for the operator. In a pod, it has placeholders for the certificate files there."""
+    statefulset = selected()
+    if statefulset is None or not (pod := statefulset.pod_named_by(_split(endpoints[0])[0])):
+        return etcdctl_command(endpoints, credentials, *arguments)
+    flags = [f"--endpoints={','.join(endpoints)}"]
+    for variable, value in credentials.items():
+        name = variable.removeprefix("ETCDCTL_").replace("_", "-")
+        flags.append(f"--{name.lower()}={name if name in ('CACERT', 'CERT', 'KEY') else value}")
+    container = ["-c", statefulset.settings["container"]] if "container" in statefulset.settings else []
+    prefix = statefulset.kubectl.typed("exec", "-it", pod, *container, "--")
+    return f"{prefix} {command_line('etcdctl', *flags, *arguments)}"
+
+
+def connect(host: str, port: int, timeout_s: float) -> socket.socket:
+    """Raises OSError."""
+    return socket.create_connection(_route(host, port), timeout=timeout_s)
+
+
+def connect_http(endpoint: str, tls: SSLContext | None, timeout_s: float) -> HTTPConnection:
+    """An open connection for one request. Raises OSError, ValueError."""
+    from http.client import HTTPConnection
+
+    url = urlsplit(endpoint if "://" in endpoint else f"{'https' if tls else 'http'}://{endpoint}")
+    host, port = url.hostname or "", url.port or (443 if url.scheme == "https" else 80)
+    connection = HTTPConnection(host, port)
+    connection.sock = connect(host, port, timeout_s)
+    if url.scheme == "https" and tls is not None:
+        with connection.sock as plain:
+            connection.sock = tls.wrap_socket(plain, server_hostname=host)
+    return connection
+
+
+def routed_loop(loop: Loop, endpoints: Sequence[str]) -> Loop:
+    """The event loop for a client. Raises Problem.
+
+    The port forwards are opened now, because that may take longer than the timeout of a request.
+    """
+    from concurrent.futures import wait
+
+    if (statefulset := selected()) is None:
+        return loop
+    statefulset.pods()
+    opening = [_route_in_thread(*_split(endpoint)) for endpoint in endpoints]
+    has_failed = any(future.exception() for future in wait(opening, _OPEN_S).done)
+    if has_failed and not statefulset.is_inside and not statefulset.api.is_allowed("create", "pods/portforward"):
+        raise Problem(
+            "pod-permissions", code=REFUSED, namespace=statefulset.namespace, missing="create pods/portforward"
+        )
+    return cast("Loop", _RoutedLoop(loop))
+
+
+def _split(url: str) -> tuple[str, int]:
+    with suppress(ValueError):
+        parts = urlsplit(url if "//" in url else f"//{url}")
+        return parts.hostname or "", parts.port or 0
+    return "", 0
+
+
+def _route(host: str, port: int) -> tuple[str, int]:
+    """Raises OSError. No other address that a pod advertises is contacted: here, it would be another server's."""
+    statefulset = selected()
+    if statefulset is None or (host, port) in _selection.direct:
+        return host, port
+    try:
+        return statefulset.address(host, port)
+    except Problem as problem:
+        raise OSError(f"Kubernetes: {problem.facts.get('reason', problem.id)}") from problem
+
+
+def _route_in_thread(host: str, port: int) -> Future[tuple[str, int]]:
+    """Not an executor: the command must be able to end while kubectl waits for a lost node."""
+    from concurrent.futures import Future
+
+    future: Future[tuple[str, int]] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(_route(host, port))
+        except OSError as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="route", daemon=True).start()
+    return future
+
+
+class _RoutedLoop:
+    """An event loop whose TCP connections lead to pods."""
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loop, name)
+
+    async def getaddrinfo(self, host: str, port: int, /, *, type: int = 0) -> list[Any]:
+        return [(socket.AF_INET, type, 0, "", (host, port))]
+
+    async def create_connection(self, factory: Callable[[], Any], host: str, port: int, /, **options: Any) -> Any:
+        from balsad.client.loops import sleep
+
+        route = _route_in_thread(host, port)
+        while not route.done():
+            await sleep(self._loop, _POLL_S)
+        return await self._loop.create_connection(factory, *route.result(), **options)

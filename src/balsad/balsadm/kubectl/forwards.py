@@ -1,0 +1,62 @@
+"""Port forwards, opened and reopened on demand. Each port has its own kubectl, which exits at its first error."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import threading
+import time
+from contextlib import suppress
+from typing import Final
+
+from balsad.balsadm.kubectl.api import Kubectl
+from balsad.balsadm.kubectl.companions import Companion
+
+LOOPBACK: Final = "127.0.0.1"
+_REFUSAL_WAIT_S: Final = 0.3
+_RETRY_S: Final = 1.0
+
+
+def connection_refused() -> OSError:
+    return OSError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
+
+
+class Forward:
+    def __init__(self, kubectl: Kubectl, pod: str, port: int) -> None:
+        self._command = kubectl.command("port-forward", f"--address={LOOPBACK}", f"pod/{pod}", f":{port}")
+        self._process: Companion | None = None
+        self._container_id = ""
+        self._failure: tuple[float, OSError] | None = None
+        self._mutex = threading.Lock()
+
+    def local_port(self, container_id: str) -> int:
+        """Raises OSError. kubectl would notice a replaced container only by failing the next connection."""
+        with self._mutex:
+            if self._process is None or not self._process.is_running or container_id != self._container_id:
+                if self._failure is not None and time.monotonic() < self._failure[0]:
+                    raise self._failure[1]
+                self.close()
+                try:
+                    self._process, self._container_id = self._open(), container_id
+                except OSError as error:
+                    self._failure = (time.monotonic() + _RETRY_S, error)
+                    raise
+            return int(self._process.ready_text)
+
+    def close(self) -> None:
+        if self._process is not None:
+            self._process.close()
+
+    def _open(self) -> Companion:
+        """kubectl accepts every connection, and closes it if the pod refuses."""
+        process = Companion(self._command, rf"(?<=from {LOOPBACK}:)\d+")
+        with suppress(OSError), socket.create_connection((LOOPBACK, int(process.ready_text))) as connection:
+            connection.settimeout(_REFUSAL_WAIT_S)
+            try:
+                if connection.recv(1):
+                    return process
+            except TimeoutError:
+                return process
+        process.close()
+        raise connection_refused()

@@ -1,0 +1,177 @@
+"""`StatefulSet`: the one that a cluster's `kubernetes` table names, with its pods and Secrets."""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+import tempfile
+import threading
+import time
+from collections.abc import Mapping
+from contextlib import ExitStack
+from typing import Any, Final
+from urllib.parse import quote
+
+from balsad.balsadm.base.files import replace_file
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.kubectl.api import Api, Kubectl, Resource
+from balsad.balsadm.kubectl.companions import Cleanup
+from balsad.balsadm.kubectl.forwards import LOOPBACK, Forward, connection_refused
+
+_NAME: Final = r"[a-z0-9][a-z0-9.-]*"
+_REFERENCE: Final = re.compile(rf"(secret|configmap)/{_NAME}/[\w.-]+|env/\w+")
+_RECENT_S: Final = 1.0
+
+
+class StatefulSet:
+    """Contacts Kubernetes on first use. All methods raise Problem, and may be called from several threads."""
+
+    def __init__(self, settings: Mapping[str, Any]) -> None:
+        self.settings = settings
+        self.title = str(settings.get("statefulset", ""))
+        if not re.fullmatch(f"{_NAME}/{_NAME}", self.title):
+            raise Problem("statefulset-name", code=USAGE, text=self.title)
+        self.namespace, _, self.name = self.title.partition("/")
+        self.kubectl = Kubectl(
+            namespace=self.namespace, context=settings.get("context", ""), kubeconfig=settings.get("kubeconfig", "")
+        )
+        self.cleanups = ExitStack()
+        self._directory = tempfile.mkdtemp(prefix="balsadm-")
+        self.cleanups.callback(Cleanup(["rm", "-rf", self._directory]).close)
+        self.api = Api(self.kubectl, self._directory)
+        self.cleanups.callback(self.api.close)
+        self._resource: Resource | None = None
+        self._forwards: dict[tuple[str, int], Forward] = {}
+        self._recent: tuple[float, dict[str, Resource]] = (0.0, {})
+        self._mutex = threading.Lock()
+
+    def read(self) -> Resource:
+        """The object as it is now. Its UID shows that the context still leads to the same Kubernetes cluster."""
+        resource = self.api.find(f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets/{self.name}")
+        if resource is None:
+            command = self.kubectl.typed("get", "statefulsets")
+            raise Problem("no-statefulset", code=USAGE, name=self.title, command=command)
+        found = resource["metadata"]["uid"]
+        if self.settings.get("uid", found) != found:
+            raise Problem("other-statefulset", code=REFUSED, name=self.title, context=self.kubectl.context, found=found)
+        self._resource = resource
+        return resource
+
+    @property
+    def resource(self) -> Resource:
+        """The object as it was last read."""
+        return self._resource or self.read()
+
+    @property
+    def pod_names(self) -> list[str]:
+        """The pods that should exist."""
+        spec = self.resource["spec"]
+        first = spec.get("ordinals", {}).get("start", 0)
+        return [f"{self.name}-{first + number}" for number in range(spec["replicas"])]
+
+    def pod_named_by(self, host: str) -> str:
+        """The pod that a DNS name or a member name refers to; empty for any other name."""
+        match = re.match(rf"({re.escape(self.name)}-\d+)(\.|$)", host)
+        return match[1] if match else ""
+
+    def pod(self, name: str) -> Resource | None:
+        pod = self.api.find(f"pods/{name}")
+        return pod if pod is not None and self._owns(pod) else None
+
+    def pods(self) -> dict[str, Resource]:
+        """By name; up to a second old."""
+        with self._mutex:
+            if time.monotonic() > self._recent[0]:
+                labels = self.resource["spec"]["selector"].get("matchLabels", {})
+                selector = quote(",".join(f"{name}={value}" for name, value in labels.items()))
+                items = self.api.request("GET", f"pods?labelSelector={selector}")["items"]
+                pods = {pod["metadata"]["name"]: pod for pod in items if self._owns(pod)}
+                self._recent = (time.monotonic() + _RECENT_S, pods)
+            return self._recent[1]
+
+    def _owns(self, pod: Resource) -> bool:
+        uid = self.resource["metadata"]["uid"]
+        return any(owner["uid"] == uid for owner in pod["metadata"].get("ownerReferences", ()))
+
+    def container(self, pod: Resource) -> Resource:
+        """etcd's container in a pod or in the template."""
+        containers: list[Resource] = pod["spec"]["containers"]
+        if name := self.settings.get("container"):
+            matches = [container for container in containers if container["name"] == name]
+        else:
+            matches = [container for container in containers if container["name"] in ("etcd", "balsad")] or containers
+        if len(matches) != 1:
+            known = ", ".join(container["name"] for container in containers)
+            raise Problem("pod-container", code=USAGE, name=self.title, known=known)
+        return matches[0]
+
+    def container_status(self, pod: Resource) -> Resource:
+        name, statuses = self.container(pod)["name"], pod.get("status", {}).get("containerStatuses", ())
+        return next((status for status in statuses if status["name"] == name), {"state": {}})
+
+    def running_container(self, pod: Resource | None) -> str:
+        """The ID of etcd's container; empty if it is not running."""
+        if pod is None:
+            return ""
+        status = self.container_status(pod)
+        return str(status["containerID"]) if "running" in status["state"] else ""
+
+    # ---- connections
+
+    @property
+    def is_inside(self) -> bool:
+        """Whether this process runs in a pod of the same Kubernetes cluster."""
+        return not self.kubectl.context and "KUBERNETES_SERVICE_HOST" in os.environ
+
+    def address(self, host: str, port: int) -> tuple[str, int]:
+        """Where this machine reaches the port of a pod, given by its DNS name or IP address. Raises OSError, too."""
+        pods = self.pods()
+        by_ip = (name for name, pod in pods.items() if pod["status"].get("podIP") == host)
+        name = self.pod_named_by(host) or next(by_ip, host)
+        if name not in pods:
+            raise OSError(f"{self.title} has no pod {name}")
+        if not pods[name]["status"].get("podIP"):
+            raise OSError(f"pod {name} is {pods[name]['status']['phase']}")
+        if self.is_inside:
+            return pods[name]["status"]["podIP"], port
+        if not (container_id := self.running_container(pods[name])):
+            raise connection_refused()
+        with self._mutex:
+            if (name, port) not in self._forwards:
+                self._forwards[name, port] = Forward(self.kubectl, name, port)
+                self.cleanups.callback(self._forwards[name, port].close)
+        return LOOPBACK, self._forwards[name, port].local_port(container_id)
+
+    # ---- references: secret/NAME/KEY, configmap/NAME/KEY, or env/VARIABLE for a value in the template
+
+    def entries(self, source: str) -> dict[str, bytes]:
+        """The data of `secret/NAME` or `configmap/NAME`; empty if it does not exist."""
+        kind, _, name = source.partition("/")
+        data = (self.api.find(f"{kind}s/{name}") or {}).get("data") or {}
+        return {key: base64.b64decode(value) if kind == "secret" else value.encode() for key, value in data.items()}
+
+    def content(self, reference: str) -> bytes:
+        template = self.resource["spec"]["template"]  # no Secret is read before the identity is checked
+        source, _, key = reference.rpartition("/")
+        entries: dict[str, bytes] = {}
+        if source == "env":
+            entries = {item["name"]: item.get("value", "").encode() for item in self.container(template).get("env", ())}
+        elif _REFERENCE.fullmatch(reference):
+            entries = self.entries(source)
+        if key not in entries:
+            raise Problem("secret-missing", code=USAGE, reference=reference, namespace=self.namespace)
+        return entries[key]
+
+    def local_path(self, setting: str) -> str:
+        """Where `fetch_files` puts `cacert`, `cert` or `key`; empty without that setting."""
+        reference = self.settings.get(setting, "")
+        return os.path.join(self._directory, reference.replace("/", "_")) if reference else ""
+
+    def fetch_files(self, *paths: str) -> None:
+        """Write those of these files that are a `local_path`. They last as long as this process."""
+        for setting in ("cacert", "cert", "key"):
+            if (path := self.local_path(setting)) and path in paths:
+                content = self.content(self.settings[setting])
+                with self._mutex:
+                    replace_file(path, content, 0o600)

@@ -1,0 +1,48 @@
+"""Texts for members in Kubernetes pods."""
+
+from __future__ import annotations
+
+from typing import Final
+
+TEXTS: Final[dict[str, str]] = {
+    "flag.cluster add.kubernetes": "Add the etcd in the pods of this StatefulSet",
+    "flag.cluster add.context": "With --kubernetes: the kubeconfig context (default: the current one)",
+    "flag.cluster add.container": "With --kubernetes: the container that runs etcd, if the pods have several",
+    "flag.cluster add.helper-image": "With --kubernetes: the BusyBox image that repairs use (default: from Docker Hub)",
+    "cluster.references": "Using the credentials in {references}. Only these references are saved.",
+    "cluster.added-down": "etcd does not respond ({reason}), so the members were taken from the StatefulSet and the credentials are untested.",
+    "cluster.cannot-read": "These credentials cannot read all keys. For backups and repairs, set `user` and `password-file` in the cluster file.",
+    "problem.flag-needs-kubernetes": "{flag} requires --kubernetes NAMESPACE/STATEFULSET.",
+    "problem.flag-not-for-pods": "{flag} does not apply to pods: the StatefulSet defines the members, and balsadm writes to their volumes itself. Nothing was changed. Run the command without it.",
+    "problem.no-kubectl": "kubectl is not on the PATH. Install it to reach members that run in pods.",
+    "problem.no-context": "Cannot determine the kubeconfig context: {reason}. Set KUBECONFIG, or pass --context.",
+    "problem.kubernetes-failed": "A request to Kubernetes failed: {reason}. Check your access with: {command}",
+    "problem.kubernetes-denied": "Kubernetes denied a request: {reason}. balsadm needs the `admin` role in the namespace, and its quota and admission policies must allow helper pods and a change of a pod's image.",
+    "problem.pod-permissions": "You lack these permissions in the namespace {namespace}: {missing}. Nothing was changed. The `admin` role includes them.",
+    "problem.statefulset-name": '"{text}" does not name a StatefulSet. Write NAMESPACE/NAME, for example milvus/my-release-etcd.',
+    "problem.no-statefulset": "There is no StatefulSet {name}. (Kubernetes' own etcd is added on a control plane node, without --kubernetes.) To list the StatefulSets: {command}",
+    "problem.other-statefulset": 'The StatefulSet {name} is not the one that was added: it was recreated, or the context "{context}" now leads to another Kubernetes cluster. Nothing was changed. If it is the right one, set uid = "{found}" under [clusters.NAME.kubernetes] in the cluster file.',
+    "problem.no-replicas": "The StatefulSet {name} is scaled to zero. Scale it to its number of members first; the pods need not be healthy.",
+    "problem.pods-without-etcd": "No etcd responds in the pods of {name}, and their template has no settings of etcd. Check the name, or pass --container.",
+    "problem.pod-container": "Cannot determine which container of {name} runs etcd. Its containers are: {known}. Pass --container when you add the cluster, or set `container` under [clusters.NAME.kubernetes].",
+    "problem.secret-missing": "Cannot find {reference} in the namespace {namespace}. Correct it under [clusters.NAME.kubernetes] in the cluster file: secret/NAME/KEY or configmap/NAME/KEY.",
+    "problem.not-a-pod": "{name} is not among the replicas of this cluster's StatefulSet. Nothing was changed. Scale the StatefulSet back up, or remove the member: balsadm member remove {name} --gone",
+    "problem.pod-peer-url": "{member} would get the peer URL {url}, but the pod {pod} advertises {found}. Nothing was changed. Correct the member's URL or the pod template.",
+    "problem.pod-unreachable": "kubectl lost contact with the helper pod for {member} ({host}): {reason}.",
+    "problem.pod-not-stopped": "etcd in the pod {pod} has not stopped after {seconds} s. Check its node and its events: {command}",
+    "problem.helper-image": "The helper pod for {pod} cannot run the image {image}: {reason}. Set `helper-image` under [clusters.NAME.kubernetes] in the cluster file to a BusyBox image that the nodes can pull.",
+    "problem.helper-pending": "Cannot start a helper pod on the volume of {pod}: {reason}. Only if that volume is permanently lost, get an empty one with `{delete}`, and repeat this command. For details: {command}",
+    "problem.pod-without-claim": "{path} in the pod {pod} is not on a persistent volume claim, so balsadm cannot put data there, and a restart may erase it. Nothing was changed. Take a backup, and enable persistence in the chart.",
+    "problem.claim-exclusive": "The claim {claim} of {pod} has the access mode ReadWriteOncePod, so a helper pod cannot mount it. Nothing was changed. Repairs need ReadWriteOnce.",
+    "problem.claim-deleted": "The claim {claim} is being deleted, and will be gone when the pod {pod} is replaced. Nothing was changed. If you need its data, take a backup now. Then delete the pod, and repair the member.",
+    "problem.pod-hook": "The pod {pod} has an unknown pre-stop hook, which may remove the member or delete its data. Nothing was changed. If it does neither, set harmless-hook = true under [clusters.NAME.kubernetes] in the cluster file.",
+    "problem.pods-back-kubernetes": "{name} stores the Kubernetes cluster in which it runs. Without its quorum, the API server could not start the pods again. Nothing was changed. Use the procedure of the tool that installed the control plane.",
+    "problem.pods-have-operator": "{name} is controlled by the operator of {owner}, which could undo a repair halfway. Nothing was changed. Use the operator's own procedure, or pause it and set operator-paused = true under [clusters.NAME.kubernetes] in the cluster file.",
+    "problem.pods-restore-themselves": "{name} has ETCD_DISASTER_RECOVERY set, so a starting pod could replace repaired data with the chart's own snapshot. Nothing was changed. Set disasterRecovery.enabled=false in the Helm values first.",
+    "problem.pods-owned-by-helm": "The settings, version, certificates and number of members of {name} belong to the Helm release {release}. Nothing was changed. Change them in its values, and run `helm upgrade`.",
+    "problem.pods-owned-by-operator": "The settings, version, certificates and number of members of {name} belong to the operator of {owner}. Nothing was changed. Change them there: {command}",
+    "problem.pods-owned-by-manifest": "The settings, version, certificates and number of members of {name} are defined by the StatefulSet and its Secrets, which balsadm does not edit. Nothing was changed. Change the manifests that you apply, or run: {command}",
+    "problem.members-started-again": "{members} started again on the old data, and may have acknowledged more writes. Resuming stops them and includes those writes.",
+    "problem.schedule-for-pods": "{name} is reached through kubectl, which balsad's image does not contain. Schedule the job with systemd or cron. In a pod of your own, use the members' DNS names as plain --endpoints.",
+    "cluster.found-distribution": "Found the etcd of {installer} on this machine. To add a different cluster, pass --endpoints.",
+}

@@ -1,0 +1,48 @@
+"""Texts for members in Kubernetes pods."""
+
+from __future__ import annotations
+
+from typing import Final
+
+TEXTS: Final[dict[str, str]] = {
+    "flag.cluster add.kubernetes": "添加运行在此 StatefulSet 的 Pod 中的 etcd",
+    "flag.cluster add.context": "配合 --kubernetes：kubeconfig 上下文（默认为当前上下文）",
+    "flag.cluster add.container": "配合 --kubernetes：Pod 有多个容器时，运行 etcd 的那个容器",
+    "flag.cluster add.helper-image": "配合 --kubernetes：修复时使用的 BusyBox 镜像（默认来自 Docker Hub）",
+    "cluster.references": "使用 {references} 中的凭据。只保存这些引用。",
+    "cluster.added-down": "etcd 没有响应（{reason}），因此成员取自 StatefulSet，凭据尚未验证。",
+    "cluster.cannot-read": "这些凭据无法读取所有键。如需备份和修复，请在集群文件中设置 `user` 和 `password-file`。",
+    "problem.flag-needs-kubernetes": "{flag} 需要与 --kubernetes NAMESPACE/STATEFULSET 一起使用。",
+    "problem.flag-not-for-pods": "{flag} 不适用于 Pod：成员由 StatefulSet 定义，balsadm 会自行写入它们的卷。未做任何更改。请去掉该参数后重新运行。",
+    "problem.no-kubectl": "PATH 中没有 kubectl。访问运行在 Pod 中的成员需要先安装它。",
+    "problem.no-context": "无法确定 kubeconfig 上下文：{reason}。请设置 KUBECONFIG，或指定 --context。",
+    "problem.kubernetes-failed": "对 Kubernetes 的请求失败：{reason}。请用以下命令检查访问：{command}",
+    "problem.kubernetes-denied": "Kubernetes 拒绝了请求：{reason}。balsadm 需要该命名空间的 `admin` 角色，并且配额和准入策略必须允许创建辅助 Pod 和修改 Pod 的镜像。",
+    "problem.pod-permissions": "你在命名空间 {namespace} 中缺少以下权限：{missing}。未做任何更改。`admin` 角色包含这些权限。",
+    "problem.statefulset-name": "“{text}”不是 StatefulSet 的名称。请写成 NAMESPACE/NAME，例如 milvus/my-release-etcd。",
+    "problem.no-statefulset": "StatefulSet {name} 不存在。（Kubernetes 自身的 etcd 应在控制平面节点上添加，不使用 --kubernetes。）列出 StatefulSet：{command}",
+    "problem.other-statefulset": 'StatefulSet {name} 不是当初添加的那一个：它被重建过，或者上下文“{context}”现在指向另一个 Kubernetes 集群。未做任何更改。如果确认无误，请在集群文件的 [clusters.NAME.kubernetes] 下设置 uid = "{found}"。',
+    "problem.no-replicas": "StatefulSet {name} 的副本数为 0。请先把副本数恢复为成员数量，Pod 不必处于健康状态。",
+    "problem.pods-without-etcd": "{name} 的 Pod 中没有 etcd 响应，其模板中也没有 etcd 的设置。请检查名称，或指定 --container。",
+    "problem.pod-container": "无法确定 {name} 的哪个容器运行 etcd。它的容器有：{known}。请在添加集群时指定 --container，或在 [clusters.NAME.kubernetes] 下设置 `container`。",
+    "problem.secret-missing": "在命名空间 {namespace} 中找不到 {reference}。请在集群文件的 [clusters.NAME.kubernetes] 下更正：secret/NAME/KEY 或 configmap/NAME/KEY。",
+    "problem.not-a-pod": "{name} 不是此集群的 StatefulSet 的副本。未做任何更改。请恢复 StatefulSet 的副本数，或移除该成员：balsadm member remove {name} --gone",
+    "problem.pod-peer-url": "{member} 将使用 peer URL {url}，但 Pod {pod} 通告的是 {found}。未做任何更改。请更正成员的 URL 或 Pod 模板。",
+    "problem.pod-unreachable": "kubectl 与 {member}（{host}）的辅助 Pod 失去联系：{reason}。",
+    "problem.pod-not-stopped": "Pod {pod} 中的 etcd 在 {seconds} 秒后仍未停止。请检查它的节点和事件：{command}",
+    "problem.helper-image": "{pod} 的辅助 Pod 无法运行镜像 {image}：{reason}。请在集群文件的 [clusters.NAME.kubernetes] 下把 `helper-image` 设为节点能够拉取的 BusyBox 镜像。",
+    "problem.helper-pending": "无法在 {pod} 的卷上启动辅助 Pod：{reason}。仅当该卷已永久丢失时，才用 `{delete}` 换一个空卷，然后重新运行本命令。查看详情：{command}",
+    "problem.pod-without-claim": "Pod {pod} 中的 {path} 不在持久卷声明（PVC）上，balsadm 无法向其写入数据，重启也可能清空它。未做任何更改。请先备份，再在 chart 中启用持久化。",
+    "problem.claim-exclusive": "{pod} 的 PVC {claim} 的访问模式是 ReadWriteOncePod，辅助 Pod 无法挂载。未做任何更改。修复需要 ReadWriteOnce。",
+    "problem.claim-deleted": "PVC {claim} 正在删除，Pod {pod} 被替换后它就会消失。未做任何更改。如果还需要其中的数据，请立即备份。然后删除该 Pod，再修复成员。",
+    "problem.pod-hook": "Pod {pod} 有一个未知的 pre-stop 钩子，它可能移除成员或删除数据。未做任何更改。如果它不会这样做，请在集群文件的 [clusters.NAME.kubernetes] 下设置 harmless-hook = true。",
+    "problem.pods-back-kubernetes": "{name} 存储的正是它所在的 Kubernetes 集群。一旦它失去多数派，API server 就无法再启动这些 Pod。未做任何更改。请使用安装控制平面的工具自带的流程。",
+    "problem.pods-have-operator": "{name} 由 {owner} 的 Operator 控制，它可能中途撤销修复。未做任何更改。请使用 Operator 自带的流程，或先暂停它，再在集群文件的 [clusters.NAME.kubernetes] 下设置 operator-paused = true。",
+    "problem.pods-restore-themselves": "{name} 设置了 ETCD_DISASTER_RECOVERY，Pod 启动时可能用 chart 自己的快照覆盖修复后的数据。未做任何更改。请先在 Helm values 中设置 disasterRecovery.enabled=false。",
+    "problem.pods-owned-by-helm": "{name} 的设置、版本、证书和成员数量由 Helm release {release} 管理。未做任何更改。请修改它的 values，再运行 `helm upgrade`。",
+    "problem.pods-owned-by-operator": "{name} 的设置、版本、证书和成员数量由 {owner} 的 Operator 管理。未做任何更改。请在该资源中修改：{command}",
+    "problem.pods-owned-by-manifest": "{name} 的设置、版本、证书和成员数量由 StatefulSet 及其 Secret 定义，balsadm 不会修改它们。未做任何更改。请修改你部署用的清单，或运行：{command}",
+    "problem.members-started-again": "{members} 又用旧数据启动了，可能已确认了新的写入。继续执行时会停止它们，并包含这些写入。",
+    "problem.schedule-for-pods": "{name} 通过 kubectl 访问，而 balsad 的镜像不包含 kubectl。请用 systemd 或 cron 运行该任务。在你自己的 Pod 中，可以直接把成员的 DNS 名称用作 --endpoints。",
+    "cluster.found-distribution": "在本机找到 {installer} 的 etcd。如需添加其他集群，请指定 --endpoints。",
+}

@@ -1,0 +1,7 @@
+"""etcd in StatefulSets, on a real one-node Kubernetes.
+
+node/, kubernetes.py   the node, and its API for code that runs on it
+shapes/, hook/         stand-ins for three common charts
+images.py              the images that the node does not build itself
+cluster.py             one StatefulSet in its own namespace, with its faults and balsadm
+"""

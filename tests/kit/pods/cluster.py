@@ -1,0 +1,210 @@
+"""One StatefulSet in its own namespace. Runs on the node, where volumes and processes can be observed directly.
+
+To keep one for manual tests: `python -m tests.kit.pods.cluster SHAPE DIRECTORY`.
+"""
+
+import json
+import os
+import secrets
+import signal
+import subprocess
+import sys
+import time
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import yaml
+
+from tests import judges
+from tests.kit.certs.authority import Authority
+from tests.kit.pods import images
+from tests.kit.pods.kubernetes import HERE, SERIES, items, kubectl
+from tests.kit.random_operator.oracle import Oracle, Process, RequestFailed
+from tests.kit.waiting import wait_until
+
+SHAPES = ("plain", "tls", "hook")
+"""There is also "balsad": the plain shape with balsad's image."""
+HELPER_IMAGE = "localhost/busybox:1"
+QUOTA_BYTES = 2 << 20
+_DAMAGE = b"damaged" * 4001
+
+
+def processes_matching(*words):
+    """The IDs of the node's processes that have all these words among their arguments and variables."""
+    for directory in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            text = (directory / "cmdline").read_text() + (directory / "environ").read_text()
+            if set(words) <= set(text.split("\0")):
+                yield int(directory.name)
+
+
+class Pod:
+    """Has the methods of a host that the oracle uses."""
+
+    def __init__(self, cluster, name):
+        self.cluster, self.name = cluster, name
+
+    @property
+    def resource(self):
+        return self.cluster.items("pods").get(self.name)
+
+    @property
+    def volume(self):
+        claim = self.cluster.items("persistentvolumeclaims").get(f"data-{self.name}", {"spec": {}})
+        return Path("/var/lib/volumes", claim["spec"].get("volumeName", "unbound").removeprefix("volume-"))
+
+    @property
+    def db(self):
+        return self.volume / ("data" if self.cluster.shape == "hook" else "") / "member/snap/db"
+
+    def pids(self):
+        return list(processes_matching(f"HOSTNAME={self.name}", f"TEST_NAMESPACE={self.cluster.namespace}"))
+
+    def process(self):
+        db, pod = self.db, self.resource
+        for pid in self.pids() if pod and "podIP" in pod["status"] else ():
+            with suppress(OSError):
+                for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+                    with suppress(OSError):
+                        if descriptor.samefile(db) and db.stat().st_size != len(_DAMAGE):
+                            return Process(str(pid), pod["status"]["podIP"], str(db.stat().st_ino))
+        return None
+
+    def files(self):
+        return {path.name for pattern in ("member.*", "repair.*") for path in self.volume.glob(pattern)}
+
+    def dependents(self):
+        return []
+
+    def signal(self, number):
+        for pid in self.pids():
+            with suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    def erase_data(self):
+        """The member crashes, and restarts on an empty volume."""
+        self.signal(signal.SIGSTOP)
+        subprocess.run(["find", self.volume, "-mindepth", "1", "-delete"], check=True)
+        self.signal(signal.SIGKILL)
+
+    def damage_data(self, keeps_log=False):
+        """The member crashes at every start. An empty one may instead rejoin under its old ID."""
+        self.signal(signal.SIGSTOP)
+        log = [*self.db.parents[1].glob("wal/*.wal"), *self.volume.glob("wal/*.wal")]
+        for path in (self.db, *(() if keeps_log else log)):
+            path.write_bytes(_DAMAGE)
+        self.signal(signal.SIGKILL)
+
+    def lose_volume(self):
+        self.cluster.kubectl("delete", f"pvc/data-{self.name}", f"pod/{self.name}")
+
+
+class PodCluster:
+    def __init__(self, shape, directory, namespace):
+        self.shape, self.directory, self.namespace = shape, directory, namespace
+        self.config = directory / "clusters.toml"
+        self.kubeconfig = directory / "kubeconfig"
+        """Its user has the namespace's `admin` role, and nothing else."""
+        self.pods, self.tls, self.oracle = {}, None, None
+
+    def install(self, quota_bytes=QUOTA_BYTES, edit=lambda statefulset: None):
+        self.directory.mkdir(parents=True, exist_ok=True)
+        kubectl("create", "namespace", self.namespace)
+        self.kubectl("create", "rolebinding", "admin", "--clusterrole=admin", "--user=operator")
+        config = yaml.safe_load(Path(os.environ["KUBECONFIG"]).read_text())
+        config["users"][0]["user"]["as"] = "operator"
+        config["current-context"] = config["contexts"][0]["name"] = "test"
+        self.kubeconfig.write_text(yaml.safe_dump(config))
+        if self.shape == "tls":
+            self._create_certificates()
+        service, statefulset = self._manifests(quota_bytes)
+        edit(statefulset)
+        self.kubectl("create", "-f", "-", input=yaml.safe_dump_all([service, statefulset]))
+        names = [f"etcd-{number}" for number in range(statefulset["spec"]["replicas"])]
+        self.pods = {name: Pod(self, name) for name in names}
+        self.oracle = Oracle(self.pods, self.tls)
+        wait_until(lambda: not self.oracle.defect(), self.oracle.defect, interval_s=2, timeout_s=240)
+
+    def _manifests(self, quota_bytes):
+        text = (HERE / f"shapes/{'plain' if self.shape == 'balsad' else self.shape}.yaml").read_text()
+        for series in SERIES:
+            text = text.replace(f"@{series}@", f"{judges.release(series)}-0")
+        service, statefulset = yaml.safe_load_all(text)
+        (container,) = statefulset["spec"]["template"]["spec"]["containers"]
+        variables = {"TEST_NAMESPACE": self.namespace, "ETCD_QUOTA_BACKEND_BYTES": str(quota_bytes)}
+        container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
+        if build := {"hook": images.hooked_image, "balsad": images.balsad_image}.get(self.shape):
+            container["image"] = build()
+        return service, statefulset
+
+    def _create_certificates(self):
+        """The members' certificate names no loopback address."""
+        authority = Authority(self.directory)
+        names = [f"etcd-{number}.etcd.{self.namespace}.svc.cluster.local" for number in range(3)]
+        cert, key = authority.issue("member", names, common_name="")
+        files = {"ca.crt": authority.file, "member.crt": cert, "member.key": key}
+        self.kubectl("create", "secret", "generic", "certs", *(f"--from-file={name}={files[name]}" for name in files))
+        root = authority.issue("root", ())
+        self.kubectl("create", "secret", "tls", "root-client", f"--cert={root[0]}", f"--key={root[1]}")
+        self.tls = authority.client_context((cert, key))
+        self.tls.check_hostname = False
+
+    def kubectl(self, *arguments, **options):
+        return kubectl("-n", self.namespace, *arguments, **options)
+
+    def items(self, kind):
+        return items(f"namespaces/{self.namespace}/{kind}")
+
+    def balsadm(self, *arguments, code=0, variables=None):
+        """Returns the JSON output."""
+        own = {
+            "KUBECONFIG": str(self.kubeconfig),
+            "BALSAD_CONFIG": str(self.config),
+            "BALSAD_STATE_DIR": f"{self.directory}/state",
+            "BALSAD_TIMING": "observe_s=1,poll_s=0.5",
+        }
+        command, began = [Path(sys.executable).with_name("balsadm"), "-w", "json", *arguments], time.monotonic()
+        print("$ balsadm", *arguments)
+        environment = os.environ | own | (variables or {})
+        done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        print(f"{done.stderr}exit code {done.returncode} after {time.monotonic() - began:.0f} s")
+        assert done.returncode == code and "Traceback" not in done.stderr, done.stdout
+        return json.loads(done.stdout)
+
+    def add(self, **options):
+        flags = (f"--kubernetes={self.namespace}/etcd", f"--helper-image={HELPER_IMAGE}")
+        return self.balsadm("cluster", "add", "prod", *flags, **options)
+
+    def write(self, name):
+        """One acknowledged write through this member."""
+        address = self.pods[name].process().address
+        wait_until(lambda: self.oracle.write(address, 3), "a leader", ignoring=(RequestFailed,), interval_s=0.5)
+
+    def leftovers(self):
+        """Helper pods, holds, disarmed hooks and kubectl processes."""
+        pods = self.items("pods")
+        return [
+            *(pods.keys() - self.pods.keys()),
+            *(f"hold on {name}" for name, pod in pods.items() if "balsadm" in pod["spec"]["containers"][0]["image"]),
+            *(f"hook of {name}" for name, pod in self.pods.items() if (pod.volume / "member_removal.log").is_dir()),
+            *processes_matching("kubectl", self.namespace),
+        ]
+
+
+@contextmanager
+def pod_cluster(shape, directory, **options):
+    cluster = PodCluster(shape, directory, f"{shape}-{secrets.token_hex(2)}")
+    try:
+        cluster.install(**options)
+        yield cluster
+    except Exception:
+        print(cluster.kubectl("get", "pods"))
+        logs = f"kubectl -n {cluster.namespace} logs -l app=etcd --prefix --tail=4 --ignore-errors | cut -c 1-400"
+        subprocess.run(logs, shell=True)
+        raise
+    finally:
+        cluster.kubectl("delete", "statefulsets,pods", "--all", "--grace-period=1", "--wait=false")
+
+
+if __name__ == "__main__":
+    PodCluster(sys.argv[1], Path(sys.argv[2]), sys.argv[1]).install()

@@ -1,0 +1,179 @@
+"""Access to pods, and refusals. On the node: `python -m tests.operator.scenario_pod_access all|CHECK+... DIRECTORY`."""
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests import judges
+from tests.kit.pods.cluster import HELPER_IMAGE, pod_cluster
+from tests.kit.random_operator.oracle import encode
+
+PASSWORD = "correct horse"
+
+
+def single_member(statefulset):
+    """Changes of the template replace no pod."""
+    statefulset["spec"] |= {"replicas": 1, "updateStrategy": {"type": "OnDelete"}}
+    statefulset["metadata"]["annotations"] = {"meta.helm.sh/release-name": "milvus"}
+    (container,) = statefulset["spec"]["template"]["spec"]["containers"]
+    container["args"].append("--initial-cluster=etcd-0=http://etcd-0.etcd:2380")
+
+
+def refusal(cluster, *arguments, code=3):
+    before = cluster.oracle.fingerprint()
+    output = cluster.balsadm(*arguments, "--yes", code=code)
+    assert cluster.oracle.fingerprint() == before and not cluster.leftovers()
+    return output["findings"][-1]["id"]
+
+
+@contextmanager
+def edited(path, old="", new=""):
+    text = path.read_text()
+    assert old in text
+    path.write_text(text.replace(old, new) if old else new)
+    yield
+    path.write_text(text)
+
+
+@contextmanager
+def patched(cluster, path, value):
+    command = ("patch", "statefulset/etcd", "--type=json", "-p")
+    cluster.kubectl(*command, json.dumps([{"op": "add", "path": path, "value": value}]))
+    yield
+    cluster.kubectl(*command, json.dumps([{"op": "remove", "path": path}]))
+
+
+def uid(cluster, resource):
+    return cluster.kubectl("get", resource, "-o", "jsonpath={.metadata.uid}")
+
+
+def reading_commands(cluster):
+    cluster.balsadm("backup", "run", f"--target={cluster.directory}/backups")
+    for command in ("ls app/", "du", "certs", "upgrade", "upgrade --check --to=3.6.17", "doctor repair-blocked"):
+        cluster.balsadm(*command.split())
+    assert not cluster.leftovers()
+
+
+def identity(cluster):
+    with edited(cluster.kubeconfig, "current-context: test", "current-context: other"):
+        cluster.balsadm("ls", variables={"KUBECONFIG": os.devnull})
+    with edited(cluster.config, uid(cluster, "statefulset/etcd"), "earlier"):
+        assert refusal(cluster, "restart") == "other-statefulset"
+
+
+def owners(cluster):
+    for command in ("restart --set=log-level=debug", "certs renew", "upgrade --finalize", "member remove etcd-0"):
+        assert refusal(cluster, *command.split()) == "pods-owned-by-helm"
+    owner = {"apiVersion": "v1", "kind": "Service", "name": "etcd", "uid": uid(cluster, "service/etcd")}
+    with patched(cluster, "/metadata/ownerReferences", [owner | {"controller": True}]):
+        assert refusal(cluster, "restart") == "pods-have-operator"
+
+
+def unsafe_templates(cluster):
+    container = "/spec/template/spec/containers/0"
+    with patched(cluster, f"{container}/lifecycle", {"preStop": {"exec": {"command": ["/leave"]}}}):
+        assert refusal(cluster, "restart") == "pod-hook"
+    with patched(cluster, f"{container}/env/0", {"name": "ETCD_DISASTER_RECOVERY", "value": "yes"}):
+        assert refusal(cluster, "restart") == "pods-restore-themselves"
+
+
+def prerequisites(cluster):
+    with edited(cluster.config, HELPER_IMAGE, "localhost/missing:1"):
+        assert refusal(cluster, "restart") == "helper-image"
+    cluster.kubectl("create", "rolebinding", "view", "--clusterrole=view", "--user=viewer")
+    cluster.kubectl("create", "role", "forward", "--verb=get,create", "--resource=pods/portforward")
+    cluster.kubectl("create", "rolebinding", "forward", "--role=forward", "--user=viewer")
+    with edited(cluster.kubeconfig, "as: operator", "as: viewer"):
+        cluster.balsadm("ls")
+        assert refusal(cluster, "restart") == "pod-permissions"
+
+
+def own_store(cluster):
+    key, address = encode(f"/registry/statefulsets/{cluster.namespace}/etcd"), cluster.oracle.addresses()[0]
+    cluster.oracle.call(address, "kv/put", key=key, value=encode(uid(cluster, "statefulset/etcd")))
+    with edited(cluster.config):
+        cluster.add()
+        assert refusal(cluster, "restart") == "pods-back-kubernetes"
+    cluster.oracle.call(address, "kv/deleterange", key=key)
+
+
+def inside_the_cluster(cluster):
+    """With a pod's token and variables. The `view` role allows no port forward."""
+    cluster.kubectl(
+        "create", "rolebinding", "pod", "--clusterrole=view", f"--serviceaccount={cluster.namespace}:default"
+    )
+    account = Path("/run/secrets/kubernetes.io/serviceaccount")
+    account.mkdir(parents=True, exist_ok=True)
+    (account / "token").write_text(cluster.kubectl("create", "token", "default"))
+    shutil.copy("/etc/kubernetes/pki/ca.crt", account)
+    variables = {"KUBECONFIG": os.devnull, "KUBERNETES_SERVICE_HOST": "node", "KUBERNETES_SERVICE_PORT": "6443"}
+    with edited(cluster.config):
+        assert cluster.add(variables=variables)["result"]["id"]
+        cluster.balsadm("ls", variables=variables)
+
+
+def distributions(cluster):
+    """The node's own etcd, with its certificates where k3s and RKE2 keep them."""
+    names = {"ca.crt": "server-ca.crt", "healthcheck-client.crt": "client.crt", "healthcheck-client.key": "client.key"}
+    for distribution in ("k3s", "rke2"):
+        server = Path("/var/lib/rancher", distribution, "server")
+        for directory in ("tls/etcd", "db/etcd"):
+            (server / directory).mkdir(parents=True)
+        (server / "db/etcd/config").touch()
+        for source, name in names.items():
+            shutil.copy(f"/etc/kubernetes/pki/etcd/{source}", server / "tls/etcd" / name)
+        with edited(cluster.config):
+            cluster.balsadm("cluster", "add", distribution)
+            assert f"{server}/tls/etcd/client.key" in cluster.config.read_text()
+        shutil.rmtree(server)
+
+
+def first_use_in_a_disaster(cluster):
+    pod = cluster.pods["etcd-0"]
+    pod.damage_data(keeps_log=True)
+    cluster.config.unlink()
+    cluster.config.with_suffix(".members.json").unlink()
+    assert not cluster.add()["result"]["id"]
+    cluster.balsadm("recover", "data", "--yes")
+    assert not cluster.oracle.defect() and not cluster.leftovers()
+    cluster.balsadm("recover", "clean", "--older-than=0s", "--yes")
+    assert not pod.files()
+
+
+def password(cluster):
+    """Last, because the oracle does not log in."""
+    etcdctl = [judges.judge("3.5", "etcdctl"), f"--endpoints={cluster.oracle.addresses()[0]}:2379"]
+    for arguments in (["user", "add", f"root:{PASSWORD}"], ["auth", "enable"]):
+        subprocess.run([*etcdctl, *arguments], check=True, capture_output=True)
+    cluster.kubectl("create", "secret", "generic", "login", f"--from-literal=root-password={PASSWORD}")
+    cluster.kubectl("set", "env", "statefulset/etcd", "--from=secret/login", "--prefix=ETCD_")
+    cluster.config.unlink()
+    cluster.add()
+    cluster.balsadm("restart", "--yes")
+    assert not [
+        path for path in cluster.directory.rglob("*") if path.is_file() and PASSWORD.encode() in path.read_bytes()
+    ]
+
+
+CHECKS = (
+    *(reading_commands, identity, owners, unsafe_templates, prerequisites, own_store, inside_the_cluster),
+    *(distributions, first_use_in_a_disaster, password),
+)
+
+
+def main():
+    with pod_cluster("plain", Path(sys.argv[2], "access"), edit=single_member) as cluster:
+        cluster.add()
+        for check in CHECKS:
+            if {"all", check.__name__} & set(sys.argv[1].split("+")):
+                print(f"== {check.__name__}")
+                check(cluster)
+    print("passed")
+
+
+if __name__ == "__main__":
+    main()

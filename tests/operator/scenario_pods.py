@@ -1,0 +1,106 @@
+"""Repairs of etcd in pods. On the node: `python -m tests.operator.scenario_pods SHAPE,CHECK+CHECK... DIRECTORY`."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from tests import judges
+from tests.kit.pods.cluster import QUOTA_BYTES, pod_cluster
+from tests.kit.random_operator.oracle import RequestFailed, encode
+from tests.kit.waiting import wait_until
+
+LARGE_MIB = 1024
+
+
+def definition(cluster):
+    statefulset = json.loads(cluster.kubectl("get", "statefulset/etcd", "-o", "json"))
+    claims = {claim["metadata"]["uid"] for claim in cluster.items("persistentvolumeclaims").values()}
+    return statefulset["metadata"]["generation"], claims
+
+
+def repair(cluster, *arguments):
+    """One command, after which every member has all acknowledged writes and nothing else has changed."""
+    generation, claims = definition(cluster)
+    cluster.balsadm(*arguments, "--yes")
+    assert not cluster.leftovers(), cluster.leftovers()
+    assert not (defect := cluster.oracle.defect()), defect
+    assert cluster.oracle.names() == sorted(cluster.pods)
+    after = definition(cluster)
+    assert after[0] == generation and after[1] >= claims
+
+
+def lost_volume(cluster):
+    cluster.pods["etcd-1"].lose_volume()
+    cluster.write("etcd-0")
+    repair(cluster, "recover", "member", "etcd-1")
+
+
+def lost_majority(cluster):
+    survivor = cluster.pods["etcd-2"]
+    cluster.write(survivor.name)
+    inode = survivor.db.stat().st_ino
+    for name in ("etcd-0", "etcd-1"):
+        cluster.pods[name].damage_data()
+    health = {member["name"]: member["health"] for member in cluster.balsadm("status", code=1)["result"]["members"]}
+    assert health["etcd-2"] == "no-quorum" and {health["etcd-0"], health["etcd-1"]} <= {"stopped", "down"}, health
+    repair(cluster, "recover", "quorum")
+    assert inode in {path.stat().st_ino for path in survivor.volume.glob("member.*/snap/db")}
+
+
+def full_database(cluster):
+    address = cluster.oracle.addresses()[0]
+
+    def is_full():
+        try:
+            cluster.oracle.call(address, "kv/put", key=encode("app/large"), value=encode("x" * 300_000))
+        except RequestFailed as error:
+            return "database space exceeded" in str(error)
+
+    wait_until(is_full, timeout_s=900)
+    repair(cluster, "recover", "space")
+
+
+def all_data_lost(cluster):
+    target, oracle = f"--target={cluster.directory}/backups", cluster.oracle
+    for address in oracle.addresses():
+        oracle.keys(address)  # whichever member is backed up, it has applied all writes
+    cluster.balsadm("backup", "run", target)
+    saved = set(oracle.acknowledged)
+    cluster.write("etcd-0")
+    lost, oracle.acknowledged = oracle.acknowledged - saved, saved
+    cluster.kubectl("delete", "pvc,pods", "--all", "--grace-period=1")
+    repair(cluster, "restore", "latest", target)
+    assert not lost & oracle.keys(oracle.addresses()[0])
+
+
+def restart(cluster):
+    ids, before = {member["ID"] for member in cluster.oracle.members()}, cluster.oracle.processes()
+    repair(cluster, "restart")
+    assert {member["ID"] for member in cluster.oracle.members()} == ids
+    assert all(process.pid != before[name].pid for name, process in cluster.oracle.processes().items())
+
+
+def large(cluster):
+    """Fill the database for the checks that follow. The values compress to an eighth."""
+    etcdctl = [judges.judge("3.5", "etcdctl"), f"--endpoints={cluster.oracle.addresses()[0]}:2379"]
+    for number in range(LARGE_MIB):
+        key, value = f"app/large/{number}", b"".join(os.urandom(1024) * 8 for _ in range(128))
+        subprocess.run([*etcdctl, "--command-timeout=60s", "put", key], input=value, check=True, capture_output=True)
+        cluster.oracle.acknowledged.add(encode(key))
+
+
+def main():
+    shape, names = sys.argv[1].split(",")
+    quota_bytes = LARGE_MIB * 9 // 8 << 20 if "large" in names else QUOTA_BYTES
+    with pod_cluster(shape, Path(sys.argv[2], shape), quota_bytes=quota_bytes) as cluster:
+        assert cluster.add()["result"]["id"]
+        for name in names.split("+"):
+            print(f"== {shape}: {name}")
+            globals()[name](cluster)
+    print("passed")
+
+
+if __name__ == "__main__":
+    main()

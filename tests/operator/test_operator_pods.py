@@ -1,0 +1,40 @@
+"""etcd in StatefulSets on a real Kubernetes node. The checks are in scenario_pods.py and scenario_pod_access.py."""
+
+import os
+
+import pytest
+
+from tests.kit.pods.cluster import SHAPES
+from tests.kit.pods.kubernetes import run_on_node
+
+REPAIRS = "tests.operator.scenario_pods"
+DISASTERS = "lost_volume+lost_majority+full_database+all_data_lost"
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+
+
+@pytest.mark.timeout(1200)
+def test_a_lost_volume_is_repaired(tmp_path):
+    run_on_node(tmp_path, REPAIRS, "tls,lost_volume")
+
+
+@soak
+@pytest.mark.parametrize("shape", [*SHAPES, "balsad"])
+def test_one_command_repairs_each_disaster(shape, tmp_path):
+    run_on_node(tmp_path, REPAIRS, f"{shape},{DISASTERS}+restart")
+
+
+@soak
+def test_with_a_database_of_1_gib(tmp_path):
+    run_on_node(tmp_path, REPAIRS, f"plain,large+{DISASTERS}")
+
+
+@soak
+def test_access_and_refusals(tmp_path):
+    run_on_node(tmp_path, "tests.operator.scenario_pod_access", "all")
+
+
+@soak
+@pytest.mark.parametrize("first", [0, 5, 10])
+def test_the_random_operator(first, tmp_path):
+    run_on_node(tmp_path, "tests.kit.random_operator.pods", f"{first}-{first + 4}")

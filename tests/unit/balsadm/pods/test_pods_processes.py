@@ -1,0 +1,53 @@
+"""The shells and child processes around kubectl, with local programs in its place."""
+
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from balsad.balsadm.kubectl.companions import Companion
+from balsad.balsadm.kubectl.shells import KUBECTL_FAILED, Shells
+from tests.kit.waiting import wait_until
+
+KILLED = """import os, sys
+from balsad.balsadm.kubectl.companions import Cleanup, Companion
+cleanup, server = Cleanup(["rmdir", sys.argv[1]]), Companion(["sh", "-c", "echo $$; exec sleep 600"], "[0-9]+")
+print(server.ready_text, flush=True)
+os.kill(os.getpid(), 9)
+"""
+
+
+def test_a_shell_separates_output_errors_and_exit_code():
+    with closing(Shells(["sh"])) as shells:
+        assert shells.run(["sh", "-c", "cat; printf 'a)\nb'; echo \"it's\" >&2; exit 7"]) == (7, "a)\nb", "it's")
+        assert shells.run(["true"]) == (0, "", "")
+
+
+def test_binary_output_is_streamed_whole(tmp_path):
+    content, received = bytes(range(256)) * 4099, []
+    (tmp_path / "file").write_bytes(content)
+    with closing(Shells(["sh"])) as shells:
+        assert shells.run(["cat", f"{tmp_path}/file"], lambda stream: received.append(stream.read())).code == 0
+    assert received == [content]
+
+
+def test_a_broken_shell_is_reported_and_replaced():
+    with closing(Shells(["sh", "-c", "export shell=$$; exec sh"])) as shells:
+        assert shells.run(["sh", "-c", "kill -9 $shell"]).code == KUBECTL_FAILED
+        assert shells.run(["echo", "again"]) == (0, "again", "")
+
+
+def test_a_program_that_does_not_start_reports_its_last_line():
+    with pytest.raises(OSError, match=r"^no such context$"):
+        Companion(["echo", "error: no such context"], "ready")
+
+
+@pytest.mark.slow
+def test_a_killed_process_leaves_nothing_behind(tmp_path):
+    (directory := tmp_path / "secrets").mkdir()
+
+    pid = int(subprocess.run([sys.executable, "-c", KILLED, directory], capture_output=True).stdout)
+
+    wait_until(lambda: not directory.exists() and not Path(f"/proc/{pid}/exe").exists())
