@@ -32,6 +32,7 @@ from balsad.server.transport.http1_request import (
 )
 from balsad.server.transport.http1_response import WRITABLE_MARK, Http1Answer
 from balsad.server.transport.http2_base import READ_S_MAX
+from balsad.server.transport.plain_sink import close_sink
 
 if TYPE_CHECKING:
     from balsad.server.transport.protocols import Sink
@@ -351,7 +352,7 @@ class Http1Connection:
             self.flush()
             self.state = CLOSED
             self._disarm()
-            self.sink.close()
+            close_sink(self.sink)
 
     def _close_after_output(self) -> None:
         self.out += self.queued

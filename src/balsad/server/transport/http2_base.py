@@ -20,7 +20,7 @@ from balsad.base.http2_frames import (
     window_update,
 )
 from balsad.server.observe.limit_log import Limit
-from balsad.server.transport.plain_sink import PlainSink
+from balsad.server.transport.plain_sink import PlainSink, close_sink
 from balsad.server.transport.stream import NARROW_WINDOW, PUMP_QUANTUM, Stream
 
 if TYPE_CHECKING:
@@ -404,7 +404,7 @@ class Http2Base:
         self.state = CLOSED
         self.fast_lane = False
         self._arm(CLOSE_TIMEOUT_S)
-        self.sink.close()
+        close_sink(self.sink)
 
     def _arm(self, delay_s: float) -> None:
         """Set this connection's one timer."""

@@ -96,3 +96,9 @@ def sink_of(transport: asyncio.Transport) -> Sink:
         return transport
     socket = transport.get_extra_info("socket")
     return transport if socket is None else PlainSink(transport, socket.fileno())
+
+
+def close_sink(sink: Sink) -> None:
+    """If asyncio's TLS transport is closed after the client has closed it, its other methods raise AttributeError."""
+    if not (isinstance(sink, asyncio.Transport) and sink.is_closing()):
+        sink.close()

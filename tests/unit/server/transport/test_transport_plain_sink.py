@@ -6,10 +6,11 @@ import asyncio
 import os
 import socket
 from typing import cast
+from unittest.mock import Mock
 
 import pytest
 
-from balsad.server.transport.plain_sink import PlainSink, sink_of
+from balsad.server.transport.plain_sink import PlainSink, close_sink, sink_of
 from tests.kit.processes.running_server import Running
 from tests.unit.server.transport.test_transport_sockets import echo
 
@@ -114,3 +115,10 @@ def test_answers_larger_than_the_sockets_buffer_arrive(use_uvloop: bool) -> None
     with Running(use_uvloop=use_uvloop) as running:
         for size in (1, 3_000_000, 7):
             assert echo(running.port, b"many%d" % size) == b"m" * size
+
+
+@pytest.mark.parametrize("is_closing", [False, True])
+def test_a_tls_transport_is_not_closed_twice(is_closing: bool) -> None:
+    transport = Mock(asyncio.Transport, is_closing=lambda: is_closing)
+    close_sink(transport)
+    assert transport.close.called != is_closing
