@@ -1,10 +1,11 @@
 """What goes wrong during a command. Each function injects a fault, and may return the function that removes it."""
 
+from contextlib import suppress
 from dataclasses import replace
 
 from tests.kit.random_operator.command import Kill
 from tests.kit.random_operator.oracle import majority
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import WaitTimeout, wait_until
 
 
 def none(operator, host):
@@ -46,6 +47,9 @@ def disk_full(operator, host):
 
     def free_space():
         host.set_disk_full(False)
+        if process and host.process() and not operator.oracle.members([process.address]):
+            with suppress(WaitTimeout):  # otherwise, it is waiting for a quorum
+                wait_until(lambda: not host.process(), "it has exited", timeout_s=5, interval_s=0.5)
         if process and not host.process():
             host.start_if_enabled()  # it may have exited for lack of space
 

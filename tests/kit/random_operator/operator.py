@@ -173,7 +173,8 @@ class RandomOperator:
             return None
         changes = {"recover", "restart", "restore", "member", "upgrade", "renew"}.intersection(arguments)
         result = self._run([*arguments, "--yes"] if changes else arguments)
-        assert result.output, f"balsadm rejects the command that it has printed: {line}"
+        is_incomplete = any(finding["id"] == "arguments" for finding in result.output.get("findings", ()))
+        assert result.output and not is_incomplete, f"balsadm rejects the command that it has printed: {line}"
         return result
 
     # ---- one command

@@ -203,6 +203,8 @@ def _install(host, members, pki):
         "quota-backend-bytes": QUOTA_BYTES,
         "heartbeat-interval": 400,
         "election-timeout": 2000,
+        "backend-batch-interval": "400ms",
+        "backend-batch-limit": 12,  # or a database would overshoot its quota by megabytes
         "strict-reconfig-check": "false",  # so that only balsadm protects the quorum
         "unsafe-no-fsync": "true",
     }

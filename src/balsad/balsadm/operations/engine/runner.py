@@ -276,7 +276,9 @@ class Runner:
             problem = self.session.problem_of(error) if isinstance(error, Exception) else Problem("interrupted")
             if END in journal.done:
                 problem.code = FAILED
-                self.output.retry_command = operation.command_line
+                # Repeating a completed restore would discard the writes since then.
+                is_complete = all(step.id in journal.done for step in operation.steps())
+                self.output.retry_command = "balsadm doctor" if is_complete else operation.command_line
             else:
                 self.output.note("recover.partly")
                 if isinstance(problem, HostUnreachable):

@@ -84,7 +84,7 @@ def plan_add(
     """Changes nothing. Raises Problem."""
     members = session.probe()
     if any(member.name == request.name for member in members):
-        raise Problem("member-exists", code=REFUSED, name=request.name)
+        raise Problem("member-exists", code=REFUSED, name=request.name).suggest("balsadm status")
     require_healthy(members, "membership-unhealthy")
     for member in members:
         if not any(map(is_host_specific, member.member.peerURLs)):

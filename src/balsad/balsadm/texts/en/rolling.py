@@ -44,7 +44,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.setting-unknown": "{name} is not a flag of etcd or balsad. Nothing was changed. Check the spelling with `etcd --help`.",
     "problem.setting-conflict": "--set and --unset give {name} more than one value. Name each setting once.",
     "problem.setting-unsupported": "{member} runs version {version}, which does not support {names}. Nothing was changed. Look up the name with `etcd --help` on its host.",
-    "problem.restart-other-series": "{member} runs etcd {running}, but would start as etcd {found}, because its program has been replaced. Nothing was changed. Put {running} back, then change the release series with `balsadm upgrade`.",
+    "problem.restart-other-series": "{member} runs etcd {running}, but would start as etcd {found}, because its program has been replaced. Nothing was changed. Put {running} back, then change the release series with `balsadm upgrade --to RELEASE`.",
     "problem.restart-program-missing": "{member} would not start again, because {path} is missing, empty or unreadable on its host. Nothing was changed. Put the program back.",
     "problem.restart-settings-invalid": "{member} would not start with the settings that are now in its files: {reason}. Nothing was changed. Correct them on {host} ({paths}), then repeat this command.",
     "problem.restart-path-missing": "{member} would not start again, because {name} refers to {path}, which does not exist on {host}. Nothing was changed. Restore that path or correct the setting ({paths}), then repeat this command.",

@@ -22,7 +22,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.ui-no-certificate": "This member requires client certificates, and a web UI without TLS would bypass that check. Use --listen-ui-urls https://127.0.0.1:2390, or set up etcd users and authentication.",
     "problem.ui-tls": "Cannot use the certificate {cert} with the key {key}: {reason}.",
     "problem.ui-when": "`{text}` is not a valid revision. Enter a number such as 48211907.",
-    "problem.ui-read-only": "The web UI is read-only. To change keys, run `balsadm ui --allow-changes` or `balsadm rollback`.",
+    "problem.ui-read-only": "The web UI is read-only. To change keys, run `balsadm ui --allow-changes` or `balsadm rollback KEY`.",
     "problem.ui-no-plan": "This plan has expired or was already applied. This request changed nothing. Create the plan again.",
     "ui.tab.overview": "Overview",
     "ui.tab.keys": "Keys",

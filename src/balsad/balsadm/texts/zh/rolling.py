@@ -44,7 +44,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.setting-unknown": "{name} 不是 etcd 或 balsad 的参数。未做任何更改。请用 `etcd --help` 核对拼写。",
     "problem.setting-conflict": "--set 和 --unset 为 {name} 指定了多个值。每个配置项只能指定一次。",
     "problem.setting-unsupported": "{member} 运行的版本 {version} 不支持 {names}。未做任何更改。请在其主机上用 `etcd --help` 查看参数名。",
-    "problem.restart-other-series": "{member} 正在运行 etcd {running}，但其程序已被替换，重启后将运行 etcd {found}。未做任何更改。请放回 {running}，再用 `balsadm upgrade` 更换版本系列。",
+    "problem.restart-other-series": "{member} 正在运行 etcd {running}，但其程序已被替换，重启后将运行 etcd {found}。未做任何更改。请放回 {running}，再用 `balsadm upgrade --to RELEASE` 更换版本系列。",
     "problem.restart-program-missing": "{member} 所在主机上的 {path} 不存在、为空或不可读，重启后将无法启动。未做任何更改。请放回该程序。",
     "problem.restart-settings-invalid": "{member} 无法使用其文件中的当前配置启动：{reason}。未做任何更改。请在 {host} 上更正配置（{paths}），然后重新运行本命令。",
     "problem.restart-path-missing": "{member} 将无法再次启动，因为 {name} 指向的 {path} 在 {host} 上不存在。未做任何更改。请恢复该路径或更正配置（{paths}），然后重新运行本命令。",

@@ -22,7 +22,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.ui-no-certificate": "此成员要求客户端证书，而不使用 TLS 的 Web 界面会绕过该检查。请使用 --listen-ui-urls https://127.0.0.1:2390，或配置 etcd 用户并启用认证。",
     "problem.ui-tls": "无法使用 {cert} 和 {key} 提供页面：{reason}。",
     "problem.ui-when": "`{text}` 不是有效的修订版本。请输入数字，例如 48211907。",
-    "problem.ui-read-only": "Web 界面为只读。如需修改键，请运行 `balsadm ui --allow-changes` 或 `balsadm rollback`。",
+    "problem.ui-read-only": "Web 界面为只读。如需修改键，请运行 `balsadm ui --allow-changes` 或 `balsadm rollback KEY`。",
     "problem.ui-no-plan": "该计划已执行或已过期。未做任何更改。请重新生成计划。",
     "ui.tab.overview": "概览",
     "ui.tab.keys": "键",
