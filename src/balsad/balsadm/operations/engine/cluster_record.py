@@ -23,6 +23,12 @@ def record_cluster(session: ClusterSession, output: Output, outcome: Outcome, cl
         _update_cluster_file(session, output, outcome.cluster_id, moved)
 
 
+def record_progress(session: ClusterSession, cluster: ClusterClient) -> None:
+    """Record the members during an operation that may never finish. A repair without a quorum starts from that list."""
+    if cluster.serving(cluster.client.endpoints) and (members := cluster.probe_if_up()):
+        session.note_members(members)
+
+
 def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Outcome) -> dict[str, str]:
     """Record the members. Returns the new URL of each endpoint in the cluster file whose member has moved."""
     config, recorded, statuses = session.connection.cluster, session.recorded[-1:], cluster.probe()

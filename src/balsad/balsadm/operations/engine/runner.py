@@ -31,7 +31,7 @@ from balsad.balsadm.hosts.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
-from balsad.balsadm.operations.engine.cluster_record import record_cluster
+from balsad.balsadm.operations.engine.cluster_record import record_cluster, record_progress
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.host_checks import check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
@@ -178,6 +178,7 @@ class Runner:
                 output.say(f"abandon.{states[step_id]}", step=line)
             self.confirm([output.text("step.abandon", id=journal.id)])
             abandon.abandon(cluster, journal, hosts)
+        record_progress(self.session, cluster)
         self._claim(journal).close(has_succeeded=False)
         output.say("abandon.closed", id=journal.id, path=journal.directory)
         output.suggest(commands)

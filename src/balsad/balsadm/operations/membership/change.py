@@ -11,6 +11,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.hosts.host import DEFAULT_PROGRAM_DIR, MemberHost, hostname_of
 from balsad.balsadm.hosts.machine import ssh_to
+from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
@@ -85,6 +86,7 @@ class MembershipChange(RollingOperation[P]):
             return None
 
         cluster.until("member remove", attempt)
+        record_progress(self.runtime.session, cluster)
 
     def update_cluster_file(
         self, name: str, old: Sequence[str], new: Sequence[str], keys: Mapping[str, str] | None
