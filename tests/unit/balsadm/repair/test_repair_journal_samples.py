@@ -20,6 +20,7 @@ from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
 
 SAMPLES = sorted((Path(__file__).parent / "journals").glob("*.jsonl"))
+FIELD_SAMPLES = Path(__file__).parent / "samples"
 RESUMED = SAMPLES[0].with_stem("member-add-resumed")
 """A `member add` on a host that already had a unit; it was killed, and resumed with --timeout=7m."""
 
@@ -97,3 +98,36 @@ def test_an_abandoned_journal_has_its_baseline_locks_and_command(tmp_path: Path)
     assert baseline.healthy == (baseline.members[0].id,)
     assert [host.data_dir for host in locked_hosts(journal)] == ["/srv/m1"]
     assert kind_of(journal)(None, journal).way_forward() == ["balsadm restart"]
+
+
+def load(sample: Path, tmp_path: Path, line_count: int | None = None):
+    """The operation of a journal that ends after this many lines."""
+    directory = tmp_path / "20261226-093000-prod"
+    directory.mkdir(exist_ok=True)
+    (directory / FILE).write_text("".join(sample.read_text().splitlines(keepends=True)[:line_count]))
+    journal = Journal(str(directory)).read()
+    return kind_of(journal)(None, journal)
+
+
+@pytest.mark.parametrize("sample", SAMPLES, ids=lambda path: path.stem)
+def test_a_journal_that_ends_at_any_line_has_an_intent_and_a_next_command(sample: Path, tmp_path: Path) -> None:
+    for line_count in range(1, len(sample.read_text().splitlines())):
+        operation = load(sample, tmp_path, line_count)
+        assert all(host.name for host in operation.intent().hosts)
+        assert operation.way_forward()[0].startswith("balsadm ")
+
+
+def test_plans_have_their_data_version_and_serving_endpoints(tmp_path: Path) -> None:
+    assert load(FIELD_SAMPLES / "member.jsonl", tmp_path).intent().data_version == "3.6"
+    assert load(FIELD_SAMPLES / "rebuild.jsonl", tmp_path).intent().data_version == "3.7.0"
+    assert load(FIELD_SAMPLES / "certificates.jsonl", tmp_path).plan.serving == ("https://10.0.0.31:2379",)
+
+
+def test_a_step_that_is_begun_again_is_no_longer_done(tmp_path: Path) -> None:
+    journals = [load(FIELD_SAMPLES / "rebuild.jsonl", tmp_path, line_count).journal for line_count in (4, 8)]
+    assert [journal.state_of("stop-all") for journal in journals] == ["done", "begun"]
+
+
+def test_a_defragmentation_records_each_member(tmp_path: Path) -> None:
+    journal = load(FIELD_SAMPLES / "space.jsonl", tmp_path, 7).journal
+    assert {step for step in journal.done if step.startswith("defragment")} == {"defragment:5f44000e312e72"}
