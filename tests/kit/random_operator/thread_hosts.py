@@ -31,6 +31,7 @@ from tests.kit.random_operator.operator import Site
 from tests.kit.random_operator.oracle import Process
 from tests.kit.random_operator.platform import SETTINGS, UNIT
 from tests.kit.random_operator.tasks import FATAL_AFTER_S, FATAL_VALUE, QUOTA_BYTES
+from tests.kit.waiting import wait_until
 
 _RELEASES = {"3.5": LEVEL_3_5.release, "3.6": LEVEL_3_6.release, "3.7": LEVEL_3_7.release}
 _OWN_DIRECTORIES = ("/srv", "/opt", os.path.dirname(UNIT))
@@ -77,10 +78,11 @@ class ThreadHost:
 
     def files(self):
         for directory, subdirectories, names in os.walk(self.disk):
-            yield directory, os.stat(directory).st_ino
             if directory.endswith("/member"):
                 subdirectories.clear()
-            yield from ((directory, name, os.lstat(f"{directory}/{name}").st_mtime_ns) for name in names)
+            with suppress(FileNotFoundError):  # another thread of balsadm is moving it
+                yield directory, os.stat(directory).st_ino
+                yield from ((directory, name, os.lstat(f"{directory}/{name}").st_mtime_ns) for name in names)
 
     def process(self):
         if running := self._running:
@@ -170,8 +172,13 @@ class ThreadHost:
         """It is assigned already."""
 
     def set_disk_full(self, is_full):
-        size = max(4096, shutil.disk_usage(self.disk).used) if is_full else "4g"
-        command("mount", "-o", f"remount,size={size}", str(self.disk))
+        def resize():
+            size = max(4096, shutil.disk_usage(self.disk).used) if is_full else "4g"
+            command("mount", "-o", f"remount,size={size}", str(self.disk))
+            return True
+
+        # It fails if more was written meanwhile.
+        wait_until(resize, "the disk is resized", ignoring=(RuntimeError,))
 
     def set_peer_port_closed(self, is_closed):
         rule = f"-d {self.address},{self.other_address} -p tcp --syn --dport 2380 -j REJECT --reject-with tcp-reset"
