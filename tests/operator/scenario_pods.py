@@ -2,14 +2,15 @@
 
 import json
 import os
-import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
-from tests import judges
+from balsad.client.sync import Client
+from balsad.errors import RequestError
 from tests.kit.pods.cluster import QUOTA_BYTES, pod_cluster
 from tests.kit.random_operator.oracle import RequestFailed, encode
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import wait_for_success, wait_until
 
 LARGE_MIB = 1024
 
@@ -41,12 +42,25 @@ def lost_majority(cluster):
     survivor = cluster.pods["etcd-2"]
     cluster.write(survivor.name)
     inode = survivor.db.stat().st_ino
-    for name in ("etcd-0", "etcd-1"):
-        cluster.pods[name].damage_data()
+    cluster.pods["etcd-0"].damage_data()
+    if cluster.shape == "tls":  # here an empty member may rejoin under its old ID, which would restore the quorum
+        cluster.pods["etcd-1"].damage_data()
+    else:
+        cluster.pods["etcd-1"].lose_volume()
     health = {member["name"]: member["health"] for member in cluster.balsadm("status", code=1)["result"]["members"]}
-    assert health["etcd-2"] == "no-quorum" and {health["etcd-0"], health["etcd-1"]} <= {"stopped", "down"}, health
+    assert health["etcd-2"] == "no-quorum" and "healthy" not in health.values(), health
     repair(cluster, "recover", "quorum")
     assert inode in {path.stat().st_ino for path in survivor.volume.glob("member.*/snap/db")}
+
+
+def missing_pod(cluster):
+    """With OrderedReady, a pod and its claim are not recreated while a lower pod is down."""
+    cluster.write("etcd-2")
+    cluster.kubectl("set", "image", "pod/etcd-0", "etcd=localhost/missing:1")
+    wait_until(lambda: not cluster.pods["etcd-0"].resource["status"]["containerStatuses"][0]["ready"], interval_s=1)
+    cluster.pods["etcd-1"].lose_volume()
+    assert cluster.pods["etcd-1"].resource is None
+    repair(cluster, "recover", "quorum")
 
 
 def full_database(cluster):
@@ -84,11 +98,11 @@ def restart(cluster):
 
 def large(cluster):
     """Fill the database for the checks that follow. The values compress to an eighth."""
-    etcdctl = [judges.judge("3.5", "etcdctl"), f"--endpoints={cluster.oracle.addresses()[0]}:2379"]
-    for number in range(LARGE_MIB):
-        key, value = f"app/large/{number}", b"".join(os.urandom(1024) * 8 for _ in range(128))
-        subprocess.run([*etcdctl, "--command-timeout=60s", "put", key], input=value, check=True, capture_output=True)
-        cluster.oracle.acknowledged.add(encode(key))
+    with Client([f"http://{cluster.oracle.addresses()[0]}:2379"], timeout=60) as client:
+        for number in range(LARGE_MIB):
+            key, value = f"app/large/{number}", b"".join(os.urandom(1024) * 8 for _ in range(128))
+            wait_for_success(partial(client.kv.put, key, value), (RequestError,))
+            cluster.oracle.acknowledged.add(encode(key))
 
 
 def main():

@@ -25,6 +25,11 @@ def test_one_command_repairs_each_disaster(shape, tmp_path):
 
 
 @soak
+def test_a_pod_that_kubernetes_does_not_recreate_is_repaired(tmp_path):
+    run_on_node(tmp_path, REPAIRS, "tls,missing_pod")
+
+
+@soak
 def test_with_a_database_of_1_gib(tmp_path):
     run_on_node(tmp_path, REPAIRS, f"plain,large+{DISASTERS}")
 

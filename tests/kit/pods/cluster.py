@@ -7,6 +7,7 @@ import json
 import os
 import secrets
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -81,14 +82,8 @@ class Pod:
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
 
-    def erase_data(self):
-        """The member crashes, and restarts on an empty volume."""
-        self.signal(signal.SIGSTOP)
-        subprocess.run(["find", self.volume, "-mindepth", "1", "-delete"], check=True)
-        self.signal(signal.SIGKILL)
-
     def damage_data(self, keeps_log=False):
-        """The member crashes at every start. An empty one may instead rejoin under its old ID."""
+        """The member crashes at every start."""
         self.signal(signal.SIGSTOP)
         log = [*self.db.parents[1].glob("wal/*.wal"), *self.volume.glob("wal/*.wal")]
         for path in (self.db, *(() if keeps_log else log)):
@@ -97,6 +92,13 @@ class Pod:
 
     def lose_volume(self):
         self.cluster.kubectl("delete", f"pvc/data-{self.name}", f"pod/{self.name}")
+
+
+class PodOracle(Oracle):
+    def check_peer_ports(self, may_be_down):
+        """The names in the peer URLs resolve only in pods."""
+        for name in self.hosts.keys() - set(may_be_down):
+            socket.create_connection((self.hosts[name].process().address, 2380)).close()
 
 
 class PodCluster:
@@ -122,7 +124,7 @@ class PodCluster:
         self.kubectl("create", "-f", "-", input=yaml.safe_dump_all([service, statefulset]))
         names = [f"etcd-{number}" for number in range(statefulset["spec"]["replicas"])]
         self.pods = {name: Pod(self, name) for name in names}
-        self.oracle = Oracle(self.pods, self.tls)
+        self.oracle = PodOracle(self.pods, self.tls)
         wait_until(lambda: not self.oracle.defect(), self.oracle.defect, interval_s=2, timeout_s=240)
 
     def _manifests(self, quota_bytes):
@@ -133,6 +135,7 @@ class PodCluster:
         (container,) = statefulset["spec"]["template"]["spec"]["containers"]
         variables = {"TEST_NAMESPACE": self.namespace, "ETCD_QUOTA_BACKEND_BYTES": str(quota_bytes)}
         container["env"] += [{"name": name, "value": value} for name, value in variables.items()]
+        container["resources"] = {"requests": {"cpu": "50m"}}  # or busy helper pods would starve the members
         if build := {"hook": images.hooked_image, "balsad": images.balsad_image}.get(self.shape):
             container["image"] = build()
         return service, statefulset

@@ -10,7 +10,6 @@ from dataclasses import replace
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.member_records import Membership, listed_members, note, notes_path
 from balsad.balsadm.cluster.members import reach
@@ -97,8 +96,7 @@ def _choose_connection(context: Context) -> Connection:
     """The connection given by flags or the environment, otherwise one to the local etcd."""
     has_connection_flags = any(context.flags.flags[name].changed for name in _CONNECTION_FLAGS)
     if has_connection_flags or any(os.environ.get("ETCDCTL_" + name) for name in ("ENDPOINTS", "CACERT", "CERT")):
-        connection = context.session.connection
-        return replace(connection, cluster=None, statefulset=routes.select(None))
+        return replace(context.session.connection, cluster=None, statefulset=None)
     if distribution := find_local_distribution():
         context.output.note("cluster.found-distribution", installer=distribution[0].value)
         return Connection(**distribution[1])

@@ -15,7 +15,7 @@ from balsad.balsadm.cluster.members import reach, serves
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.hosts.pods import credentials
 from balsad.balsadm.hosts.pods.member_pod import MemberPod
-from balsad.balsadm.hosts.pods.obstacles import owner_refusal
+from balsad.balsadm.hosts.pods.obstacles import owner_refusal, require_forwardable
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.kubectl.api import Kubectl, current_kubeconfig
 from balsad.balsadm.kubectl.statefulset import StatefulSet
@@ -42,8 +42,7 @@ def discover(context: Context) -> tuple[dict[str, Any], Membership]:
     refuse_empty(context, "kubernetes", "context", "container", "helper-image")
     table: dict[str, Any] = {"statefulset": context.flag("kubernetes"), **_login(context)}
     table |= {name: value for name in ("container", "helper-image") if (value := context.flag(name))}
-    statefulset = routes.select(table)
-    assert statefulset is not None
+    statefulset = routes.open_statefulset(table, context.flags.texts("endpoints"))
     table["uid"] = statefulset.read()["metadata"]["uid"]
     members = [MemberPod(statefulset, name) for name in statefulset.pod_names]
     if not members:
@@ -58,7 +57,6 @@ def discover(context: Context) -> tuple[dict[str, Any], Membership]:
     cluster = KnownCluster(name=context.args[0], path="", settings=settings)
     context.session.connection = with_flags(connection_of_cluster(cluster), context.flags)
     settings["endpoints"] = list(context.session.connection.endpoints)
-    routes.select(table, settings["endpoints"])
     if cluster_id := _cluster_id(context, members[0]):
         settings["id"] = cluster_id
         if context.session.call(_stores_itself(context, statefulset)):
@@ -106,6 +104,7 @@ def _cluster_id(context: Context, member: MemberPod) -> str:
             raise
         if not member.server.peer_urls and "listen-client-urls" not in member.server.flags:
             raise Problem("pods-without-etcd", code=USAGE, name=member.statefulset.title) from problem
+        require_forwardable(member)
         context.output.note("cluster.added-down", reason=context.text.reason(problem.id, problem.facts))
         return ""
 

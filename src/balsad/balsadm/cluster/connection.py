@@ -83,6 +83,7 @@ class Connection:
 
     def host_settings(self, member: str) -> dict[str, str]:
         """The cluster file's settings for a member's host, and the cluster's `endpoints`, separated by commas."""
+        routes.select(self.statefulset)
         hosts = {} if self.cluster is None else self.cluster.settings.get("hosts", {})
         return {**hosts.get(member, {}), "endpoints": ",".join(self.endpoints)}
 
@@ -94,8 +95,13 @@ def connection_of(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile
     """Raises Problem for an unknown cluster."""
     connection = with_flags(_base(flags, environ, known), flags)
     cluster = connection.cluster or known.by_endpoints(list(connection.endpoints))
-    table = None if cluster is None else cluster.settings.get("kubernetes")
-    return replace(connection, cluster=cluster, statefulset=routes.select(table, connection.endpoints))
+    return replace(connection, cluster=cluster, statefulset=_statefulset(cluster, connection.endpoints))
+
+
+def _statefulset(cluster: KnownCluster | None, endpoints: Sequence[str] = ()) -> StatefulSet | None:
+    if cluster is None or "kubernetes" not in cluster.settings:
+        return None
+    return routes.open_statefulset(cluster.settings["kubernetes"], endpoints)
 
 
 def with_flags(base: Connection, flags: FlagSet) -> Connection:
@@ -141,7 +147,7 @@ def connection_of_cluster(cluster: KnownCluster) -> Connection:
     texts = _texts(_TEXTS, cluster.text) | {"password": _read_password(cluster.text("password-file"))}
     is_insecure = bool(cluster.settings.get("insecure-skip-tls-verify", False))
     endpoints = tuple(cluster.endpoints)
-    if statefulset := routes.select(cluster.settings.get("kubernetes"), endpoints):
+    if statefulset := _statefulset(cluster):
         texts |= {name: texts[name] or statefulset.local_path(name) for name in ("cacert", "cert", "key")}
     return Connection(
         cluster=cluster, endpoints=endpoints, statefulset=statefulset, insecure_skip_tls_verify=is_insecure, **texts
@@ -180,6 +186,7 @@ def make_client(connection: Connection, loop: Loop, console: Console) -> Client:
         from balsad.ctl.discovery import find_endpoints
 
         endpoints = find_endpoints(console, connection.discovery_srv, "", allow_insecure=True) or endpoints
+    routes.select(connection.statefulset)
     user, password = login_of(connection, console)
     client = Client(
         endpoints,

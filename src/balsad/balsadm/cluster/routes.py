@@ -32,27 +32,28 @@ class _Selection:
     def __init__(self) -> None:
         self.statefulset: StatefulSet | None = None
         self.direct: set[tuple[str, int]] = set()
-        """Endpoints that are no pods, such as a load balancer."""
+        """Endpoints from the operator that are no pods, such as a load balancer."""
         self.opened: list[StatefulSet] = []
 
 
 _selection: Final = _Selection()
 
 
-def select(settings: Mapping[str, Any] | None, endpoints: Sequence[str] = ()) -> StatefulSet | None:
-    """`settings` are the cluster's `kubernetes` table. Contacts nothing. Raises Problem."""
-    if settings is None:
-        _selection.statefulset = None
-        return None
+def open_statefulset(settings: Mapping[str, Any], endpoints: Sequence[str] = ()) -> StatefulSet:
+    """`settings` are a cluster's `kubernetes` table. Contacts nothing. Raises Problem."""
     from balsad.balsadm.kubectl.statefulset import StatefulSet
 
     statefulset = next((opened for opened in _selection.opened if opened.settings == settings), None)
     if statefulset is None:
         statefulset = StatefulSet(settings)
         _selection.opened.append(statefulset)
-    _selection.statefulset = statefulset
-    _selection.direct = {address for address in map(_split, endpoints) if not statefulset.pod_named_by(address[0])}
+    _selection.direct |= {address for address in map(_split, endpoints) if not statefulset.pod_named_by(address[0])}
     return statefulset
+
+
+def select(statefulset: StatefulSet | None) -> None:
+    """Called when a cluster is used, not when it is read from the file: a service may reject a changed file."""
+    _selection.statefulset = statefulset
 
 
 def selected() -> StatefulSet | None:
@@ -62,6 +63,7 @@ def selected() -> StatefulSet | None:
 def close() -> None:
     """End the port forwards and remove the helper pods. The end of the process does that too, but does not wait."""
     _selection.statefulset = None
+    _selection.direct.clear()
     while _selection.opened:
         _selection.opened.pop().cleanups.close()
 

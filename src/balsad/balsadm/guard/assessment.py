@@ -115,6 +115,9 @@ def preflight(context: Context, facts: Facts, due: Decision) -> str:
 
 def _member_obstacles(context: Context, facts: Facts, name: str) -> Iterator[str]:
     """The host must be reachable, no operator may be working on it, and the other members must have the same keys."""
+    if context.session.connection.statefulset is not None:
+        yield context.text("guard.member-in-pod", member=name)
+        return
     dry_run = ("recover", "member", name, "--dry-run")
     result = run_balsadm(context, "guard-look", REPAIR_FLAGS, *dry_run, timeout_s=_DRY_RUN_TIMEOUT_S)
     if result["code"]:

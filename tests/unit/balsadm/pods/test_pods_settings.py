@@ -4,11 +4,17 @@ import os
 
 import pytest
 
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cli.tree import common_flags
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.connection import connection_of
+from balsad.balsadm.config.cluster_file import ClusterFile
 from balsad.balsadm.hosts.host import configured_host
 from balsad.balsadm.hosts.pods.helper import helper_manifest
 from balsad.balsadm.hosts.pods.hold import hold_patch
 from balsad.balsadm.hosts.pods.member_pod import MemberPod
+from balsad.balsadm.hosts.pods.obstacles import require_forwardable
+from balsad.ctl.flags import FlagSet
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 CLUSTER_FILE = """[clusters.prod]
@@ -34,7 +40,8 @@ backs-kubernetes = false
 
 @pytest.fixture
 def statefulset():
-    yield routes.select({"statefulset": "apps/etcd", "context": "test"})
+    routes.select(routes.open_statefulset({"statefulset": "apps/etcd", "context": "test"}))
+    yield routes.selected()
     routes.close()
 
 
@@ -100,6 +107,13 @@ def test_a_hold_changes_only_the_tag(statefulset, suffix):
     assert patch["metadata"]["annotations"]["balsad/image"] == f"localhost:5000/etcd{suffix}"
 
 
+def test_a_member_that_no_port_forward_can_reach_is_refused(statefulset):
+    flag = "--listen-client-urls=http://$(POD_IP):2379"
+    require_forwardable(member(statefulset, args=[f"{flag},http://127.0.0.1:2379"]))
+    with pytest.raises(Problem, match="pod-not-on-loopback"):
+        require_forwardable(member(statefulset, args=[flag]))
+
+
 def test_a_helper_gets_the_claim_but_no_token(statefulset):
     token = {"name": "token", "projected": {"sources": [{"serviceAccountToken": {}}, {"configMap": {"name": "ca"}}]}}
     mounts = [{"name": "token", "mountPath": "/token"}, {"name": "data", "mountPath": "/data"}]
@@ -111,6 +125,11 @@ def test_a_helper_gets_the_claim_but_no_token(statefulset):
 
 def test_a_loopback_peer_url_does_not_make_this_machine_the_host(statefulset):
     assert configured_host("etcd-0", ["http://localhost:2380"], {"ssh": ""}).ssh == "pod:apps/etcd-0"
+
+
+def test_reading_another_cluster_from_the_file_does_not_redirect_connections(statefulset):
+    connection_of(FlagSet(common_flags()), {}, ClusterFile())
+    assert routes.selected() is statefulset
 
 
 def test_only_commands_that_connect_need_kubectl(tmp_path, monkeypatch):

@@ -32,13 +32,14 @@ _POLL_S: Final = 1.0
 
 
 def is_held(pod: Resource) -> bool:
-    return _IMAGE in pod["metadata"].get("annotations", {})
+    has_tag = any(container["image"].endswith(_TAG) for container in pod["spec"]["containers"])
+    return has_tag and _IMAGE in pod["metadata"].get("annotations", {})
 
 
 def hold_patch(statefulset: StatefulSet, pod: Resource) -> Resource:
     """The repository stays the same, because admission policies often restrict it."""
     container = statefulset.container(pod)
-    image = pod["metadata"].get("annotations", {}).get(_IMAGE, container["image"])
+    image = pod["metadata"]["annotations"][_IMAGE] if is_held(pod) else container["image"]
     held = re.sub(r":[^:/]*$", "", image.partition("@")[0]) + _TAG
     return _patch(container, held, {_IMAGE: image, _HELD_AT: f"{time.time():.0f}"})
 

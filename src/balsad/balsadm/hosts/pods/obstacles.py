@@ -14,6 +14,7 @@ from balsad.balsadm.hosts.pods.member_pod import MemberPod
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 
 _PERMISSIONS: Final = ("create pods", "patch pods", "delete pods", "create pods/exec")
+_LOOPBACK: Final = re.compile(r"//(0\.0\.0\.0|127\.0\.0\.1|localhost|\[::1?\]|):")
 _ONLY_SLEEPS: Final = re.compile(r"(\S*sh -\w*c )?(\S*/)?sleep \w+")
 
 
@@ -29,12 +30,20 @@ def require_repairable(host: MemberHost, member: MemberPod) -> None:
     if member.peer_urls and not set(host.peer_urls) <= set(member.peer_urls):
         urls = {"url": ",".join(host.peer_urls), "found": ",".join(member.peer_urls)}
         raise Problem("pod-peer-url", code=REFUSED, member=host.name, pod=member.name, **urls)
+    require_forwardable(member)
     _require_known_hook(host, member)
     for path in filter(None, (host.data_dir, host.wal_dir)):
         _require_claim(member, path)
     _require_permissions(statefulset)
     if "status" in member.pod:  # an admission policy may forbid the hold
         statefulset.api.patch_pod(member.pod, hold_patch(statefulset, member.pod), is_dry_run=True)
+
+
+def require_forwardable(member: MemberPod) -> None:
+    """A port forward connects to the pod's loopback address. A healthy member would seem stopped. Raises Problem."""
+    urls = member.server.flags.get("listen-client-urls", "")
+    if "://" in urls and not _LOOPBACK.search(urls) and not member.statefulset.is_inside:
+        raise Problem("pod-not-on-loopback", code=REFUSED, pod=member.name, urls=urls)
 
 
 def owner_refusal(statefulset: StatefulSet) -> Problem:

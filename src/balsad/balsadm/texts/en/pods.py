@@ -45,4 +45,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.members-started-again": "{members} started again on the old data, and may have acknowledged more writes. Resuming stops them and includes those writes.",
     "problem.schedule-for-pods": "{name} is reached through kubectl, which balsad's image does not contain. Schedule the job with systemd or cron. In a pod of your own, use the members' DNS names as plain --endpoints.",
     "cluster.found-distribution": "Found the etcd of {installer} on this machine. To add a different cluster, pass --endpoints.",
+    "problem.pod-not-on-loopback": "etcd in the pod {pod} listens only at {urls}, which a port forward cannot reach. Nothing was changed. Add 127.0.0.1 to its listen-client-urls, or run balsadm in a pod.",
+    "guard.member-in-pod": "{member} runs in a pod, which Kubernetes may only be moving or restarting",
 }

@@ -45,4 +45,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.members-started-again": "{members} 又用旧数据启动了，可能已确认了新的写入。继续执行时会停止它们，并包含这些写入。",
     "problem.schedule-for-pods": "{name} 通过 kubectl 访问，而 balsad 的镜像不包含 kubectl。请用 systemd 或 cron 运行该任务。在你自己的 Pod 中，可以直接把成员的 DNS 名称用作 --endpoints。",
     "cluster.found-distribution": "在本机找到 {installer} 的 etcd。如需添加其他集群，请指定 --endpoints。",
+    "problem.pod-not-on-loopback": "Pod {pod} 中的 etcd 只监听 {urls}，端口转发无法访问。未做任何更改。请把 127.0.0.1 加入它的 listen-client-urls，或在 Pod 中运行 balsadm。",
+    "guard.member-in-pod": "{member} 运行在 Pod 中，Kubernetes 可能只是在迁移或重启它",
 }
