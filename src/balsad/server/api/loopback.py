@@ -20,7 +20,9 @@ from balsad.server.transport import Call, RpcServer
 
 if TYPE_CHECKING:
     from balsad.client.loop_protocols import StreamHandler
+    from balsad.server.transport import Headers
     from balsad.server.transport.admission import Ticket
+    from balsad.server.transport.http2_base import Http2Base
 
 _USER_AGENT: Final = f"grpc-gateway balsad/{__version__}"
 # Bytes that may be in flight to a client that does not read.
@@ -150,9 +152,14 @@ class Loopback:
 
 def client_of(call: Call) -> tuple[str, str]:
     """Address and certificate's name of the real client, also for calls through the JSON gateway."""
-    if call.peer_address != GATEWAY:
-        return call.peer_address, call.peer_name
-    metadata = call.headers.metadata
+    return client_on(call.connection, call.headers)
+
+
+def client_on(connection: Http2Base, headers: Headers) -> tuple[str, str]:
+    """`client_of` for a request that has no Call."""
+    if connection.peer_address != GATEWAY:
+        return connection.peer_address, connection.peer_name
+    metadata = headers.metadata
     address, name = metadata.get(GATEWAY_ADDRESS, b""), metadata.get(GATEWAY_CERTIFICATE, b"")
     return address.decode("utf-8", "replace"), unquote(name.decode("ascii", "replace"))
 

@@ -9,6 +9,7 @@ from balsad.server.api.audit import Recorder, record_calls
 from balsad.server.api.concurrency import register_concurrency
 from balsad.server.api.gateway import Gateway
 from balsad.server.api.http_lanes import classify_http
+from balsad.server.api.load_counters import ADJUST_INTERVAL_S, LoadCounters
 from balsad.server.api.slow_calls import CHECK_INTERVAL_S, SlowCalls
 from balsad.server.api.v2 import v2_mounts
 from balsad.server.api.v3 import register_services
@@ -82,6 +83,8 @@ def mount(
     slow_calls = SlowCalls(server, config, metrics.slow_apply)
     if not slow_calls.notes_all:
         member.timers.every("slow calls", CHECK_INTERVAL_S, slow_calls.look)
+    assert services.watch is not None
+    member.timers.every("load counters", ADJUST_INTERVAL_S, LoadCounters(server, services.watch).adjust)
     paged.http = client_handler(
         handlers,
         metrics,

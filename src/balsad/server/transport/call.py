@@ -22,7 +22,7 @@ from balsad.errors import Code, RequestError
 from balsad.server.observe.limit_log import Limit
 from balsad.server.transport.admission import REQUEST_OVERHEAD, SMALL_BYTES, Lane, Ticket
 from balsad.server.transport.grpc_headers import OK_BLOCK, RESPONSE_BLOCK, GzipError, gunzip, gzip, trailer_block
-from balsad.server.transport.methods import Headers, Method
+from balsad.server.transport.methods import ALWAYS_SAMPLED_BYTES, Headers, Method
 from balsad.server.transport.stream import NARROW_WINDOW, Stream
 
 if TYPE_CHECKING:
@@ -101,6 +101,8 @@ class Call(Stream):
     charge: int
     """The bytes charged to `lane` by a call that has no ticket."""
     retained_bytes: int = 0
+    streamed_bytes: int = 0
+    """The size of a response that is sent in pieces, or of the messages of a RangeStream."""
     omitted: tuple[int, list[int]] | None = None
     """What the summary of a response in pieces lacks: bytes, and the number of rows of each range."""
 
@@ -176,6 +178,7 @@ class Call(Stream):
         method = self.headers.unary
         method.ok += 1
         method.bytes_out += size - MESSAGE_HEAD_SIZE
+        self._sample(method, size - MESSAGE_HEAD_SIZE)
         if self.began:
             self._observe(method, False)
         if self.asked is not None and method.on_end is not None:
@@ -246,6 +249,7 @@ class Call(Stream):
         method = self.headers.method
         if method is not None:
             method.bytes_out += length
+        self.streamed_bytes = length
         self.queue(pack_message_head(0, length), b"")
 
     def send_piece(self, data: bytes, start: int) -> int:
@@ -539,7 +543,7 @@ class Call(Stream):
 
     def _end(self, code: int, text: str, response: bytes = b"") -> None:
         self.closed = True
-        self._count(code)
+        self._count(code, len(response))
         if self.asked is not None:
             method: Method | None = self.headers.method
             if method is not None and method.on_end is not None:
@@ -556,7 +560,7 @@ class Call(Stream):
             return
         self.end_with(header_frames(self.stream_id, block, True))
 
-    def _count(self, code: int) -> None:
+    def _count(self, code: int, response_bytes: int = 0) -> None:
         method: Method | None = self.headers.method
         if method is None or not self.begun:
             return
@@ -566,6 +570,16 @@ class Call(Stream):
             method.count_failed(code)
         if self.began:
             self._observe(method, code != 0)
+        self._sample(method, self.streamed_bytes or response_bytes)
+
+    def _sample(self, method: Method, response_bytes: int) -> None:
+        request = self.message
+        if request is not None:
+            size = len(request) + response_bytes
+            if method.calls_to_skip and size < ALWAYS_SAMPLED_BYTES:
+                method.calls_to_skip -= 1
+            elif method.on_sample is not None:
+                method.on_sample(self.connection, self.headers, request, size, self.read_at)
 
     def _observe(self, method: Method, failed: bool) -> None:
         if method.observe is not None:

@@ -201,13 +201,17 @@ class Http2Connection(Http2Control):
                                 continue
                             size = len(response) + 5
                             if size > self.fast_response_bytes_max or size > self.send_window:
-                                self._respond_slowly(stream_id, headers, length, response)
+                                self._respond_slowly(stream_id, headers, message, response)
                                 continue
                             self.send_window -= size
                             out.append(whole_response(stream_id, response))
                             method.fast_answered += 1
                             method.bytes_in += length
                             method.bytes_out += size - 5
+                            if method.calls_to_skip:
+                                method.calls_to_skip -= 1
+                            elif method.on_sample is not None:
+                                method.on_sample(self, headers, message, length + size - 5, self.last_read_at)
                             continue
                     if method is not None and len(streams) < self.streams_limit:
                         # Busy clients send many HEADERS before the first DATA.
@@ -529,13 +533,13 @@ class Http2Connection(Http2Control):
         elif self.is_narrow:
             stream.refill_narrow_window()
 
-    def _respond_slowly(self, stream_id: int, headers: Headers, length: int, response: bytes) -> None:
-        call = Call(self, stream_id, headers, True, self.last_read_at)
+    def _respond_slowly(self, stream_id: int, headers: Headers, message: bytes, response: bytes) -> None:
+        call = Call(self, stream_id, headers, True, self.last_read_at, message)
         self.streams[stream_id] = call
         method = headers.unary
         assert method is not None
         method.calls += 1
-        method.bytes_in += length
+        method.bytes_in += len(message)
         call.respond(response)
 
     def _arm_deadline(self, call: Call, timeout_s: float) -> None:

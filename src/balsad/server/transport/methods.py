@@ -23,6 +23,7 @@ from balsad.server.transport.header_block import Field
 if TYPE_CHECKING:
     from balsad.server.transport.admission import Lane
     from balsad.server.transport.call import Call
+    from balsad.server.transport.http2_base import Http2Base
     from balsad.server.transport.protocols import StreamHandler
 
 CODE_OK: Final = 0
@@ -30,6 +31,7 @@ CODE_CANCELED: Final = 1
 CODE_INVALID_ARGUMENT: Final = 3
 CODE_UNIMPLEMENTED: Final = 12
 CODE_INTERNAL: Final = 13
+ALWAYS_SAMPLED_BYTES: Final = 64 << 10
 
 _NAME: Final = re.compile(rb"[!#$%&'*+\-.^_`|~0-9a-z]+")
 _BAD_VALUE: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
@@ -83,6 +85,10 @@ class Method:
         """Gets the seconds of each call and whether it failed; set by `time_calls`."""
         self.on_end: Callable[[Call, int, str, bytes], None] | None = None
         """Gets each finished call with its status code, text and response; set by `note_ends`."""
+        self.on_sample: Callable[[Http2Base, Headers, bytes, int, float], None] | None = None
+        """Gets a sample of the finished calls: the request, the bytes in both directions, and when it was read."""
+        self.calls_to_skip = 0
+        """Until the next sample. Calls of ALWAYS_SAMPLED_BYTES or more are never skipped."""
 
     @property
     def is_stream(self) -> bool:

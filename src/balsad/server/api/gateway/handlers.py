@@ -51,7 +51,7 @@ class Gateway:
     """The handler for paths below /v3/."""
 
     def __init__(self, server: RpcServer, *, has_new_errors: bool = False, names_clients: bool = False) -> None:
-        """`has_new_errors`: use the dialect of 3.6 and later; `names_clients`: add client's address to each call."""
+        """`has_new_errors`: use the dialect of 3.6 and later; `names_clients`: also pass on each client's port."""
         self._names_clients = names_clients
         self.dialect: Dialect = GatewayV2() if has_new_errors else GatewayV1()
         self.loopback = Loopback(server, peer_address=GATEWAY)
@@ -100,10 +100,8 @@ class Gateway:
         if isinstance(messages, Exception):
             _respond_error(self.dialect, responder, Code.INTERNAL, "cannot parse the request body")
             raise messages
-        metadata = _metadata(request)
-        if self._names_clients:
-            # Before the client's own metadata, as the first of two equal names counts.
-            metadata = (*_client(request), *metadata)
+        # Before the client's own metadata, as the first of two equal names counts.
+        metadata = (*_client(request, with_port=self._names_clients), *_metadata(request))
         if route.has_many_responses:
             _Streaming(self, route, responder, metadata, _GRPC_TYPE if messages else {}).send(messages)
         else:
@@ -157,9 +155,11 @@ def _metadata(request: HttpRequest) -> Metadata:
     return tuple(metadata)
 
 
-def _client(request: HttpRequest) -> Metadata:
+def _client(request: HttpRequest, *, with_port: bool) -> Metadata:
+    """Without the port, all connections of a host share one cached header block."""
+    address = request.peer_address if with_port else request.peer_address.rpartition(":")[0]
     name = quote(request.peer_name, safe=" ,:@")
-    return (GATEWAY_ADDRESS.decode(), request.peer_address), (GATEWAY_CERTIFICATE.decode(), name)
+    return (GATEWAY_ADDRESS.decode(), address), (GATEWAY_CERTIFICATE.decode(), name)
 
 
 def _respond_error(dialect: Dialect, responder: HttpResponder, code: int, text: str) -> None:

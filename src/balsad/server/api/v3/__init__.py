@@ -33,6 +33,7 @@ class GrpcServices:
             raise TypeError("GrpcServices() needs interceptor and kv")
         self.interceptor = self.door = interceptor
         self.kv = kv
+        self.watch: WatchApi | None = None
 
 
 def register_services(server: RpcServer, service: Service) -> GrpcServices:
@@ -40,7 +41,9 @@ def register_services(server: RpcServer, service: Service) -> GrpcServices:
     interceptor = Interceptor(service)
     kv = KvApi(service, interceptor)
     kv.register(server)
-    WatchApi(service, interceptor).register(server)
+    services = GrpcServices(interceptor, kv)
+    services.watch = WatchApi(service, interceptor)
+    services.watch.register(server)
     LeaseApi(service, interceptor).register(server)
     ClusterApi(service, interceptor).register(server)
     health = Health()
@@ -48,4 +51,4 @@ def register_services(server: RpcServer, service: Service) -> GrpcServices:
     auth.register(server, service, interceptor)
     health.register(server, interceptor)
     set_priorities(server)
-    return GrpcServices(interceptor, kv)
+    return services

@@ -29,6 +29,8 @@ UNSENT_BYTES_MAX: Final = 1 << 20
 PATIENCE_S: Final = 60.0
 """The stream of a client that has read nothing for this time is closed."""
 NOT_READ: Final = "etcdserver: the stream was not read for 60 seconds"
+_SAMPLED_BYTES: Final = 256
+"""The beginning of the request is kept, so that the load counters find its key prefix."""
 
 
 class UnsupportedError(RequestError):
@@ -71,6 +73,7 @@ class RangeStreamCall:
         self._is_asked = True
         request = decode(rpc_pb2.RangeRequest, raw)
         check_stream(request)
+        self._call.message = raw[:_SAMPLED_BYTES]
         self._call.retain(2 * len(raw))
         if request.serializable:
             self._begin(request)
@@ -137,6 +140,7 @@ class RangeStreamCall:
             self._end(AuthOldRevisionError() if is_old else None)
             return
         if message:
+            call.streamed_bytes += len(message)
             call.send(message)
         self._schedule_next()
 

@@ -8,8 +8,10 @@ Source: etcd server/etcdserver/api/v3rpc/watch.go.
 from __future__ import annotations
 
 import asyncio
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from balsad.base.load import prefix_of
 from balsad.base.wire import uvarint, varint
 from balsad.errors import (
     AuthOldRevisionError,
@@ -20,7 +22,9 @@ from balsad.errors import (
     UserEmptyError,
     status_text,
 )
+from balsad.server.api.loopback import client_of
 from balsad.server.api.v3.interceptor import Interceptor, decode
+from balsad.server.observe.logs import get_logger
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
@@ -29,6 +33,8 @@ if TYPE_CHECKING:
     from balsad.server.core.service import Service
     from balsad.server.mvcc import WatchBatch
     from balsad.server.transport import Call, RpcServer, StreamHandler
+
+log = get_logger(__name__)
 
 QUEUED_BYTES_MAX: Final = 4 << 20
 """With more unsent bytes a stream accepts no further events: its watchers fall behind, and catch up later.
@@ -49,6 +55,8 @@ _REPORTED_ERRORS: Final = (InvalidAuthTokenError, AuthOldRevisionError, UserEmpt
 """Errors that are sent to the client as they are; all others become a denied permission."""
 INVALID_WATCH_ID: Final = -1
 PROGRESS_RETRY_S: Final = 0.1
+MANY_WATCHES: Final = 10_000
+"""A stream is logged when it reaches this many watches, and whenever they have doubled."""
 
 
 class WatchApi:
@@ -57,6 +65,7 @@ class WatchApi:
         self.parts = service.parts
         self.access = service.access
         self.watched_bytes = 0
+        self.calls: dict[Call, dict[int, _WatchOptions]] = {}
 
     def register(self, server: RpcServer) -> None:
         server.stream("/etcdserverpb.Watch/Watch", self.watch)
@@ -64,13 +73,26 @@ class WatchApi:
     def watch(self, call: Call) -> StreamHandler:
         return self._interceptor.open_stream(call, lambda: _WatchCall(self, call))
 
+    def sample(self, count: int) -> list[tuple[Call, bytes, int]]:
+        """At most `count` evenly spaced watches: the stream, the key, and how many watches each stands for."""
+        stride = 1 + self.parts.store.watchers.watcher_count // count
+        chosen: list[tuple[Call, bytes, int]] = []
+        skipped = 0
+        for call, watches in self.calls.items():
+            if skipped < len(watches):
+                for options in islice(watches.values(), skipped, None, stride):
+                    chosen.append((call, options.key, stride))
+            skipped = (skipped - len(watches)) % stride
+        return chosen
+
 
 class _WatchOptions:
     """The options of a watcher."""
 
-    __slots__ = ("elide_progress", "fragment", "id_field", "key_bytes", "previous", "progress")
+    __slots__ = ("elide_progress", "fragment", "id_field", "key", "key_bytes", "previous", "progress")
 
-    def __init__(self, request: rpc_pb2.WatchCreateRequest) -> None:
+    def __init__(self, request: rpc_pb2.WatchCreateRequest, key: bytes) -> None:
+        self.key = key
         self.previous = request.prev_kv
         self.fragment = request.fragment
         self.progress = request.progress_notify
@@ -92,6 +114,8 @@ class _WatchCall:
         self._progress_timer: asyncio.TimerHandle | None = None
         self._progress_retry: asyncio.TimerHandle | None = None
         self._held: list[bytes] = []
+        self._logged_count = MANY_WATCHES
+        api.calls[call] = self._options
 
     @property
     def watch_ids(self) -> KeysView[int]:
@@ -149,6 +173,7 @@ class _WatchCall:
         self._stream.close()
         self._api.watched_bytes -= sum(options.key_bytes for options in self._options.values())
         self._options.clear()
+        self._api.calls.pop(self._call, None)
         for timer in (self._progress_timer, self._progress_retry):
             if timer is not None:
                 timer.cancel()
@@ -169,7 +194,7 @@ class _WatchCall:
             refusal = error if isinstance(error, _REPORTED_ERRORS) else PermissionDeniedError()
             self._send_created(revision, watch_id, status_text(refusal.code, refusal.text))
             return
-        options = _WatchOptions(request)
+        options = _WatchOptions(request, key)
         if self._api.watched_bytes + options.key_bytes > WATCHED_BYTES_MAX:
             self._send_created(revision, watch_id, TOO_LONG)
             return
@@ -192,6 +217,10 @@ class _WatchCall:
             self._api.parts.late_watchers.poll()
             if request.progress_notify and self._progress_timer is None:
                 self._arm_progress()
+            if len(self._options) >= self._logged_count:
+                fields = {"remote": client_of(self._call)[0], "watches": self._logged_count, "prefix": prefix_of(key)}
+                log.warning("a client has many open watches on one stream", extra=fields)
+                self._logged_count *= 2
 
     def _send_created(self, revision: int, watch_id: int, reason: str) -> None:
         """Confirm a watcher; with a `reason` it was not created."""
