@@ -46,6 +46,7 @@ nav:
       - guides/lost-majority.md
       - guides/pods.md
       - guides/damaged-data.md
+      - guides/slow-cluster.md
       - guides/database-space.md
       - guides/deleted-keys.md
       - guides/restore.md

@@ -103,6 +103,10 @@ PARTS: Final = (
     Part("health", "the fault matrix of `balsadm status` on each etcd release and on balsad", 30, (
         "tests/interop/test_interop_health.py",
     ), workers=1),
+    Part("slow", "six causes of a slow cluster on etcd 3.5, 3.7 and balsad; a week of samples", 25, (
+        "tests/interop/test_interop_slow_cluster.py",
+        "tests/unit/balsadm/performance/test_performance_store.py",
+    ), workers=1),
     Part("kills", "200 rounds of kill -9 and SIGSTOP on a member under load", 20, (
         "tests/nemesis/test_nemesis_single.py",
     ), workers=1),

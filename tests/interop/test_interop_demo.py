@@ -24,6 +24,11 @@ def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, serve
     with running_demo(tmp_path, *command) as demo:
         settings = demo.run("etcdctl get --prefix /app/config/")
         assert "web-2" in demo.run("balsadm k8s ls pods -A")
+        repair = json.loads(demo.run("balsadm demo break slow-cluster -w json"))["result"]["repair"]
+        # etcd logs the prefix only if the machine is slow.
+        expected = '"about": "/app/reports/"' if server == "balsad" else '"id": "heavy-reader"'
+        wait_until(lambda: expected in demo.shell("balsadm top -w json").stdout, lambda: demo.shell("balsadm top"))
+        assert demo.run(repair).strip() == "8"
         for scenario in SCENARIOS:
             repair = json.loads(demo.run(f"balsadm demo break {scenario} -w json"))["result"]["repair"]
             if scenario == "deleted-keys":

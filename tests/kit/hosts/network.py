@@ -16,7 +16,8 @@ import struct
 import subprocess
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 
 SUBNET = "10.99.0"
 FRAME_BYTES_MAX = 65536
@@ -112,6 +113,24 @@ class Network:
         """Delay all packets by this duration, plus or minus 50 %."""
         assert self._relay is not None, "this network can't be slowed"
         self._relay.delay_s = seconds
+
+    @contextmanager
+    def detour(self, name: str, seconds: float) -> Iterator[None]:
+        """Delay the packets from and to one namespace, once. Unlike `slow_s`, it leaves all others at full speed."""
+        relay = _Relay(seconds)
+        relay.link(f"in-{name}", f"out-{name}")
+        relay.start()
+        command("ip", "link", "add", f"via-{name}", "up", "type", "bridge")
+        # A bridge takes the lowest address of its ports, which would invalidate its neighbours' ARP entries.
+        command("ip", "link", "set", "bridge0", "address", self._bridge_address())
+        for device, bridge in (("out", "bridge0"), ("in", f"via-{name}"), ("far", f"via-{name}")):
+            command("ip", "link", "set", f"{device}-{name}", "master", bridge, "up")
+        yield
+        command("ip", "link", "set", f"out-{name}", "nomaster")
+        command("ip", "link", "set", f"far-{name}", "master", "bridge0")
+
+    def _bridge_address(self) -> str:
+        return subprocess.check_output(["ip", "-brief", "link", "show", "bridge0"], text=True).split()[2]
 
     def mend(self) -> None:
         """Undo all cuts, losses and delays."""

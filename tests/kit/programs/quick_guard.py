@@ -22,6 +22,7 @@ PACE = Timings(
     retry_s=5.0,
     behind_s=10.0,
     health_s=60.0,
+    slow_leader_s=5.0,
     between_s={"space": 20.0, "compaction": 10.0, "defragmentation": 30.0},
 )
 

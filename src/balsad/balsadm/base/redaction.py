@@ -10,11 +10,13 @@ MASK: Final = "***"
 _URL_PASSWORD: Final = re.compile(r"(://[^\s/:@]*:)[^\s/]*(?=@)")
 _URL_QUERY: Final = re.compile(r"(https?://[^\s?\"'`]*\?)[^\s\"'`)]+")
 _FLAG_PASSWORD: Final = re.compile(r"(--password=|--user=[^\s:]*:)[^\s\"'`]+")
+_TOKEN: Final = re.compile(r'(simple_token: ?\\*")[^"\\]+')
+"""etcd logs it with a slow login."""
 
 
 def redact(text: str) -> str:
-    """Mask passwords, and the query of an HTTP URL, which often holds a token. For errors and log lines."""
-    return _URL_QUERY.sub(rf"\1{MASK}", redact_passwords(text))
+    """Mask passwords, tokens, and the query of an HTTP URL, which often holds a token. For errors and log lines."""
+    return _URL_QUERY.sub(rf"\1{MASK}", _TOKEN.sub(rf"\1{MASK}", redact_passwords(text)))
 
 
 def redact_passwords(text: str) -> str:

@@ -45,4 +45,4 @@ def cause_disaster(context: Context) -> None:
     repair = cause(scenario)
     context.output.result.update(scenario=scenario, repair=repair)
     context.output.say(f"demo.{scenario}")
-    context.output.say("demo.repair", command=repair)
+    context.output.say("demo.diagnose" if scenario == "slow-cluster" else "demo.repair", command=repair)

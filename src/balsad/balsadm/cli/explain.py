@@ -7,9 +7,14 @@ import sys
 from typing import IO, Final
 
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
+from balsad.balsadm.cli.top_view import LOGGED_COLUMNS, logged_cells
 from balsad.balsadm.doctor import messages
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.performance import loads
+from balsad.balsadm.performance.slow_log import SlowLog
 
+_ROWS_MAX: Final = 5
 _LOG_BYTES_MAX: Final = 1 << 20
 """Only this much of the end of a log is searched."""
 
@@ -42,10 +47,21 @@ def run(context: Context) -> None:
         context.output.line(message["message"])
         context.output.say("explain.means", text=message["means"])
         context.output.say("explain.do", text=message["do"])
+    _show_slow_requests(context.output, SlowLog(text))
     # The messages may come from any cluster, so the commands cannot name its endpoints.
     if any("`etcdctl " in message["do"] for message in explained):
         context.output.line()
         context.output.say("explain.etcdctl")
+
+
+def _show_slow_requests(output: Output, log: SlowLog) -> None:
+    for field, heading, table in (("logged_prefixes", "prefix", log.prefixes), ("logged_clients", "who", log.clients)):
+        if table:
+            output.result[field] = loads.totals_by_rank(table)[:_ROWS_MAX]
+            names = loads.ranked(table)[:_ROWS_MAX]
+            rows = [(name or output.text("top.other"), *logged_cells(table[name])) for name in names]
+            output.line()
+            output.table((heading, *LOGGED_COLUMNS), rows, header=True)
 
 
 def _file(path: str) -> str:

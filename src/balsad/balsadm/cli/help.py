@@ -21,8 +21,9 @@ _VALUE_NAMES: Final = {
     for value_name, names in {
         "FILE": "ca-key cacert cert key identity metrics-file ui-cert ui-key log etcd",
         "DIR": "to-dir program-dir root print csr",
-        "DURATION": "every once-per max-age max-lag keep-within keep-changes observe older-than timeout within",
-        "TIME": "since until",
+        "DURATION": "every once-per max-age max-lag keep-within keep-changes observe older-than timeout within "
+        "duration window",
+        "TIME": "since until top.at",
         "POINT": "at diff.from diff.to rollback.to",
         "URL": "endpoints peer-url target",
         "NAME": "cluster name namespace call unset context container",

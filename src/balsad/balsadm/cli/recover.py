@@ -43,6 +43,7 @@ from balsad.balsadm.operations.engine.member_hosts import (
 )
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.recover.free_space import BACKUP, FreeSpace, SpacePlan, plan_space, save_history
+from balsad.balsadm.operations.recover.move_leader import MoveLeader, plan_leader_move
 from balsad.balsadm.operations.recover.replace_member import MemberPlan, ReplaceMember, find_member, old_version
 from balsad.ctl.go_text import humanize_bytes
 
@@ -186,6 +187,14 @@ def _kept(context: Context) -> int:
 
 
 # ---- recover resume, recover abandon
+
+
+def leader(context: Context) -> None:
+    name = context.args[0]
+    runner, cluster = start(context), connect(context.session)
+    with runner.prepared() as journal:
+        if not runner.carry_out(cluster, journal, MoveLeader, lambda: plan_leader_move(cluster, name)):
+            context.output.say("leader.elsewhere", name=name)
 
 
 def resume(context: Context) -> None:

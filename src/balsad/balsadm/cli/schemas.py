@@ -34,6 +34,31 @@ MEMBER: Final = {
     "applied": Maybe(int),
     "error": Maybe(str),
 }
+TOP_MEMBER: Final = {
+    "name": str,
+    "leader": bool,
+    "counts_load": bool,
+    "stalled_s": float,
+    "error": Maybe(str),
+    **dict.fromkeys(("sync_p50_s", "sync_p99_s", "commit_p99_s", "apply_p99_s", "read_s"), Maybe(float)),
+    **dict.fromkeys(("reads_per_s", "writes_per_s", "sent_bytes_per_s"), Maybe(float)),
+    "round_trips_s": Maybe({str: float}),
+    "slow_requests": Maybe(int),
+    "watches": Maybe(int),
+}
+LOAD: Final = {
+    "name": str,
+    **dict.fromkeys(("reads_per_s", "read_bytes_per_s", "writes_per_s", "write_bytes_per_s"), float),
+    "latency_s": Maybe(float),
+    "watches": int,
+}
+LOGGED: Final = {"name": str, "reads": int, "read_bytes": int, "writes": int, "write_bytes": int}
+DISK: Final = {
+    **dict.fromkeys(("member", "host", "path"), str),
+    **dict.fromkeys(("p50_s", "p99_s", "p999_s", "max_s"), float),
+    "syncs": int,
+    "fast_enough": bool,
+}
 CLUSTER: Final = {"name": str, "endpoints": [str], "id": str, "default": bool, "path": str}
 
 MANIFEST: Final = {
@@ -189,7 +214,25 @@ RESULTS: Final[dict[str, Any]] = {
         "responsible": RESPONSIBLE,
         "prefixes": [{"prefix": TEXT, "keys": int, "size": int, "written": int}],
     },
-    "explain": {"messages": [{"id": str, "message": str, "means": str, "do": str}]},
+    "explain": {
+        "messages": [{"id": str, "message": str, "means": str, "do": str}],
+        "logged_prefixes": [LOGGED],
+        "logged_clients": [LOGGED],
+    },
+    "top": {
+        "from": str,
+        "to": str,
+        "summary": str,
+        "members": [TOP_MEMBER],
+        "prefixes": [LOAD],
+        "clients": [LOAD],
+        "logged_prefixes": [LOGGED],
+        "logged_clients": [LOGGED],
+        "notes": [str],
+        "unread": [{"source": str, "about": str, "reason": str}],
+        "episodes": [{"from": str, "to": str, "id": str, "about": str}],
+    },
+    "check-disk": {"plan": [str], "disks": [DISK]},
     "backup run": {
         **MANIFEST,
         "name": str,
@@ -210,6 +253,7 @@ RESULTS: Final[dict[str, Any]] = {
     "backup schedule": {"name": str, "every": str, "command": [str]},
     "restore": {**REPAIR, **REBUILT, "name": str, **PUT_BACK},
     "rollback": {**POINT, "path": TEXT, "backup": str, **PUT_BACK},
+    "recover leader": {**REPAIR, "member": str},
     "recover space": {
         **REPAIR,
         "shares": [{"prefix": str, "bytes": int, "revisions": int, "keys": int}],

@@ -12,7 +12,7 @@ _SECOND_NS: Final = 1_000_000_000
 _HERE: Final = "balsad.balsadm.cli."
 
 GROUPS: Final = (
-    ("look", ("status", "doctor", "explain", "du")),
+    ("look", ("status", "doctor", "top", "explain", "du", "check-disk")),
     ("keep-safe", ("backup",)),
     ("repair", ("recover", "restore")),
     ("maintain", ("certs", "member", "restart", "upgrade")),
@@ -88,6 +88,12 @@ def make_root() -> Command:
             _subcommand("status", "status:run", switch("watch")),
             _subcommand(
                 "doctor [CHECK...]", "doctor:run", switch("skip-hosts"), text("root", default="/"), *_backup_flags()
+            ),
+            _subcommand(
+                "top", "top:run", *texts("at", "window"), number("limit", 10), switch("once"), switch("skip-hosts")
+            ),
+            _subcommand(
+                "check-disk [DIR]", "check_disk:run", text("duration", default="10s"), *lists("only"), *change_flags()
             ),
             _subcommand("explain [TEXT...]", "explain:run"),
             _subcommand(
@@ -199,6 +205,7 @@ def _recover() -> Command:
             _subcommand("reset", "rebuild:reset", *texts("from", "print"), *_cluster_flags()),
             _subcommand("data", "rebuild:data", text("from"), switch("accept-loss"), *_cluster_flags()),
             _subcommand("space", "recover:space", text("keep"), *change_flags()),
+            _subcommand("leader NAME", "recover:leader", *change_flags()),
             _subcommand("resume", "recover:resume", text("timeout"), text("observe"), switch("yes")),
             _subcommand("abandon", "recover:abandon", *change_flags()),
             _subcommand("clean", "recover:clean", text("older-than", default="7d"), *change_flags()),

@@ -67,7 +67,7 @@ async def _serve(context: Context, host: str, port: int) -> None:
         with os_errors_as("ui-listen", code=USAGE, address=address):
             listener = await server.listen(host, port, tls)
         port = listener.addresses[0][1]
-        samples = ClusterSamples(context.session.connection, client)
+        samples = ClusterSamples(context.session.connection, client, context.text)
         site = _site(context, client, source, samples, f"balsadm-{port}", is_open=is_open)
         server.http = site.handle
         if not is_there:
@@ -123,6 +123,7 @@ def _site(
         language=context.text.language if context.flags.text("lang") or os.environ.get("BALSAD_LANG") else "",
         other_language=context.text.language,
         samples=samples.rings,
+        recorded=samples.recorded,
         cookie=cookie,
     )
     if not is_open:

@@ -118,6 +118,7 @@ _ACTIONS: Final = {
     "member": _string("When the guard may replace a lost member: `always`, or hours such as `01:00-05:00`."),
     "space": _string("When the guard may free space in a full database."),
     "compaction": _string("When the guard may compact the history."),
+    "leader": _string("When the guard may move the leadership away from a slow disk."),
     "defragmentation": _string("When the guard may defragment members."),
     "certificates": _string("When the guard may renew certificates that expire within 30 days (never the CA)."),
 }

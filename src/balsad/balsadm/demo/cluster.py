@@ -17,7 +17,7 @@ from typing import IO, Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.demo.directory import MEMBERS, DemoDirectory
-from balsad.balsadm.demo.sample_data import write_order_count, write_sample_data
+from balsad.balsadm.demo.sample_data import REPORTS_PREFIX, write_order_count, write_sample_data
 from balsad.base.ports import HeldPort
 from balsad.client.sync import Client
 from balsad.errors import RequestError
@@ -28,6 +28,7 @@ _DIE_WITH_PARENT: Final = "import ctypes; ctypes.CDLL(None).prctl(1, 9)"
 _BALSADM: Final = (sys.executable, "-P", "-c", f"{_DIE_WITH_PARENT}; from balsad.balsadm.cli import main; main()")
 _START_TIMEOUT_S: Final = 180.0
 _WRITE_INTERVAL_S: Final = 1.0
+_LISTS_PER_WRITE: Final = 10
 _END_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -132,9 +133,13 @@ def demo_cluster(language: str) -> Iterator[DemoCluster]:
 
 def write_forever(client: Client) -> None:
     for number in count(1):
+        due = time.monotonic() + _WRITE_INTERVAL_S
         with suppress(RequestError):  # Writes are expected to fail while a scenario lasts.
             write_order_count(client, number)
-        time.sleep(_WRITE_INTERVAL_S)
+            for _ in range(_LISTS_PER_WRITE):
+                if not client.kv.get(REPORTS_PREFIX, prefix=True).count:
+                    break
+        time.sleep(max(0.0, due - time.monotonic()))
 
 
 def _kill_group(process: subprocess.Popen[bytes]) -> None:

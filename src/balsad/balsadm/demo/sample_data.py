@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from balsad.client.sync import Client
 
+REPORTS_PREFIX: Final = "/app/reports/"
 SETTINGS_PREFIX: Final = "/app/config/"
 _SETTINGS: Final = {
     "database-url": "postgres://db.example.com/shop",

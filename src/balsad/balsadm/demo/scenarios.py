@@ -10,10 +10,12 @@ from balsad.balsadm.base.problem import REFUSED, Problem, unknown
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import new_dir
 from balsad.balsadm.demo.directory import MEMBERS, QUOTA_BYTES, DemoDirectory
-from balsad.balsadm.demo.sample_data import SETTINGS_PREFIX
+from balsad.balsadm.demo.sample_data import REPORTS_PREFIX, SETTINGS_PREFIX
 from balsad.errors import NoSpaceError
 
 _FILLER_BYTES: Final = 256 << 10
+_REPORTS: Final = 8
+_REPORTS_TTL_S: Final = 600
 
 
 def cause(scenario: str) -> str:
@@ -63,9 +65,19 @@ def _delete_keys(directory: DemoDirectory) -> str:
     return command_line("balsadm", "rollback", SETTINGS_PREFIX, "--to", str(response.header.revision - 1))
 
 
+def _add_heavy_reader(directory: DemoDirectory) -> str:
+    """The demo's application keeps listing the reports, which is harmless while there are none."""
+    with directory.client() as client:
+        lease = client.lease.grant(_REPORTS_TTL_S).ID
+        for number in range(_REPORTS):
+            client.kv.put(f"{REPORTS_PREFIX}{number}", bytes(_FILLER_BYTES), lease=lease)
+    return command_line("etcdctl", "del", "--prefix", REPORTS_PREFIX)
+
+
 SCENARIOS: Final[dict[str, Callable[[DemoDirectory], str]]] = {
     "lost-member": _lose_member,
     "lost-majority": _lose_majority,
     "full-database": _fill_database,
     "deleted-keys": _delete_keys,
+    "slow-cluster": _add_heavy_reader,
 }

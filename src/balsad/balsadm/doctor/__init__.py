@@ -5,9 +5,7 @@ facts.py         the facts, as plain values
 checks/          pure functions from facts to findings, each with its remedy
 causes.py        groups findings by root cause
 gather.py        facts from the cluster: members, metrics, hashes, certificates
-raft_traffic.py  whether the leader receives messages from a member
 http_probes.py   metrics and certificates, read over HTTP and TLS
 machine.py       facts about this machine: its member's flags, crontabs, old data dirs
-metrics.py       a parser for Prometheus metrics
 messages.py      recognizes etcd's error messages in any text, for `balsadm explain`
 """

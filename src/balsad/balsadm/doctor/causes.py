@@ -15,6 +15,7 @@ _OF_NO_QUORUM: Final = frozenset({"member-down", "member-hidden", "peer-slow", "
 _CLUSTER_WIDE: Final[dict[str, frozenset[str]]] = {
     "no-leader": _OF_NO_QUORUM,
     "member-down": _OF_AN_OUTAGE,
+    "disk-stalled": _OF_AN_OUTAGE,
     "disk-slow": _OF_AN_OUTAGE,
     "peer-slow": _OF_AN_OUTAGE,
     "alarm-space": frozenset({"space-forecast", "fragmented", "no-compaction", "changes-behind"}),
@@ -29,6 +30,8 @@ _CLUSTER_WIDE: Final[dict[str, frozenset[str]]] = {
 """By the ID of a cause, the findings that it explains whichever member they are about."""
 
 _SAME_MEMBER: Final[dict[str, frozenset[str]]] = {
+    "disk-stalled": frozenset({"member-down", "applied-behind"}),
+    "disk-slow": frozenset({"applied-behind"}),
     "member-down": frozenset({"applied-behind", "disk-slow", "peer-slow", "learner-stuck", "peer-url"}),
     "alarm-corrupt": frozenset({"hash-differs", "member-down"}),
 }

@@ -13,6 +13,7 @@ from balsad.balsadm.cluster.verdict import ClusterState, Health
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.timelines.health import BackupHealth
+    from balsad.balsadm.performance.samples import ClusterSample
 
 __all__ = ["Finding"]
 
@@ -40,8 +41,6 @@ class MemberFacts:
     """The data dir of a stopped member on this machine, if it has no data."""
     peer_error: str = ""
     """Why none of its peer URLs accepts a connection from this machine; empty if one does, or if none was tried."""
-    read_s: float = 0.0
-    """How long its linearizable read took."""
     leader_id: int = 0
     version: str = ""
     size: int = 0
@@ -184,6 +183,8 @@ class Facts:
     """What would block a repair on the members' hosts."""
     backup_health: BackupHealth | None = None
     machine: MachineFacts | None = None
+    sample: ClusterSample | None = None
+    """The last few seconds."""
     unread: tuple[Unread, ...] = ()
 
     @property

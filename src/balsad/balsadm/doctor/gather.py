@@ -43,7 +43,6 @@ def _member(probed: MemberStatus) -> MemberFacts:
         is_learner=member.isLearner,
         error=probed.error,
         health=probed.health,
-        read_s=0.0 if probed.probe is None else probed.probe.read_s,
     )
     if status is None:
         return known

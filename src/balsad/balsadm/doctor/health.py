@@ -25,6 +25,7 @@ from balsad.balsadm.doctor.checks import (
     MACHINE,
     METRICS,
     PEER_PORTS,
+    SAMPLE,
     STATUS_CHECKS,
     USERS,
     diagnose,
@@ -40,7 +41,10 @@ from balsad.client.messages import Member
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
     from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+    from balsad.balsadm.performance.samples import ClusterSample
 
+_SAMPLE_S: Final = 1.1
+"""Long enough to notice a client that acts once a second. Anything suspicious extends it."""
 _NO_MEMBER_LIST: Final = ("unreachable", "no-answer", "no-login")
 """Problems after which the recorded members are probed instead."""
 
@@ -71,12 +75,31 @@ class Report:
 def examine(sources: Sources, ids: Sequence[str] = (), *, inspects_hosts: bool = False, root: str = "/") -> Report:
     """Run these checks, by default all. `inspects_hosts`: whether ssh may be used."""
     report = observe(sources, restarts=True)
-    facts = gather(sources, report.facts, needs(ids), ids, root)
+    facts = report.facts
+    if SAMPLE in needs(ids):  # first, so that it does not measure the load of the other checks
+        facts = replace(facts, sample=_take_sample(sources, report.members, uses_ssh=inspects_hosts))
+    facts = gather(sources, facts, needs(ids), ids, root)
     if inspects_hosts and HOSTS in needs(ids):
         from balsad.balsadm.doctor.hosts import with_host_findings
 
         facts = with_host_findings(facts, sources.session.connection, sources.output, is_requested=bool(ids))
     return replace(report, facts=facts, findings=diagnose(facts, ids))
+
+
+def _take_sample(sources: Sources, statuses: Sequence[MemberStatus], *, uses_ssh: bool) -> ClusterSample | None:
+    """Of the members that respond or hang: one with a stalled disk may still serve its metrics."""
+    from balsad.balsadm.performance.sampler import Sampler, reachable_members
+
+    members = reachable_members([status for status in statuses if status.is_alive or status.health is Health.HUNG])
+    if not members:
+        return None
+    session = sources.session
+    sampler = Sampler(session.client, session.connection, sources.output.text, uses_ssh=uses_ssh)
+    try:
+        session.call(sampler.start(members))
+        return session.call(sampler.observe(_SAMPLE_S))
+    finally:
+        session.call(sampler.close())
 
 
 def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:

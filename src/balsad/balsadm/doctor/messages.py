@@ -27,6 +27,8 @@ _ENDS: Final = re.compile(r'"level": ?"(?:fatal|panic)"|\bpanic: | C \| ')
 _WRAPPERS: Final = frozenset({"write-failed", "log-broken", "log-missing", "database-broken"})
 _ENVIRONMENT: Final = frozenset({"disk-full", "data-dir-not-accessible", "file-locked", "too-many-files"})
 """etcd reports these inside messages such as "failed to open database". The data is then not damaged."""
+_GENERIC: Final = frozenset({"start-failed", "internal-error"})
+"""Explained only if the text has no other known message."""
 
 PHRASES: Final[dict[str, tuple[str, ...]]] = {
     # A member does not start, or not in the cluster it should.
@@ -41,6 +43,8 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "is out of bound lastindex",
         "exceeds the last WAL entry index",
         "the log ends with entry * but",
+        "unexpected committed entry index",
+        "unexpected leader snapshot from outdated index",
     ),
     "member-count-unequal": ("member count is unequal",),
     "peer-urls-differ": ("PeerURLs: no match found for existing member", "unmatched member while checking PeerURLs"),
@@ -104,6 +108,10 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "wal: conflicting metadata found",
         "unexpected block type",
         "read wal error",
+        "failed to unmarshal raft entry",
+        "failed to unmarshal confChangeContext",
+        "failed to parse WAL",
+        "unknown entry type; must be either",
     ),
     "log-missing": (
         "wal: file not found",
@@ -141,6 +149,19 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "invalid revision length",
         "with an unexpected smaller revision",
         "failed to restore mvcc store",
+        "range failed to find revision pair",
+        "got an unexpected empty keyIndex",
+        "got an unexpected non-empty generations",
+        "failed to tombstone an existing key",
+        "failed to find a bucket",
+        "failed to unmarshal authpb",
+        "failed to unmarshal member",
+        "failed to unmarshal downgrade information",
+        "Cannot unmarshal confState",
+        "couldn't read members from backend",
+        "when getting cluster version from backend",
+        "downgrade target version from backend",
+        "failed to restore alarm store",
     ),
     "database-missing": (
         "failed to find database snapshot file",
@@ -148,6 +169,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "snapshot file doesn't exist",
         "failed to recover v3 backend from snapshot",
         "recovering backend from snapshot error",
+        "failed to open snapshot backend",
         "database file (*) of the backend is missing",
         "does not match with snapshot (index",
         "is older than snapshot index",
@@ -158,6 +180,20 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "failed to save Raft snapshot",
         "failed to commit tx",
         "failed to create WAL",
+        "failed to save hard state and entries",
+        "failed to save snapshot",
+        "failed to sync Raft snapshot",
+        "failed to create snapshot directory",
+        "failed to purge * file",
+        "failed to release Raft wal",
+        "failed to release wal",
+        "failed to rename tmp database",
+        "failed to rename WAL",
+        "failed to close WAL",
+        "failed to close tmp database",
+        "failed to close database",
+        "failed to close old backend",
+        "failed to close Raft storage",
         "the member cannot go on",
         "the member cannot continue",
         "read-only file system",
@@ -166,13 +202,36 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "pwrite: wrote * of * bytes",
     ),
     "disk-full": ("no space left on device",),
-    "too-many-files": ("too many open files",),
+    "too-many-files": ("too many open files", "file descriptor limit of etcd process is too low"),
     "foreign-history": ("has another history than this member",),
     "others-still-run": (
         "members of the cluster that --force-new-cluster leaves still run",
         "--force-new-cluster is set, but other members are still running",
     ),
+    "membership-broken": (
+        "failed to update; member unknown",
+        "failed to find local ID in cluster members",
+        "two member with same name found",
+        "got different member ID",
+        "unexpected removal of unknown remote peer",
+        "failed to nodeToMember",
+        "failed to parse member id from key",
+        "failed to save member to",
+        "failed to delete member from",
+        "failed to create removedMember",
+        "failed to get members from store",
+        "failed to get removed members from store",
+        "failed to update attributes",
+        "failed to update raftAttributes",
+    ),
+    "self-signed-failed": (
+        "failed to get * self-signed certs",
+        "failed to get self-signed certs",
+        "failed to initialize self-signed client cert",
+    ),
+    "v2-proxy-removed": ("v2 http proxy has already been deprecated",),
     # Warnings of a running member.
+    "many-watches": ("a client has many open watches on one stream",),
     "clock-differs": ("the clock difference against peer", "prober found high clock drift"),
     "disk-slow": (
         "slow fdatasync",
@@ -180,7 +239,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "leader failed to send out heartbeat on time",
         "leader is overloaded likely from slow disk",
     ),
-    "apply-slow": ("apply request took too long", "took too long (*) to execute"),
+    "apply-slow": ("apply request took too long", "took too long (*) to execute", "request stats"),
     "read-slow": ("waiting for ReadIndex response took too long", "timed out waiting for read index response"),
     "not-published": ("failed to publish local member to cluster through raft", "publish error: etcdserver"),
     "peer-lost": (
@@ -225,6 +284,45 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "client didn't provide a certificate",
         "rejected connection",
     ),
+    # Fatal messages that name no cause; see _GENERIC.
+    "start-failed": (
+        "discovery failed",
+        "listener failed",
+        "failed to start etcd",
+        "unsupported bootstrap config",
+        "failed to verify flags",
+    ),
+    "internal-error": (
+        "unexpected error during txn",
+        "unexpected panic during defrag",
+        "unexpected multiple revisions in watch notification",
+        "unexpected sort target",
+        "not implemented apply",
+        "unknown ConfChange type",
+        "unimplemented alarm activation",
+        "could not find a header",
+        "failed to begin tx",
+        "failed to rollback tx",
+        "failed to write to a bucket",
+        "failed to create a bucket",
+        "failed to delete a bucket",
+        "failed to delete a key",
+        "failed to delete during compaction",
+        "failed to compact",
+        "failed to create snapshot",
+        "failed to get snapshot from Raft storage",
+        "failed to recover from snapshot",
+        "failed to restore v2 store",
+        "failed to save v2 store",
+        "failed to save cluster version to store",
+        "failed to get cluster version from store",
+        "failed to marshal",
+        "failed to unmarshal",
+        "failed to assign already-used simple token",
+        "panic: runtime error",
+    ),
+    # APISIX.
+    "watch-compacted": ("waitdir * err: compacted", "err: compacted", "watch canceled by etcd"),
     # Kubernetes.
     "namespace-terminating": ("Terminating", "has finalizers remaining", "has resource instances"),
 }
@@ -289,6 +387,7 @@ def found(text: str) -> list[Message]:
             kept.append((start, end, message))
     if any(message.id in _ENVIRONMENT for _, _, message in kept):
         kept = [hit for hit in kept if hit[2].id not in _WRAPPERS]
+    kept = [hit for hit in kept if hit[2].id not in _GENERIC] or kept
     return [message for _, _, message in sorted(kept, key=lambda hit: hit[0])][:_SHOWN_MAX]
 
 

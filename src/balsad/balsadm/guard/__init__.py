@@ -5,6 +5,7 @@ The service
     settings.py     the `guard` table of the cluster file, validated
     reload.py       applies changes of the cluster file; keeps the last valid one
     backups.py      the archiver and the daily restore test
+    recorder.py     stores samples for `top --at` and the charts
     state.py        the local files that outlive a restart
     upgrade.py      in-place upgrades of the package
     messages.py     alerts, decisions and log entries as text

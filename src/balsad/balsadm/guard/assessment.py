@@ -89,6 +89,7 @@ def _member(member: MemberFacts, findings: frozenset[Key], *, has_metrics: bool)
         name=member.name,
         id=member.id,
         is_learner=member.is_learner,
+        is_leader=member.role == "leader",
         is_started=health is not Health.UNSTARTED,
         responds=health.is_running and health is not Health.UNREACHABLE,
         is_degraded=health in _DEGRADED,

@@ -3,6 +3,7 @@
 main thread    checks the cluster, decides on actions, queues alerts, sends the heartbeat
 reload.py      polls the cluster file
 backups.py     one thread for the archiver, one for the daily restore test
+recorder.py    one thread that stores samples
 delivery.py    one thread per channel
 actions.py     one thread while an action runs
 """
@@ -31,6 +32,7 @@ from balsad.balsadm.guard.channels import Channel
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.messages import Log, problem_text
 from balsad.balsadm.guard.notifier import Notifier
+from balsad.balsadm.guard.recorder import record_samples
 from balsad.balsadm.guard.reload import Configuration, ConfigWatcher
 from balsad.balsadm.guard.settings import GuardSettings, load_settings
 from balsad.balsadm.guard.space import with_prefixes
@@ -87,6 +89,7 @@ class Guard:
         self._backups.start()
         reloading = threading.Thread(target=self._watch_config, name="reload", daemon=True)
         reloading.start()
+        threading.Thread(target=record_samples, args=(self._context, self._stop), name="samples", daemon=True).start()
         try:
             while not self._stop.is_set():
                 # After an upgrade, a module that is imported late would not match the loaded ones.

@@ -34,6 +34,10 @@ class Timings:
     """How long the archiver may lag, or a channel may fail, before an alert."""
     health_s: float = 120.0
     """The cluster must be healthy this long after an action."""
+    slow_leader_s: float = 300.0
+    """How long the leader's disk must be slow before the leadership is moved."""
+    fast_leader_s: float = 86400.0
+    """How long no leader's disk must have been slow before the leadership can be moved again."""
     between_s: Mapping[str, float] = field(
         default_factory=lambda: {
             "space": 3600.0,
@@ -62,6 +66,7 @@ class Member:
     name: str
     id: str
     is_learner: bool = False
+    is_leader: bool = False
     is_started: bool = True
     responds: bool = True
     """It processes requests as a member of this cluster."""
@@ -110,6 +115,15 @@ class Facts:
     def voters(self) -> tuple[Member, ...]:
         return tuple(member for member in self.members if not member.is_learner)
 
+    @property
+    def slow_disks(self) -> list[str]:
+        return sorted(about for finding, about in self.findings if finding == "disk-slow")
+
+    @property
+    def slow_leader(self) -> str:
+        """The leader's name if its disk is slow."""
+        return next((member.name for member in self.members if member.is_leader and member.name in self.slow_disks), "")
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class History:
@@ -122,6 +136,12 @@ class History:
     changed: float = 0.0
     """When a change of members or versions was last observed."""
     revisions: tuple[tuple[float, int], ...] = ()
+    slow_leader: Mapping[str, float] = field(default_factory=dict)
+    """Since when the leader has had a slow disk, by its name."""
+    fast_since: float = 0.0
+    """Since when no leader has had a slow disk, without a gap in the observations."""
+    fast_at: float = 0.0
+    """The last time at which that had lasted for `Timings.fast_leader_s`."""
 
     def revision_before(self, time: float) -> int:
         """The last revision observed by that time; 0 if there is none."""
@@ -129,7 +149,9 @@ class History:
 
 
 def observe(history: History, facts: Facts, now: float, timings: Timings) -> History:
-    lost_before = history.lost if 0 <= now - history.looked <= timings.gap_s else {}
+    recent = history if 0 <= now - history.looked <= timings.gap_s else History()
+    slow = facts.slow_leader
+    fast_since = now if slow else recent.fast_since or now
     known = history.versions
     versions = {member.id: member.version or known.get(member.id, "") for member in facts.members}
     has_changed = bool(known) and (
@@ -137,10 +159,13 @@ def observe(history: History, facts: Facts, now: float, timings: Timings) -> His
     )
     return History(
         looked=now,
-        lost={member.id: lost_before.get(member.id, now) for member in facts.members if _is_lost(member)},
+        lost={member.id: recent.lost.get(member.id, now) for member in facts.members if _is_lost(member)},
         versions=versions,
         changed=now if has_changed else history.changed,
         revisions=_with_revision(history.revisions, facts.revision, now, timings.keep_s),
+        slow_leader={slow: recent.slow_leader.get(slow, now)} if slow else {},
+        fast_since=fast_since,
+        fast_at=now if now - fast_since >= timings.fast_leader_s else history.fast_at,
     )
 
 

@@ -23,6 +23,7 @@ SPACE: Final = "space"
 COMPACTION: Final = "compaction"
 DEFRAGMENTATION: Final = "defragmentation"
 CERTIFICATES: Final = "certificates"
+LEADER: Final = "leader"
 
 FREE_BYTES_MIN: Final = 256 << 20
 FREE_SHARE_MIN: Final = 0.4
@@ -268,6 +269,29 @@ def _find_expiring_certificates(situation: Situation) -> list[Decision]:
     return [needed(situation, CERTIFICATES, Reason("expiring", {"names": ", ".join(expiring)}))]
 
 
+# ---- a leader with a slow disk
+
+
+def _find_slow_leader(situation: Situation) -> list[Decision]:
+    name = situation.facts.slow_leader
+    if not name or len(situation.facts.voters) == 1:
+        return [Decision(action=LEADER)]
+    return [needed(situation, LEADER, Reason("slow-disk", {"member": name}), name)]
+
+
+def _leader_blockers(situation: Situation, name: str) -> Iterator[Reason]:
+    """If the load makes every leader's disk slow, the first move does not help, and there is never a second one."""
+    history, timings = situation.history, situation.timings
+    yield from unhealthy_members(situation, name)
+    for other in situation.facts.slow_disks:
+        if other != name:
+            yield Reason("also-slow", {"member": other})
+    if situation.journal is not None and situation.journal.begun.get(LEADER, 0.0) > history.fast_at:
+        yield Reason("moved-before", {"hours": int(timings.fast_leader_s // 3600)})
+    if situation.now < history.slow_leader[name] + timings.slow_leader_s:
+        yield Reason("slow-briefly", {"minutes": int(timings.slow_leader_s // 60)})
+
+
 RULES: Final[Mapping[str, Rule]] = {
     MEMBER: Rule(find=_find_lost_members, blockers=_member_blockers, command=("recover", "member", "--yes")),
     SPACE: Rule(find=_find_full_database, blockers=_space_blockers, command=("recover", "space", "--yes")),
@@ -281,6 +305,7 @@ RULES: Final[Mapping[str, Rule]] = {
         blockers=lambda _situation, _about: iter(()),
         command=("certs", "renew", "--within=30d", "--yes"),
     ),
+    LEADER: Rule(find=_find_slow_leader, blockers=_leader_blockers, command=("recover", "leader", "--yes")),
 }
 """In order of urgency: the first action that is due begins."""
 ACTIONS: Final = tuple(RULES)

@@ -6,7 +6,7 @@
     visit.py      the context of a page, and `DataSource`: data that only `balsadm` has
     markup.py     HTML as a value: text is escaped, and markup cannot be created otherwise
     layout.py     the frame around every page; tables, cards, findings
-    samples.py    the last hour of each member's metrics
+    samples.py    the last hour of the member that serves the pages
     NAME.py       a page: `async def page(visit) -> Page`
     files/        one style sheet, one script that refreshes a page, one icon
 

@@ -1,4 +1,4 @@
-"""Charts of the last hour: sizes, rates, latencies, changes of the leader."""
+"""Charts of the last hour, day or week: sizes, rates, latencies, changes of the leader."""
 
 from __future__ import annotations
 
@@ -9,16 +9,18 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.performance.samples import INTERVAL_S
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.axes import TimeAxis, round_up
-from balsad.balsadm.ui.layout import clock, grouped, notice, sub, titled
-from balsad.balsadm.ui.markup import Markup, tag
-from balsad.balsadm.ui.samples import INTERVAL_S, Sample
+from balsad.balsadm.ui.layout import choice, day_and_time, grouped, notice, sub, titled
+from balsad.balsadm.ui.markup import Markup, link, tag
+from balsad.balsadm.ui.samples import Sample
 from balsad.balsadm.ui.visit import Page, Visit
 
 PERIOD_MIN_S: Final = 600.0
-PERIOD_MAX_S: Final = 3600.0
-GAP_S: Final = 2.5 * INTERVAL_S
+PERIODS: Final = {"hour": (3600.0, INTERVAL_S), "day": (86400.0, 300.0), "week": (7 * 86400.0, 1800.0)}
+"""The length of each period, and the step between its points."""
+GAP_STEPS: Final = 2.5
 """Samples that are further apart are not connected, and a member whose last sample is older has no current value."""
 WIDTH: Final = 600
 HEIGHT: Final = 120
@@ -31,7 +33,7 @@ Point = tuple[float, float]
 
 @dataclass(frozen=True, slots=True)
 class Chart:
-    """A chart of one number of the samples. `unit`: rate, time, size or count; a count is added up."""
+    """A chart of one number of the samples. `unit`: rate, time, size, number or count; a count is added up."""
 
     name: str
     read: Callable[[Sample], float | None]
@@ -39,13 +41,16 @@ class Chart:
 
 
 CHARTS: Final = (
-    Chart("size", lambda sample: float(sample.size), "size"),
+    Chart("size", lambda sample: sample.size or None, "size"),
     Chart("writes", lambda sample: sample.writes_per_s, "rate"),
     Chart("reads", lambda sample: sample.reads_per_s, "rate"),
     Chart("sync", lambda sample: sample.sync_s, "time"),
     Chart("commit", lambda sample: sample.commit_s, "time"),
     Chart("apply", lambda sample: sample.apply_s, "time"),
     Chart("peer", lambda sample: sample.peer_s, "time"),
+    Chart("sent", lambda sample: sample.sent_bytes_per_s, "size"),
+    Chart("written", lambda sample: sample.put_bytes_per_s, "size"),
+    Chart("watches", lambda sample: sample.watches, "number"),
     Chart("leader", lambda sample: float(sample.leader_changes), "count"),
     Chart("slow", lambda sample: float(sample.slow), "count"),
 )
@@ -54,33 +59,48 @@ CHARTS: Final = (
 async def page(visit: Visit) -> Page:
     texts, now = visit.texts, time.time()
     title = texts("ui.tab.charts")
-    samples = {name: list(ring) for name, ring in visit.samples.items() if ring}
+    period, links = "hour", None
+    samples: Mapping[str, Sequence[Sample]] = {name: list(ring) for name, ring in visit.samples.items() if ring}
+    if visit.recorded is not None:
+        period = next((name for name in PERIODS if name == visit.query.text("period")), period)
+        options = [(texts(f"ui.charts.{name}"), link("/charts", period=name), name == period) for name in PERIODS]
+        links = choice(options, texts("ui.charts.period"))
+    length_s, step_s = PERIODS[period]
+    if visit.recorded is not None and period != "hour":
+        samples = await visit.recorded(now - length_s, step_s)
     if not samples:
-        soon = notice(texts("ui.charts.soon", seconds=int(INTERVAL_S)))
-        return titled(title, soon, renew_s=int(INTERVAL_S))
-    oldest = min(ring[0].taken for ring in samples.values())
-    axis = TimeAxis(max(now - PERIOD_MAX_S, min(oldest, now - PERIOD_MIN_S)), now)
+        text = texts("ui.charts.soon", seconds=int(step_s)) if period == "hour" else texts("ui.charts.unrecorded")
+        return titled(title, links, notice(text), renew_s=int(step_s))
+    if period == "hour":
+        length_s = min(length_s, max(PERIOD_MIN_S, *(now - ring[0].taken for ring in samples.values())))
+        caption = texts("ui.charts.span", count=round(length_s / 60))
+    else:
+        caption = texts("ui.charts.peaks", count=round(step_s / 60))
+    axis, gap_s = TimeAxis(now - length_s, now), GAP_STEPS * step_s
     return titled(
         title,
-        sub(texts("ui.charts.span", count=round((axis.end - axis.start) / 60))),
-        _legend(texts, samples, now),
-        tag("div", [_chart(texts, samples, axis, chart) for chart in CHARTS], class_="charts"),
-        renew_s=int(INTERVAL_S),
+        sub(caption),
+        links,
+        _legend(texts, samples, now - gap_s),
+        tag("div", [_chart(texts, samples, axis, chart, gap_s) for chart in CHARTS], class_="charts"),
+        renew_s=int(step_s),
     )
 
 
-def _legend(texts: Texts, samples: Mapping[str, Sequence[Sample]], now: float) -> Markup:
+def _legend(texts: Texts, samples: Mapping[str, Sequence[Sample]], stale_before: float) -> Markup:
     entries = []
     for number, (name, ring) in enumerate(samples.items()):
         label = name
-        if now - ring[-1].taken > GAP_S:
-            label = texts("ui.charts.stale", member=name, time=clock(datetime.fromtimestamp(ring[-1].taken, UTC)))
+        if ring[-1].taken < stale_before:
+            label = texts(
+                "ui.charts.stale", member=name, time=day_and_time(datetime.fromtimestamp(ring[-1].taken, UTC))
+            )
         entries.append(tag("li", label, class_=f"line{number % COLORS}"))
     return tag("ul", entries, class_="legend")
 
 
-def _chart(texts: Texts, samples: Mapping[str, Sequence[Sample]], axis: TimeAxis, chart: Chart) -> Markup:
-    runs = [_runs(ring, chart, axis) for ring in samples.values()]
+def _chart(texts: Texts, samples: Mapping[str, Sequence[Sample]], axis: TimeAxis, chart: Chart, gap_s: float) -> Markup:
+    runs = [_runs(ring, chart, axis, gap_s) for ring in samples.values()]
     points = [[point for run in member for point in run] for member in runs]
     peak = max((value for member in points for _, value in member), default=0.0)
     title = texts(f"ui.charts.{chart.name}")
@@ -89,7 +109,7 @@ def _chart(texts: Texts, samples: Mapping[str, Sequence[Sample]], axis: TimeAxis
         current = written(max(sum(value for _, value in member) for member in points), chart.unit)
         caption, top = texts("ui.charts.in-all"), round_up(max(2.0, peak))
     else:
-        newest = [member[-1][1] for member in points if member and axis.end - member[-1][0] <= GAP_S]
+        newest = [member[-1][1] for member in points if member and axis.end - member[-1][0] <= gap_s]
         current = written(max(newest, default=None), chart.unit)
         caption, top = texts("ui.charts.peak", most=written(peak, chart.unit)), round_up(peak)
     value_labels = [tag("span", written(top * share, chart.unit)) for share in (1, 0.5, 0)]
@@ -109,12 +129,12 @@ def _chart(texts: Texts, samples: Mapping[str, Sequence[Sample]], axis: TimeAxis
     )
 
 
-def _runs(ring: Sequence[Sample], chart: Chart, axis: TimeAxis) -> list[list[Point]]:
+def _runs(ring: Sequence[Sample], chart: Chart, axis: TimeAxis, gap_s: float) -> list[list[Point]]:
     """The points of one member, split wherever a sample or a value is missing."""
     runs: list[list[Point]] = [[]]
     for sample in ring:
         value = chart.read(sample)
-        if value is None or (runs[-1] and sample.taken - runs[-1][-1][0] > GAP_S):
+        if value is None or (runs[-1] and sample.taken - runs[-1][-1][0] > gap_s):
             runs.append([])
         if value is not None and sample.taken >= axis.start:
             runs[-1].append((sample.taken, value))

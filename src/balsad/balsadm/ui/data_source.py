@@ -2,15 +2,16 @@
 
 Past                 earlier states, named as for `--at`; files remain open while they are being viewed
 ClusterDataSource    also findings, backups and stored changes
-ClusterSamples       the last hour of each member's `/metrics`, read every few seconds
+ClusterSamples       the last hour of each member, and the guard's seven days
 """
 
 from __future__ import annotations
 
 import asyncio
+import os
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -19,25 +20,26 @@ from typing import Any, Final, Generic, TypeVar
 from balsad.balsadm.backup.timelines.health import backup_health, cluster_revision, range_note
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection, page_tls
-from balsad.balsadm.cluster.members import MemberStatus, probe_cluster
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.raft_traffic import in_doubt, refine_verdicts
-from balsad.balsadm.doctor.facts import Facts
-from balsad.balsadm.doctor.gather import Gatherer, members_of
 from balsad.balsadm.doctor.health import examine
 from balsad.balsadm.guard.action_log import recent_entries
 from balsad.balsadm.guard.messages import entry_lines
 from balsad.balsadm.history import FileState, LiveState, Version
 from balsad.balsadm.history.points import BACKUP, FILE, state_in, with_stored
 from balsad.balsadm.invocation.context import Context, SilentContext
+from balsad.balsadm.performance.points import Point, points_of
+from balsad.balsadm.performance.sampler import Sampler
+from balsad.balsadm.performance.samples import INTERVAL_S
+from balsad.balsadm.performance.store import open_store, store_path
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui import Checked, Kept, Opened
 from balsad.balsadm.ui.feed import KeyChange
-from balsad.balsadm.ui.samples import INTERVAL_S, SAMPLES, Reading, Sample, reading_of_page, sample_between
+from balsad.balsadm.ui.samples import SAMPLES
 from balsad.balsadm.ui.stored_changes import latest_changes
 from balsad.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.client.messages import KeyValue
-from balsad.errors import RequestError
 
 T = TypeVar("T")
 FINDINGS_S: Final = 30.0
@@ -266,45 +268,39 @@ class ClusterDataSource(Past):
         return await asyncio.to_thread(read_versions)
 
 
-RESPONSE_S: Final = 3.0
-
-
 class ClusterSamples:
     """`rings`: by the name of a member."""
 
-    def __init__(self, connection: Connection, client: Client) -> None:
-        self._tls = page_tls(connection)
-        self._client = client
-        self._last: dict[str, Reading] = {}
-        self._at = time.monotonic()
-        self.rings: dict[str, deque[Sample]] = {}
+    def __init__(self, connection: Connection, client: Client, texts: Texts) -> None:
+        self._cluster = connection.title
+        self._sampler = Sampler(client, connection, texts, uses_ssh=False, names_load=False)
+        self.rings: dict[str, deque[Point]] = {}
         self._task = asyncio.ensure_future(self._run())
 
+    async def recorded(self, start: float, step_s: float) -> Mapping[str, Sequence[Point]]:
+        """What the guard on this machine has stored. Raises Problem."""
+
+        def read() -> Mapping[str, Sequence[Point]]:
+            path = store_path(self._cluster)
+            if not os.path.exists(path):
+                return {}
+            with open_store(path) as store:
+                return store.points(start, step_s)
+
+        return await asyncio.to_thread(read)
+
     async def _run(self) -> None:
-        while True:
-            with suppress(RequestError, Problem):
-                self._take(await self._read())
-            # Take the first two samples early, so that the charts have something to show.
-            await asyncio.sleep(INTERVAL_S if self.rings else 1.0)
-
-    async def _read(self) -> dict[str, Reading]:
-        facts = Facts(now=time.time(), members=members_of(await probe_cluster(self._client, RESPONSE_S)))
-        # Only its HTTP endpoints are read, which needs neither the client nor its loop.
-        gatherer = Gatherer(facts, self._client, SmallLoop())
-        await asyncio.to_thread(gatherer.metrics, self._tls)
-        return {
-            member.name: reading_of_page(member.metrics)
-            for member in gatherer.facts.members
-            if member.metrics is not None
-        }
-
-    def _take(self, readings: dict[str, Reading]) -> None:
-        now = time.monotonic()
-        for name, reading in sorted(readings.items()):
-            if name in self._last:
-                ring = self.rings.setdefault(name, deque(maxlen=SAMPLES))
-                ring.append(sample_between(self._last[name], reading, max(now - self._at, 0.001)))
-        self._last, self._at = readings, now
+        with suppress(Problem):  # the pages of the longer periods report it
+            for name, points in (await self.recorded(time.time() - SAMPLES * INTERVAL_S, INTERVAL_S)).items():
+                self.rings[name] = deque(points, maxlen=SAMPLES)
+        try:
+            while True:
+                # Take the first two samples early, so that the charts have something to show.
+                sample = await self._sampler.next(INTERVAL_S if self.rings else 1.0)
+                for name, point in points_of(sample).items():
+                    self.rings.setdefault(name, deque(maxlen=SAMPLES)).append(point)
+        finally:
+            await self._sampler.close()
 
     def close(self) -> None:
         self._task.cancel()

@@ -23,6 +23,7 @@ from balsad.errors import RequestError
 
 if TYPE_CHECKING:
     from balsad.balsadm.ui.samples import Sample
+    from balsad.balsadm.ui.visit import Recorded
     from balsad.server.transport import HttpRequest, HttpResponder
 
 _log = logging.getLogger(__name__)
@@ -74,6 +75,7 @@ class Site:
         source: DataSource | None = None,
         may_change: bool = False,
         samples: Mapping[str, Sequence[Sample]] | None = None,
+        recorded: Recorded | None = None,
         audit: AuditLog | None = None,
         has_valid_login: Callable[[Visitor], Awaitable[bool]] = Visitor.has_valid_login,
         desk: DataSource | None = None,
@@ -99,7 +101,9 @@ class Site:
         self._log_in = log_in
         self._audit = audit
         there = samples if isinstance(samples, Mapping) else {}
-        self._visit = partial(Visit, title=title, source=source or desk, tabs=tabs, samples=there, audit=audit)
+        self._visit = partial(
+            Visit, title=title, source=source or desk, tabs=tabs, samples=there, recorded=recorded, audit=audit
+        )
         self._has_valid_login = has_valid_login
         self._is_welcome = is_welcome
         self._tasks: set[asyncio.Task[None]] = set()

@@ -105,6 +105,12 @@ class DataSource(Protocol):
         """Versions of a key from the stored changes, with times, also compacted ones."""
 
 
+class Recorded(Protocol):
+    """The guard's samples since a time, by member, with one point for each step. Raises Problem."""
+
+    async def __call__(self, start: float, step_s: float) -> Mapping[str, Sequence[Sample]]: ...
+
+
 class AuditLog(Protocol):
     """The audit log of the member that serves the pages."""
 
@@ -130,6 +136,7 @@ class Visit:
     samples: Mapping[str, Sequence[Sample]] = field(default_factory=dict)
     """The last hour of each member whose metrics are read, by its name."""
     audit: AuditLog | None = None
+    recorded: Recorded | None = None
 
     @property
     def client(self) -> Client:

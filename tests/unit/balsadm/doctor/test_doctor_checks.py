@@ -27,6 +27,7 @@ from balsad.balsadm.doctor.facts import (
 )
 from balsad.balsadm.doctor.machine import inspect_machine
 from balsad.balsadm.texts import LANGUAGES, Texts
+from tests.kit.balsadm.sample_builder import SLOW
 from tests.kit.certs.pki import Pki
 
 NOW = 1_800_000_000.0
@@ -35,18 +36,11 @@ PAGE = """# HELP etcd_server_leader_changes_seen_total The number of leader chan
 etcd_server_leader_changes_seen_total {changes}
 etcd_debugging_mvcc_compact_revision {compacted}
 process_start_time_seconds 1.79999280e+09
-etcd_disk_wal_fsync_duration_seconds_bucket{{le="0.001"}} 900
-etcd_disk_wal_fsync_duration_seconds_bucket{{le="0.008"}} {quick}
-etcd_disk_wal_fsync_duration_seconds_bucket{{le="0.032"}} 2000
-etcd_disk_wal_fsync_duration_seconds_bucket{{le="+Inf"}} 2000
-etcd_network_peer_round_trip_time_seconds_bucket{{To="2",le="0.0128"}} {near}
-etcd_network_peer_round_trip_time_seconds_bucket{{To="2",le="0.4096"}} 100
-etcd_network_peer_round_trip_time_seconds_bucket{{To="2",le="+Inf"}} 100
 """
 
 
-def page(*, changes: int = 2, compacted: int = 480_000, quick: int = 1999, near: int = 100) -> Metrics:
-    return Metrics(PAGE.format(changes=changes, compacted=compacted, quick=quick, near=near))
+def page(*, changes: int = 2, compacted: int = 480_000) -> Metrics:
+    return Metrics(PAGE.format(changes=changes, compacted=compacted))
 
 
 def member(number: int) -> MemberFacts:
@@ -180,8 +174,12 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
         "etcdctl user add root",
     ),
     "applied-behind": (with_member(2, applied=500_000, is_learner=True, health=Health.LAGGING), "disk-slow"),
-    "disk-slow": (with_member(2, metrics=page(quick=1500)), "iostat"),
-    "peer-slow": (with_member(1, metrics=page(near=10), read_s=0.3), "ping -c 20 -- 10.0.0.32"),
+    "disk-stalled": (replace(HEALTHY, sample=SLOW["disk-stalled"]), "dmesg"),
+    "disk-slow": (replace(HEALTHY, sample=SLOW["disk-slow"]), "iostat"),
+    "peer-slow": (replace(HEALTHY, sample=SLOW["peer-slow"]), "ping -c 20 -- 10.0.0.31"),
+    "heavy-reader": (replace(HEALTHY, sample=SLOW["heavy-reader"]), "balsadm top"),
+    "heavy-writer": (replace(HEALTHY, sample=SLOW["heavy-writer"]), "balsadm top"),
+    "watch-leak": (replace(HEALTHY, sample=SLOW["watch-leak"]), "balsadm top"),
     "leader-changes": (with_member(2, metrics=page(changes=40)), "balsadm doctor disk-slow peer-slow"),
     "clock-differs": (with_member(3, clock=(NOW - 5.1, NOW - 4)), "timedatectl"),
     "learner-stuck": (with_member(3, is_learner=True, role="learner"), "etcdctl member promote 3"),
@@ -376,7 +374,7 @@ def keys(findings: Sequence[Finding]) -> list[tuple[str, str]]:
     "health", [Health.STOPPED, Health.DOWN, Health.HUNG, Health.PARTITIONED, Health.LAGGING, Health.TLS_REJECTED]
 )
 def test_an_unhealthy_member_keeps_one_identity_whatever_its_verdict(health: Health) -> None:
-    noisy = with_member(3, health=health, applied=1, metrics=page(changes=40, quick=1500))
+    noisy = replace(with_member(3, health=health, applied=1, metrics=page(changes=40)), sample=SLOW["disk-slow"])
 
     (finding,) = diagnose(noisy)
 
@@ -418,11 +416,6 @@ def test_a_single_member_that_does_not_start_is_salvaged() -> None:
     (finding,) = diagnose(without_quorum(replace(member(1), **SILENT, start=START)), ["no-leader"])
 
     assert (finding.remedy, finding.otherwise) == (START, "balsadm recover data")
-
-
-def test_round_trips_from_a_past_outage_are_not_reported() -> None:
-    assert diagnose(with_member(1, metrics=page(near=10), read_s=0.002)) == []
-    assert diagnose(with_member(1, metrics=page(near=80), read_s=0.3)) == []
 
 
 def test_the_advice_for_an_open_cluster_locks_no_client_out() -> None:
@@ -541,3 +534,26 @@ def test_all_members_may_advertise_a_load_balancer(host: str, count: int) -> Non
     members = tuple(replace(member, client_urls=(f"https://{host}:2379",)) for member in HEALTHY.members)
 
     assert len(diagnose(replace(HEALTHY, members=members))) == count
+
+
+@pytest.mark.parametrize(
+    ("url", "error", "state"),
+    [
+        ("https://172.17.0.2:2379", "timed out", "advertised"),
+        ("https://etcd.internal:2379", "name or service not known", "advertised"),
+        ("https://10.0.0.33:12379", "connection refused", "advertised"),
+        ("https://10.0.0.33:2379", "timed out", None),
+    ],
+)
+def test_a_wrong_advertised_url_is_told_apart_from_a_firewall(url: str, error: str, state: str | None) -> None:
+    facts = with_member(3, health=Health.UNREACHABLE, role="no-answer", client_urls=(url,), error=error)
+
+    (finding,) = diagnose(facts, ["member-hidden"])
+
+    assert (finding.facts["url"], finding.facts.get("state")) == (url, state)
+
+
+def test_a_stalled_disk_is_the_cause_of_its_hung_member() -> None:
+    (finding,) = diagnose(replace(with_member(3, health=Health.HUNG), sample=SLOW["disk-stalled"]))
+
+    assert (finding.id, [symptom.id for symptom in finding.symptoms]) == ("disk-stalled", ["member-down"])

@@ -207,3 +207,19 @@ goroutine 131 [running]:"""
         "peer-lost",
         "certificate-refused",
     ]
+
+
+@pytest.mark.parametrize(
+    ("text", "id"),
+    [
+        ("sync_data(): waitdir [/apisix/routes] err: compacted, will read the configuration again", "watch-compacted"),
+        ('{"level":"fatal","msg":"range failed to find revision pair"}', "database-broken"),
+        ('{"level":"panic","msg":"failed to update; member unknown"}', "membership-broken"),
+        ('{"level":"fatal","msg":"failed to purge wal file"}', "write-failed"),
+        ('{"level":"fatal","msg":"discovery failed","error":"something new"}', "start-failed"),
+        ('{"level":"fatal","msg":"discovery failed","error":"bind: address already in use"}', "address-in-use"),
+        ('{"level":"fatal","msg":"failed to begin tx","error":"no space left on device"}', "disk-full"),
+    ],
+)
+def test_only_the_most_specific_cause_in_a_line_is_explained(text: str, id: str) -> None:
+    assert [message.id for message in found(text)] == [id]

@@ -178,3 +178,28 @@ def test_guards_that_cannot_see_each_other_do_not_act() -> None:
 def test_expiring_certificates_are_renewed_but_never_the_ca() -> None:
     assert decided(replace(members(), findings=frozenset({("cert-expiry", "m2")}))) == {"certificates"}
     assert decided(replace(members(), findings=frozenset({("ca-expiry", "ca.pem")}))) == {}
+
+
+def with_slow_disks(*names: str, leader: str = "m2") -> Facts:
+    voters = tuple(replace(member, is_leader=member.name == leader) for member in HEALTHY)
+    return Facts(members=voters, findings=frozenset(("disk-slow", name) for name in names))
+
+
+def test_the_leadership_moves_only_from_the_one_disk_that_stays_slow() -> None:
+    assert decided(with_slow_disks("m2")) == {"leader m2"}
+    assert decided(with_slow_disks("m2"), minutes=4) == {"leader": "slow-briefly"}
+    assert decided(with_slow_disks("m2", "m3")) == {"leader": "also-slow"}
+    assert decided(with_slow_disks("m3")) == {}
+
+
+def test_the_leadership_does_not_oscillate_if_every_leader_becomes_slow() -> None:
+    """For two hours each night, except on the fifth. Only that healthy day permits another move."""
+    history, journal, leader, moved_on = History(), LogState(), "m1", []
+    for minute in range(0, 8 * 1440, 4):
+        now, day = NOW + 60 * minute, minute // 1440
+        facts = with_slow_disks(*([leader] if minute % 1440 < 120 and day != 4 else []), leader=leader)
+        history = observe(history, facts, now, TIMINGS)
+        if any(decision.is_due for decision in decide(facts, history, ALWAYS, journal, now, TIMINGS)):
+            journal, leader = LogState(begun={"leader": now}), "m2" if leader == "m1" else "m1"
+            moved_on.append(day)
+    assert moved_on == [0, 5]

@@ -21,7 +21,7 @@ def first_chart(size: int = 1000, **ages_s: list[int]) -> str:
         name: [Sample(0, 0, None, None, None, 0, size=size, taken=now - age) for age in ages]
         for name, ages in ages_s.items()
     }
-    page = asyncio.run(charts.page(SimpleNamespace(texts=Texts("en"), samples=samples)))
+    page = asyncio.run(charts.page(SimpleNamespace(texts=Texts("en"), samples=samples, recorded=None)))
     return re.search(r"<section.*?</section>", page.body)[0]
 
 

@@ -15,6 +15,7 @@ from balsad.balsadm.doctor.checks import availability, certificates, members, re
 from balsad.balsadm.doctor.facts import Facts, Finding
 
 METRICS: Final = "metrics"
+SAMPLE: Final = "sample"
 HASHES: Final = "hashes"
 CERTIFICATES: Final = "certificates"
 BACKUPS: Final = "backups"
@@ -64,8 +65,11 @@ CHECKS: Final[dict[str, Check]] = {
     "space-forecast": Check(resources.space_forecast, (METRICS, BACKUPS)),
     "open-to-all": Check(setup.open_to_all, (USERS,)),
     "applied-behind": Check(resources.applied_behind),
-    "disk-slow": Check(resources.disk_slow, (METRICS,)),
-    "peer-slow": Check(resources.peer_slow, (METRICS, MACHINE)),
+    **{
+        check_id: Check(resources.from_sample(check_id), (METRICS, SAMPLE))
+        for check_id in ("disk-stalled", "disk-slow", "heavy-reader", "heavy-writer", "watch-leak")
+    },
+    "peer-slow": Check(resources.from_sample("peer-slow"), (METRICS, SAMPLE, MACHINE)),
     "leader-changes": Check(resources.leader_changes, (METRICS,)),
     "clock-differs": Check(members.clock_differs, (METRICS,)),
     "learner-stuck": Check(members.learner_stuck),

@@ -8,7 +8,7 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
-from balsad.balsadm.doctor.facts import Facts, MemberFacts
+from balsad.balsadm.doctor.facts import Facts, MemberFacts, address
 
 _RECOVER_QUORUM: Final = "balsadm recover quorum"
 _RECOVER_DATA: Final = "balsadm recover data"
@@ -110,10 +110,21 @@ def member_hidden(facts: Facts) -> Iterator[Finding]:
         return
     witness = facts.leader.name if facts.leader else next((member.name for member in facts.responding), "")
     for member in unreachable:
-        fields = {"reason": member.error, "other": witness}
-        yield Finding(
-            id="member-hidden", about=member.name, remedy=url_test_command(member.client_urls[0]), facts=fields
-        )
+        url = member.client_urls[0]
+        fields = {"reason": member.error, "other": witness, "url": url}
+        if _may_be_misadvertised(member, facts.responding):
+            fields["state"] = "advertised"
+        yield Finding(id="member-hidden", about=member.name, remedy=url_test_command(url), facts=fields)
+
+
+def _may_be_misadvertised(member: MemberFacts, reachable: Sequence[MemberFacts]) -> bool:
+    """Whether nothing listens at its client URL, or only this member has that URL on another host than its peer URL."""
+
+    def has_one_host(candidate: MemberFacts) -> bool:
+        peer_hosts = {address(url).rpartition(":")[0] for url in candidate.peer_urls}
+        return any(address(url).rpartition(":")[0] in peer_hosts for url in candidate.client_urls)
+
+    return member.error == "connection refused" or (not has_one_host(member) and all(map(has_one_host, reachable)))
 
 
 def member_zombie(facts: Facts) -> Iterator[Finding]:

@@ -1,12 +1,10 @@
-"""Checks of database space, and of disk and network latency from histograms that cover a member's whole uptime."""
+"""Checks of database space and of speed."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Final
-from urllib.parse import urlsplit
 
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import LAG_ENTRIES_MAX, Health
 from balsad.balsadm.doctor.facts import Facts, Finding, MemberFacts
 
@@ -81,49 +79,23 @@ def no_compaction(facts: Facts) -> Iterator[Finding]:
 
 # ---- speed
 
-_FSYNC: Final = "etcd_disk_wal_fsync_duration_seconds"
-_ROUND_TRIP: Final = "etcd_network_peer_round_trip_time_seconds"
-_FSYNC_S_MAX: Final = 0.010
-"""etcd's recommendation. Many healthy clusters exceed it."""
-_FSYNC_S_HARMFUL: Final = 0.100
-"""The default heartbeat interval."""
-_FSYNCS_MIN: Final = 1000
-_ROUND_TRIPS_MIN: Final = 20
 _ELECTION_MS: Final = 1000
 _CHANGES_AN_HOUR_MAX: Final = 3
 _CHANGES_MIN: Final = 8
 """A rolling restart or a single outage causes fewer."""
 
 
-def disk_slow(facts: Facts) -> Iterator[Finding]:
-    for member in facts.responding:
-        if member.metrics is None:
-            continue
-        seconds, count = member.metrics.p99(_FSYNC)
-        if count >= _FSYNCS_MIN and seconds > _FSYNC_S_MAX:
-            severity = "warning" if seconds > _FSYNC_S_HARMFUL else "info"
-            fields = {"ms": round(1000 * seconds)}
-            yield Finding(id="disk-slow", about=member.name, severity=severity, remedy="iostat -x 5 3", facts=fields)
+def from_sample(check_id: str) -> Callable[[Facts], Iterator[Finding]]:
+    """The check for one of the causes that `performance.diagnosis` tells apart."""
 
+    def check(facts: Facts) -> Iterator[Finding]:
+        if facts.sample is not None:
+            from balsad.balsadm.performance.diagnosis import find_causes  # `status` does not need it
 
-def peer_slow(facts: Facts) -> Iterator[Finding]:
-    """The first link whose usual round trip exceeds a tenth of the election timeout, if reads are slow now.
+            round_trip_s_max = int(facts.flags.get("election-timeout") or _ELECTION_MS) / 1000 / 10
+            yield from (finding for finding in find_causes(facts.sample, round_trip_s_max) if finding.id == check_id)
 
-    The histogram also records past outages. The median and the present read latency keep those from being reported.
-    """
-    limit_s = int(facts.flags.get("election-timeout") or _ELECTION_MS) / 1000 / 10
-    slow = []
-    for member in facts.responding:
-        for peer in facts.members:
-            if member.metrics is None or member.health is not Health.HEALTHY or peer.health is not Health.HEALTHY:
-                continue
-            seconds, count = member.metrics.median(_ROUND_TRIP, To=peer.id)
-            if count >= _ROUND_TRIPS_MIN and min(seconds, max(member.read_s, peer.read_s)) > limit_s:
-                slow.append((member, peer, seconds))
-    for member, peer, seconds in slow[:1]:
-        host = urlsplit(next(iter(peer.peer_urls), "")).hostname or peer.name
-        fields = {"peer": peer.name, "ms": round(1000 * seconds)}
-        yield Finding(id="peer-slow", about=member.name, remedy=f"ping -c 20 -- {quote(host)}", facts=fields)
+    return check
 
 
 def leader_changes(facts: Facts) -> Iterator[Finding]:

@@ -56,6 +56,7 @@ P = TypeVar("P")
 KINDS: Final = {
     "space": "balsad.balsadm.operations.recover.free_space:FreeSpace",
     "member": "balsad.balsadm.operations.recover.replace_member:ReplaceMember",
+    "leader": "balsad.balsadm.operations.recover.move_leader:MoveLeader",
     "rebuild": "balsad.balsadm.operations.recover.new_cluster:NewCluster",
     "restart": "balsad.balsadm.operations.restart.restart:RollingRestart",
     "upgrade": "balsad.balsadm.operations.upgrade.rollout:Rollout",

@@ -7,7 +7,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "help.demo": "Run a disposable three-member cluster to try balsadm on",
     "example.demo": "balsadm demo --etcd /usr/bin/etcd",
-    "help.demo break": "Cause a disaster in the demo: lost-member, lost-majority, full-database or deleted-keys",
+    "help.demo break": "Cause a disaster in the demo: lost-member, lost-majority, full-database, deleted-keys or slow-cluster",
     "example.demo break": "balsadm demo break lost-member",
     "flag.etcd": "Run this etcd binary instead of balsad",
     "demo.starting-members": "Starting three members with TLS...",
@@ -26,6 +26,7 @@ TEXTS: Final[dict[str, str]] = {
     "  balsadm demo break lost-majority\n"
     "  balsadm demo break full-database\n"
     "  balsadm demo break deleted-keys\n"
+    "  balsadm demo break slow-cluster\n"
     "\n"
     "The guard logs to {log}.\n"
     "Ctrl+C here stops the demo and deletes its files.\n",
@@ -45,4 +46,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.demo-no-keys": "There are no keys under {prefix} to delete. Roll back the previous deletion first.",
     "problem.demo-unrepaired": "These members of the demo are not running: {members}. Repair the cluster first; `balsadm status` shows how.",
     "problem.demo-not-full": "The demo's database did not reach its quota. Restart the demo and try again.",
+    "demo.slow-cluster": "For the next ten minutes, an application lists large values ten times a second.",
+    "demo.diagnose": "Find it with `balsadm top`, then end the load:\n  {command}",
 }

@@ -88,7 +88,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.member-down.tls-rejected": "The TLS handshake with {about} failed: {reason}.",
     "finding.member-down.access-denied": "{about} rejects the credentials, so its health is unknown: {reason}.",
     "finding.member-down.unstarted": "{about} was added to the cluster but has never started. Start it, or remove it if it is not needed:",
-    "finding.member-hidden": "{about} is unreachable from this machine: {reason}. According to {other} it is active in the cluster, so check the route and firewall to its client URL:",
+    "finding.member-hidden": "{about} is unreachable from this machine: {reason}. According to {other} it is active in the cluster, so check its --advertise-client-urls, and the route and firewall to that URL:",
     "finding.member-zombie": "Member {about} ({name}) was removed earlier but is listed again, and counts toward the quorum. Do not recover it; remove it:",
     "finding.alarm-space": "The database has reached its quota (NOSPACE alarm): the cluster rejects writes.",
     "finding.alarm-corrupt": "The data of {about} is inconsistent (CORRUPT alarm): the cluster rejects requests.",
@@ -110,8 +110,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.space-forecast.full": "The database of {about} uses {share} % of its quota. The next write to it will raise the NOSPACE alarm, and the cluster will reject writes.",
     "finding.fragmented": "{share} % of the database file of {about} is free space that defragmentation would reclaim.",
     "finding.no-compaction": "The history has never been compacted and has {revision} revisions: automatic compaction is off, or its retention has not passed yet. To keep only the last hour (older revisions can then no longer be read or watched), start etcd with:",
-    "finding.disk-slow": "WAL syncs on {about} have taken {ms} ms since it started (99th percentile); etcd recommends at most 10 ms. To see the load on its disk, run on its host:",
-    "finding.peer-slow": "The round trip from {about} to {peer} takes {ms} ms (median), more than a tenth of the election timeout. To measure the network, run on the host of {about}:",
     "finding.leader-changes": "The leader changed {count} times in {hours} h. The usual cause is a slow disk or network:",
     "finding.applied-behind": "{about} is {count} log entries behind.",
     "finding.cert-expiry": "The certificate of {about} expires on {date}.",
@@ -132,4 +130,5 @@ TEXTS: Final[dict[str, str]] = {
     "du.largest": "Largest prefixes: {prefixes}.",
     "du.growing": "Most written in the last {count} revisions: {prefixes}.",
     "du.partial": "The measurement ran out of time, so these numbers are lower bounds.",
+    "finding.member-hidden.advertised": "{about} is active according to {other}, but advertises the client URL {url}, which is unreachable from this machine: {reason}. Its --advertise-client-urls must be an address that clients can reach and that --listen-client-urls covers. To test the URL:",
 }

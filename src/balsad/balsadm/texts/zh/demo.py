@@ -7,7 +7,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "help.demo": "运行一个临时的三成员集群，用于试用 balsadm",
     "example.demo": "balsadm demo --etcd /usr/bin/etcd",
-    "help.demo break": "在演示集群中制造故障：lost-member、lost-majority、full-database 或 deleted-keys",
+    "help.demo break": "在演示集群中制造故障：lost-member、lost-majority、full-database、deleted-keys 或 slow-cluster",
     "example.demo break": "balsadm demo break lost-member",
     "flag.etcd": "运行该 etcd 程序，而不是 balsad",
     "demo.starting-members": "正在启动三个启用 TLS 的成员……",
@@ -26,6 +26,7 @@ TEXTS: Final[dict[str, str]] = {
     "  balsadm demo break lost-majority\n"
     "  balsadm demo break full-database\n"
     "  balsadm demo break deleted-keys\n"
+    "  balsadm demo break slow-cluster\n"
     "\n"
     "guard 的日志位于 {log}。\n"
     "在此终端按 Ctrl+C 可停止演示并删除其全部文件。\n",
@@ -45,4 +46,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.demo-no-keys": "{prefix} 下没有可删除的键。请先回滚上一次删除。",
     "problem.demo-unrepaired": "演示集群的以下成员未运行：{members}。请先修复集群，方法见 `balsadm status`。",
     "problem.demo-not-full": "演示集群的数据库未达到配额。请重启演示后重试。",
+    "demo.slow-cluster": "接下来十分钟，一个应用每秒十次列出一批很大的值。",
+    "demo.diagnose": "用 `balsadm top` 找到它，然后结束负载：\n  {command}",
 }

@@ -88,7 +88,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.member-down.tls-rejected": "与 {about} 的 TLS 握手失败：{reason}。",
     "finding.member-down.access-denied": "{about} 拒绝了认证信息，无法确定其健康状态：{reason}。",
     "finding.member-down.unstarted": "{about} 已加入集群，但从未启动。请启动它；如果不再需要，则将其移除：",
-    "finding.member-hidden": "从本机无法访问 {about}：{reason}。{other} 显示它仍在集群中正常工作，请检查到其客户端 URL 的路由和防火墙：",
+    "finding.member-hidden": "从本机无法访问 {about}：{reason}。{other} 显示它仍在集群中正常工作，请检查它的 --advertise-client-urls，以及到该 URL 的路由和防火墙：",
     "finding.member-zombie": "成员 {about}（{name}）此前已被移除，现在又出现在成员列表中，并被计入多数派。不要恢复它，应将其移除：",
     "finding.alarm-space": "数据库已达到配额（NOSPACE 告警），集群拒绝写入。",
     "finding.alarm-corrupt": "{about} 的数据不一致（CORRUPT 告警），集群拒绝请求。",
@@ -110,8 +110,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.space-forecast.full": "{about} 的数据库已占配额的 {share} %。下一次写入将触发 NOSPACE 告警，集群随即拒绝写入。",
     "finding.fragmented": "{about} 的数据库文件中有 {share} % 是可通过碎片整理回收的空间。",
     "finding.no-compaction": "历史从未压缩，已有 {revision} 个修订版本：自动压缩未启用，或其保留期尚未到期。如只保留最近一小时（更早的修订版本将无法读取或 watch），请用以下参数启动 etcd：",
-    "finding.disk-slow": "{about} 启动以来的 WAL 同步耗时为 {ms} ms（第 99 百分位），etcd 建议不超过 10 ms。在其主机上查看磁盘负载：",
-    "finding.peer-slow": "{about} 到 {peer} 的往返耗时为 {ms} ms（中位数），超过选举超时的十分之一。在 {about} 的主机上测试网络：",
     "finding.leader-changes": "leader 在 {hours} 小时内变更了 {count} 次。常见原因是磁盘或网络过慢：",
     "finding.applied-behind": "{about} 落后 {count} 条日志。",
     "finding.cert-expiry": "{about} 的证书将于 {date} 过期。",
@@ -132,4 +130,5 @@ TEXTS: Final[dict[str, str]] = {
     "du.largest": "最大的前缀：{prefixes}。",
     "du.growing": "最近 {count} 个修订版本中写入最多的前缀：{prefixes}。",
     "du.partial": "统计超时，以上数字仅为下限。",
+    "finding.member-hidden.advertised": "{other} 显示 {about} 工作正常，但本机无法访问它公布的客户端 URL {url}：{reason}。它的 --advertise-client-urls 必须是客户端可达、且包含在 --listen-client-urls 中的地址。测试该 URL：",
 }

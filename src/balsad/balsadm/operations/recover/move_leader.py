@@ -1,0 +1,49 @@
+"""Moves the leadership away from a member, such as one with a slow disk."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.intent import Intent
+from balsad.balsadm.operations.engine.rolling import transfer_leadership
+from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
+from balsad.balsadm.texts import Note
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeaderPlan:
+    member: str
+
+
+def plan_leader_move(cluster: ClusterClient, name: str) -> LeaderPlan | None:
+    """None if another member is the leader. Raises Problem."""
+    members = {member.name: member for member in cluster.probe()}
+    if name not in members:
+        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(members))
+    others = {member.role for member in members.values() if member.is_healthy and member.name != name}
+    if "leader" in others:
+        return None
+    if "follower" not in others:
+        raise Problem("no-successor", code=REFUSED, name=name)
+    return LeaderPlan(member=name)
+
+
+class MoveLeader(Operation[LeaderPlan]):
+    KIND = "leader"
+    PLAN = LeaderPlan
+
+    def intent(self) -> Intent:
+        return Intent()
+
+    def steps(self) -> list[Step]:
+        return [Step("move-leader", self._move, {"name": self.plan.member})]
+
+    def _move(self) -> None:
+        while plan_leader_move(self.cluster, self.plan.member) is not None:
+            transfer_leadership(self.cluster, self.plan.member)
+
+    def outcome(self) -> Outcome:
+        name = self.plan.member
+        return Outcome(result={"member": name}, sentences=(Note("leader.moved", {"name": name}),))

@@ -1,0 +1,281 @@
+"""From a sample to the causes of slowness, the most likely first. docs/guides/slow-cluster.md lists the limits.
+
+One cause shows in many numbers: a heavy writer slows every disk, and a slow disk delays every read. So a member is
+compared with the others, medians are preferred to tails, and what another cause explains is not reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.performance.loads import Loads, dominant, parent_client, parent_prefix
+from balsad.balsadm.performance.samples import ClusterSample, Latency, MemberSample
+from balsad.base.load import Load
+
+ROUND_TRIP_S_MAX: Final = 0.1
+"""A tenth of the default election timeout."""
+
+_STALL_S: Final = 4.0
+_SYNC_S_ADVISED: Final = 0.01
+_SYNC_S_OUTLIER: Final = 0.02
+_SYNC_S_HARMFUL: Final = 0.1
+"""The default heartbeat interval."""
+_COMMIT_S_HARMFUL: Final = 0.25
+_SPIKE_S: Final = 0.25
+_OUTLIER_FACTOR: Final = 4
+_SYNCS_MIN: Final = 3
+_SYNCS_MIN_FOR_ADVICE: Final = 50
+
+_ORDINARY_BYTES: Final = 16_000
+"""Only what a call transfers beyond this counts as bulk, so that many ordinary calls are no finding."""
+_BULK_READ_BYTES_PER_S: Final = 5e6
+_BULK_WRITE_BYTES_PER_S: Final = 5e5
+_COSTLY_READ_S: Final = 0.1
+_LOGGED_READ_S_MAX: Final = 15.0
+_FLOOD_WRITES_PER_S: Final = 500
+_FLOOD_PENDING: Final = 100
+_WATCHES_MAX: Final = 5000
+_WATCHES_PER_CONNECTION_MAX: Final = 20
+_IOSTAT: Final = "iostat -x 5 3"
+
+
+def find_causes(sample: ClusterSample, round_trip_s_max: float = ROUND_TRIP_S_MAX) -> list[Finding]:
+    stalls = list(_stalled_disks(sample))
+    clients = [*_heavy_readers(sample), *_heavy_writers(sample)]
+    disks = list(_slow_disks(sample, is_loaded=bool(clients)))
+    findings = [*stalls, *disks, *clients]
+    if all(finding.severity == "info" for finding in findings):
+        findings += _slow_network(sample, round_trip_s_max)
+    findings += _leaked_watches(sample)
+    return sorted(findings, key=lambda finding: finding.severity == "info")
+
+
+def is_suspicious(sample: ClusterSample) -> bool:
+    """Whether a short sample calls for a longer one."""
+    return bool(find_causes(sample)) or any(
+        member.stalled_s or member.pending or member.slow_requests or member.sync.median_s > _SYNC_S_OUTLIER
+        for member in sample.members
+    )
+
+
+def awaits_round_trips(sample: ClusterSample) -> bool:
+    """Whether reads wait for other members without a known cause, and a round trip is yet to be reported."""
+    serving = [member for member in sample.members if member.quorum_s is not None]
+    if len(serving) < 2 or all((member.quorum_s or 0) <= ROUND_TRIP_S_MAX / 2 for member in serving):
+        return False
+    is_explained = any(finding.severity != "info" for finding in find_causes(sample))
+    return not is_explained and not all(member.round_trips_s for member in serving)
+
+
+def needs_log(sample: ClusterSample, member: MemberSample) -> bool:
+    """If the sampler's own read was slow, the log only has the requests that waited like it."""
+    has_costly_requests = member.rate(member.slow_requests) >= 0.4 and (member.read_s or 0) < _COSTLY_READ_S
+    is_read_heavily = member.rate(_estimated_bulk_reads(sample, member)) > _BULK_READ_BYTES_PER_S
+    return not member.has_counters and (is_read_heavily or has_costly_requests)
+
+
+# ---- disks
+
+
+def _stall_s(member: MemberSample) -> float:
+    """The longest wait for one sync, finished or not; 0 if it was too short to be called a stall."""
+    finished_s = (member.sync.quantile(1.0) or 0.0) if member.sync.count_above(_STALL_S) else 0.0
+    longest_s = max(member.stalled_s, min(finished_s, member.sync.total_s))
+    return longest_s if longest_s >= _STALL_S else 0.0
+
+
+def _stalled_disks(sample: ClusterSample) -> Iterator[Finding]:
+    for member in sample.members:
+        if seconds := _stall_s(member):
+            facts = {"seconds": round(seconds)}
+            yield Finding(id="disk-stalled", about=member.name, severity="error", remedy="dmesg -T | tail", facts=facts)
+
+
+def _slow_disks(sample: ClusterSample, *, is_loaded: bool) -> Iterator[Finding]:
+    members = [member for member in sample.measured if not _stall_s(member)]
+    for member in sorted(members, key=lambda member: -member.sync.median_s):
+        others = [other for other in members if other is not member]
+        if finding := _slow_disk(member, others, is_loaded=is_loaded):
+            yield finding
+
+
+def _slow_disk(member: MemberSample, others: list[MemberSample], *, is_loaded: bool) -> Finding | None:
+    """`is_loaded`: a heavy client explains moderately slow syncs on all members, and slow commits."""
+
+    def finding(state: str, seconds: float, severity: str = "warning", **more: object) -> Finding:
+        facts = {"ms": round(1000 * seconds), "state": state, **more}
+        return Finding(id="disk-slow", about=member.name, severity=severity, remedy=_IOSTAT, facts=facts)
+
+    sync_s = _typical_s(member.sync)
+    best_s = min(filter(None, (_typical_s(other.sync) for other in others)), default=sync_s)
+    if sync_s > max(_SYNC_S_OUTLIER, _OUTLIER_FACTOR * best_s):
+        return finding("outlier", sync_s, others_ms=max(1, round(1000 * best_s)))
+    if sync_s > _SYNC_S_HARMFUL:
+        return finding("sync", sync_s)
+    if is_loaded:
+        return None
+    if _typical_s(member.wal_write) > _SYNC_S_OUTLIER:
+        return finding("write", member.wal_write.median_s)
+    if _typical_s(member.commit) > _COMMIT_S_HARMFUL:
+        return finding("commit", member.commit.median_s)
+    if (spikes := member.sync.count_above(_SPIKE_S)) >= _SYNCS_MIN:
+        return finding("spikes", _SPIKE_S, count=spikes)
+    if sync_s > _SYNC_S_ADVISED and member.sync.count >= _SYNCS_MIN_FOR_ADVICE:
+        return finding("sync", sync_s, "info")
+    return None
+
+
+def _typical_s(latency: Latency) -> float:
+    """The median; 0 if there are too few values. Very slow syncs are necessarily few."""
+    return latency.median_s if latency.count >= _SYNCS_MIN or latency.count_above(1.0) else 0.0
+
+
+# ---- network
+
+
+def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
+    """The member with the slowest links. Round trips are smoothed over a minute, so reads must be slow now as well."""
+    members = {member.name: member for member in sample.measured if member.quorum_s is not None}
+    if not all(member.round_trips_s for member in members.values()):
+        return  # with some links unknown, the wrong end could be blamed
+    links = {
+        name: {
+            peer: min(seconds, members[peer].round_trips_s.get(name, seconds))
+            for peer, seconds in member.round_trips_s.items()
+            if peer in members and max(member.quorum_s or 0, members[peer].quorum_s or 0) > limit_s / 2
+        }
+        for name, member in members.items()
+    }
+    slow = [name for name in links if max(links[name].values(), default=0) > limit_s / 2]
+    if slow:
+        name = max(slow, key=lambda name: (sum(links[name].values()), members[name].quorum_s))
+        peer, seconds = max(links[name].items(), key=lambda link: link[1])
+        yield Finding(
+            id="peer-slow",
+            about=name,
+            severity="warning" if seconds > limit_s else "info",
+            remedy=command_line("ping", "-c", "20", "--", members[peer].host or peer),
+            facts={"peer": peer, "ms": round(1000 * seconds)},
+        )
+
+
+# ---- clients
+
+
+def _bulk_reads(load: Load) -> float:
+    return max(0.0, load.read_bytes - _ORDINARY_BYTES * load.reads)
+
+
+def _bulk_writes(load: Load) -> float:
+    return max(0.0, load.write_bytes - _ORDINARY_BYTES * load.writes)
+
+
+def _estimated_bulk_reads(sample: ClusterSample, member: MemberSample) -> float:
+    """etcd has one counter for all that it sends. A watch event may have two values, and a write's response one."""
+    if not member.reads or member.has_counters:
+        return 0.0
+    sizes = [load.write_bytes / load.writes for load in sample.prefixes.values() if load.writes]
+    value_bytes = max([member.put_bytes / member.puts if member.puts else _ORDINARY_BYTES, *sizes])
+    other_bytes = 2 * value_bytes * member.events + member.put_bytes
+    return _bulk_reads(Load(reads=member.reads, read_bytes=member.sent_bytes - other_bytes))
+
+
+def _heavy_readers(sample: ClusterSample) -> Iterator[Finding]:
+    counted = sum(map(_bulk_reads, sample.prefixes.values()))
+    estimated = sum(_estimated_bulk_reads(sample, member) for member in sample.measured)
+    if counted + estimated <= _BULK_READ_BYTES_PER_S * sample.seconds:
+        yield from _costly_readers(sample)
+        return
+    prefixes, clients = sample.prefixes, sample.clients
+    if estimated > counted:
+        # The log also has the ordinary reads that the heavy ones delayed.
+        prefixes, clients = (
+            {name: load for name, load in table.items() if _bulk_reads(load) > _BULK_READ_BYTES_PER_S}
+            for table in (sample.logged_prefixes, sample.logged_clients)
+        )
+    busiest = max(sample.members, key=lambda member: member.sent_bytes)
+    amount = estimated + sum(load.read_bytes for load in sample.prefixes.values() if _bulk_reads(load))
+    names = _names(prefixes, clients, _bulk_reads)
+    yield _heavy("heavy-reader", sample, names, member=busiest.name, **_throughput(amount / sample.seconds))
+
+
+def _costly_readers(sample: ClusterSample) -> Iterator[Finding]:
+    """Reads that scan many keys and return few. They take far longer than the sampler's own reads."""
+    if not any(member.slow_requests for member in sample.members):
+        return
+    waits_s = [max(member.read_s or 0, member.sync.quantile(1.0) or 0) for member in sample.members]
+    limit_s = max(_COSTLY_READ_S, _OUTLIER_FACTOR * max(waits_s))
+
+    def costly_s(load: Load) -> float:
+        return load.read_s if load.reads > 2 and load.read_s > limit_s * load.reads else 0.0
+
+    for prefixes, clients, total_s_max in (
+        (sample.prefixes, sample.clients, sample.seconds / 2),
+        (sample.logged_prefixes, {}, _LOGGED_READ_S_MAX),
+    ):
+        load = max(prefixes.values(), key=costly_s, default=Load())
+        names = _names(prefixes, clients, costly_s)
+        if costly_s(load) > total_s_max and names["prefix"]:
+            yield _heavy("heavy-reader", sample, names, state="costly", ms=round(1000 * load.read_s / load.reads))
+            return
+
+
+def _heavy_writers(sample: ClusterSample) -> Iterator[Finding]:
+    """Large values, or so many writes to one prefix that proposals queue up."""
+    applied = Load(
+        writes=sample.applied(lambda member: member.puts), write_bytes=sample.applied(lambda member: member.put_bytes)
+    )
+    bulky = [load for load in sample.prefixes.values() if _bulk_writes(load)] or [applied]
+    if sum(map(_bulk_writes, bulky)) > _BULK_WRITE_BYTES_PER_S * sample.seconds:
+        names = _names(sample.prefixes, sample.clients or sample.logged_clients, _bulk_writes)
+    elif applied.writes > _FLOOD_WRITES_PER_S * sample.seconds and _is_backlogged(sample):
+        names = _names(sample.prefixes, sample.clients, lambda load: load.writes)
+        if not names["prefix"]:
+            return
+        bulky = [load for name, load in sample.prefixes.items() if name.startswith(names["prefix"])]
+    else:
+        return
+    throughput = _throughput(sum(load.write_bytes for load in bulky) / sample.seconds)
+    count = max(1, round(sum(load.writes for load in bulky) / sample.seconds))
+    yield _heavy("heavy-writer", sample, names, writes_per_s=count, **throughput)
+
+
+def _is_backlogged(sample: ClusterSample) -> bool:
+    """Whether proposals wait although the disks are fast."""
+    has_fast_disks = all(member.sync.median_s < _SYNC_S_OUTLIER and not member.stalled_s for member in sample.members)
+    return has_fast_disks and sum(member.pending for member in sample.members) >= _FLOOD_PENDING
+
+
+def _leaked_watches(sample: ClusterSample) -> Iterator[Finding]:
+    """Many watches on few connections. Each connection is an open file."""
+    leaking = [
+        member
+        for member in sample.measured
+        if member.watches >= max(_WATCHES_MAX, _WATCHES_PER_CONNECTION_MAX * member.open_files)
+    ]
+    for member in leaking:
+        prefixes, clients = (sample.prefixes, sample.clients) if member.has_counters else ({}, {})
+        names = _names(prefixes, clients, lambda load: load.watches)
+        facts = {"count": member.watches, "state": "open", **names}
+        yield Finding(id="watch-leak", about=member.name, remedy="balsadm top", facts=facts)
+
+
+def _names(prefixes: Loads, clients: Loads, measure: Callable[[Load], float]) -> dict[str, str]:
+    """The prefix and client behind a load, each empty if unknown, and the variant of the text that names them."""
+    names = {"prefix": dominant(prefixes, parent_prefix, measure), "client": dominant(clients, parent_client, measure)}
+    return {**names, "variant": "-".join(kind for kind, name in names.items() if name)}
+
+
+def _throughput(bytes_per_s: float) -> dict[str, object]:
+    return {"state": "bulk", "bytes_per_s": round(bytes_per_s), "rate": humanize_bytes(round(bytes_per_s))}
+
+
+def _heavy(id: str, sample: ClusterSample, names: dict[str, str], **facts: object) -> Finding:
+    """A load that delays no request is no reason for an alert."""
+    is_harmful = _is_backlogged(sample) or any(member.slow_requests for member in sample.members)
+    severity = "warning" if is_harmful else "info"
+    return Finding(id=id, about=names["prefix"], severity=severity, remedy="balsadm top", facts={**names, **facts})

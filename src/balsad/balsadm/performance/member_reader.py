@@ -1,0 +1,183 @@
+"""Reads one member for the sampler: its metrics, a timed read, balsad's load counters, and its host if necessary."""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections.abc import Callable, Mapping
+from concurrent.futures import Future
+from contextlib import suppress
+from dataclasses import replace
+from http.client import HTTPException
+from ssl import SSLContext
+from typing import Any, Final, TypeVar
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.metrics import Metrics
+from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
+from balsad.balsadm.cluster.probing import reach, read_linearizably, why_unreachable
+from balsad.balsadm.cluster.verdict import Read
+from balsad.balsadm.hosts.host import hostname_of
+from balsad.balsadm.performance import loads
+from balsad.balsadm.performance.host_probe import HUNG_S, HostProbe, HostReport
+from balsad.balsadm.performance.readings import MemberSeries, Reading
+from balsad.balsadm.performance.samples import MemberSample
+from balsad.base.load import LOAD_METHOD, Load
+from balsad.client.client import Client
+from balsad.client.codec import BYTES, Message, field
+from balsad.client.loops import sleep
+from balsad.errors import RequestError
+
+T = TypeVar("T")
+_REQUEST_S: Final = 2.0
+_SCRAPE_S: Final = 10.0
+_HOST_WAIT_S: Final = 15.0
+_LOG_PAUSE_S_MAX: Final = 30.0
+_HOST_RETRY_S: Final = 300.0
+_POLL_S: Final = 0.02
+
+
+class LoadResponse(Message):
+    report: bytes = field(1, BYTES)
+
+
+class MemberReader:
+    """The public attributes describe the latest call of `read`."""
+
+    def __init__(self, member: KnownMember, client: Client, tls: SSLContext | None, host: HostProbe | None) -> None:
+        """`client` has only this member's endpoint."""
+        self.member, self.client = member, client
+        self.sample = MemberSample(name=member.name)
+        self.prefixes: loads.Loads = {}
+        self.clients: loads.Loads = {}
+        self.is_balsad = False
+        self.is_blocked = False
+        self.serves_reads = False
+        self.counters_error = ""
+        self.host_error = None if host else Problem("top-host-skipped")
+        self._tls, self._host = tls, host
+        self._series = MemberSeries(member.name, hostname_of(next(iter(member.peer_urls), "")))
+        self._counters: tuple[loads.Loads, loads.Loads] | None = None
+        self._host_call: Future[HostReport] | None = None
+        self._host_retry_at = 0.0
+        self._hung_since: float | None = None
+        self._log = HostReport()
+        self._log_due_at = self._log_pause_s = 0.0
+
+    async def read(self, peer_names: Mapping[str, str]) -> None:
+        self.prefixes, self.clients, self.counters_error, self.serves_reads = {}, {}, "", False
+        before, self._counters = self._counters, None
+        try:
+            metrics = await self._result(_in_thread(self._scrape), _SCRAPE_S)
+        except (OSError, HTTPException, ValueError) as error:
+            self.sample, self.is_blocked = self._series.fail(why_unreachable(error)), isinstance(error, TimeoutError)
+            return
+        reading = Reading(metrics, time.monotonic())
+        self.is_balsad = metrics.value("balsad_memory_budget_bytes") is not None
+        if self.is_balsad:
+            await self._read_counters()
+        with suppress(RequestError):
+            reading = await self._with_timed_read(reading)
+        self.sample, self.is_blocked = self._series.add(reading, peer_names), reading.is_blocked
+        self.serves_reads = reading.quorum_s is not None
+        if before is not None and self._counters is not None and self.sample.seconds:
+            self.prefixes, self.clients = map(loads.increase, before, self._counters)
+            self.sample = replace(self.sample, has_counters=True)
+
+    def _scrape(self) -> Metrics:
+        metrics = fetch_metrics(self.client.endpoints[0], self._tls)[0]
+        if self.member.id not in metrics.by_label("etcd_server_id", "server_id"):
+            raise ValueError("another server responds at its address")
+        return metrics
+
+    async def _read_counters(self) -> None:
+        channel = self.client.channel
+        try:
+            response = await channel.unary(LOAD_METHOD, b"", LoadResponse, deadline=channel.deadline(_REQUEST_S))
+        except RequestError as error:
+            self.counters_error = error.text
+            return
+        report = json.loads(response.report)
+        self._counters = _table(report["prefixes"]), _table(report["clients"])
+
+    async def _with_timed_read(self, reading: Reading) -> Reading:
+        """A status request involves no other member, so its duration is that of the way to this one."""
+        await reach(self.client, _REQUEST_S)
+        started = time.monotonic()
+        outcome = await read_linearizably(self.client, _REQUEST_S)
+        read_s = time.monotonic() - started
+        if outcome is Read.TIMED_OUT:
+            return replace(reading, read_s=read_s, is_blocked=True)
+        if outcome is not Read.SERVED:
+            return reading
+        with suppress(RequestError):  # a refusal takes the same way
+            await self.client.maintenance.status(timeout=_REQUEST_S)
+        status_s = time.monotonic() - started - read_s
+        return replace(reading, read_s=read_s, quorum_s=max(0.0, read_s - status_s))
+
+    async def ask_host(self, *, wants_log: bool) -> HostReport:
+        """Ask why the member is blocked, or else for its log. A hanging sync is recorded in `sample`."""
+        report = HostReport()
+        if self._host is not None and time.monotonic() >= self._host_retry_at:
+            if self.is_blocked and not self.sample.stalled_s:
+                report = await self._call_host(self._host.check_threads)
+            elif wants_log and not self.is_blocked:
+                report = await self._read_log(self._host)
+        if not wants_log:
+            self._log_due_at = self._log_pause_s = 0.0
+        if report.hangs_in_sync:
+            # The member had already missed a request's deadline.
+            self._hung_since = self._hung_since or time.monotonic() - HUNG_S - _REQUEST_S
+            self.sample = replace(self.sample, stalled_s=time.monotonic() - self._hung_since)
+        else:
+            self._hung_since = None
+        return report
+
+    async def _read_log(self, host: HostProbe) -> HostReport:
+        """The longer a problem lasts, the less often its log is read."""
+        if time.monotonic() >= self._log_due_at:
+            self._log = await self._call_host(host.read_log)
+            self._log_due_at = time.monotonic() + self._log_pause_s
+            self._log_pause_s = min(2 * self._log_pause_s + 1, _LOG_PAUSE_S_MAX)
+        return self._log
+
+    async def _call_host(self, call: Callable[[], HostReport]) -> HostReport:
+        """A host with a stalled disk may never respond, so it gets one call at a time."""
+        if self._host_call is None or self._host_call.done():
+            self._host_call, self.host_error = _in_thread(call), None
+            try:
+                return await self._result(self._host_call, _HOST_WAIT_S)
+            except Problem as problem:
+                self.host_error, self._host_retry_at = problem, time.monotonic() + _HOST_RETRY_S
+            except TimeoutError:
+                self.host_error = Problem("top-host-slow", seconds=int(_HOST_WAIT_S))
+        return HostReport()
+
+    async def _result(self, future: Future[T], timeout_s: float) -> T:
+        """Raises TimeoutError. The client's loop keeps running, but another thread cannot wake it."""
+        deadline = time.monotonic() + timeout_s
+        while not future.done() and time.monotonic() < deadline:
+            await sleep(self.client.loop, _POLL_S)
+        return future.result(timeout=0)
+
+
+def _table(rows: Mapping[str, Any]) -> loads.Loads:
+    """A later release may append values to the rows."""
+    width = len(Load().values())
+    return {name: Load(*values[:width]) for name, values in rows.items()}
+
+
+def _in_thread(function: Callable[[], T]) -> Future[T]:
+    """Unlike an executor's thread, this one does not delay the program's exit."""
+    future: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            future.set_result(function())
+        except Exception as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future

@@ -1,0 +1,153 @@
+"""A member's samples, from consecutive readings of its metrics."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.cluster.metrics import Metrics
+from balsad.balsadm.performance.samples import Latency, MemberSample
+
+_SYNC: Final = "etcd_disk_wal_fsync_duration_seconds"
+_ROUND_TRIP: Final = "etcd_network_peer_round_trip_time_seconds"
+_PENDING: Final = "etcd_server_proposals_pending"
+_START_TIME: Final = "process_start_time_seconds"
+_SNAPSHOT_MESSAGE_BYTES: Final = 32 << 10
+_IDLE_LINK_BYTES_PER_S: Final = 20
+"""Above a link's own keep-alive messages, and below raft's heartbeats."""
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    metrics: Metrics
+    at: float
+    """By the monotonic clock."""
+    read_s: float | None = None
+    """The duration of a linearizable read."""
+    quorum_s: float | None = None
+    """The part of it that was spent waiting for other members; None if it failed."""
+    is_blocked: bool = False
+    """Whether that read timed out."""
+
+    def gauge(self, name: str) -> int:
+        return int(self.metrics.value(name) or 0)
+
+
+class MemberSeries:
+    """Turns each reading of one member into the sample since the previous one."""
+
+    def __init__(self, name: str, host: str = "") -> None:
+        self._name, self._host = name, host
+        self._last: Reading | None = None
+        self._round_trips_s: dict[str, float] = {}
+        self._stalled_s = 0.0
+
+    def fail(self, error: str) -> MemberSample:
+        self._last = None
+        return MemberSample(name=self._name, host=self._host, error=error)
+
+    def add(self, reading: Reading, peer_names: Mapping[str, str]) -> MemberSample:
+        """The first sample, also after a failure or a restart, has no data. `peer_names` are by member ID."""
+        before, self._last = self._last, reading
+        if before is None or _has_restarted(before, reading):
+            self._round_trips_s, self._stalled_s = {}, 0.0
+            return MemberSample(
+                name=self._name, host=self._host, is_leader=bool(reading.gauge("etcd_server_is_leader"))
+            )
+        change = _Change(before, reading)
+        self._stalled_s = self._stalled_s + change.seconds if change.is_stalled() else 0.0
+        self._round_trips_s |= change.round_trips_s()
+        active = reading.metrics.by_label("etcd_network_active_peers", "Remote")
+        calls = change.by_label("grpc_server_started_total", "grpc_method")
+        snapshot_messages = change.by_label("grpc_server_msg_sent_total", "grpc_method").get("Snapshot", 0)
+        sent_bytes = change.count("etcd_network_client_grpc_sent_bytes_total")
+        own_reads = int(reading.read_s is not None)
+        return MemberSample(
+            name=self._name,
+            host=self._host,
+            seconds=change.seconds,
+            sync=change.latency(_SYNC),
+            wal_write=change.latency("etcd_disk_wal_write_duration_seconds"),
+            commit=change.latency("etcd_disk_backend_commit_duration_seconds"),
+            apply=change.latency("etcd_server_apply_duration_seconds"),
+            # etcd_mvcc_range_total would include the lookups of previous values for watches.
+            reads=max(0, int(calls.get("Range", 0) + calls.get("RangeStream", 0)) - own_reads),
+            puts=change.count("etcd_mvcc_put_total"),
+            deletes=change.count("etcd_mvcc_delete_total"),
+            put_bytes=change.count("etcd_debugging_mvcc_total_put_size_in_bytes"),
+            sent_bytes=max(0, sent_bytes - int(snapshot_messages) * _SNAPSHOT_MESSAGE_BYTES),
+            events=change.count("etcd_debugging_mvcc_events_total"),
+            slow_requests=change.count("etcd_server_slow_apply_total"),
+            leader_changes=change.count("etcd_server_leader_changes_seen_total"),
+            stalled_s=self._stalled_s,
+            read_s=max((end.read_s for end in (before, reading) if end.read_s is not None), default=None),
+            quorum_s=min((end.quorum_s for end in (before, reading) if end.quorum_s is not None), default=None),
+            pending=change.lowest(_PENDING),
+            # A dead peer's last round trip is reported forever.
+            round_trips_s={
+                peer_names.get(id, id): value for id, value in self._round_trips_s.items() if active.get(id)
+            },
+            is_leader=bool(reading.gauge("etcd_server_is_leader")) and not self._stalled_s,
+            has_leader=bool(reading.gauge("etcd_server_has_leader")),
+            watches=reading.gauge("etcd_debugging_mvcc_watcher_total"),
+            open_files=reading.gauge("process_open_fds"),
+            size=reading.gauge("etcd_mvcc_db_total_size_in_bytes"),
+            in_use=reading.gauge("etcd_mvcc_db_total_size_in_use_in_bytes"),
+            quota=reading.gauge("etcd_server_quota_backend_bytes"),
+        )
+
+
+def _has_restarted(before: Reading, after: Reading) -> bool:
+    has_fewer_syncs = after.gauge(f"{_SYNC}_count") < before.gauge(f"{_SYNC}_count")
+    return has_fewer_syncs or before.gauge(_START_TIME) != after.gauge(_START_TIME)
+
+
+class _Change:
+    """The difference of two readings of one process."""
+
+    def __init__(self, before: Reading, after: Reading) -> None:
+        self._before, self._after = before, after
+        self.seconds = after.at - before.at
+
+    def count(self, name: str) -> int:
+        return max(0, self._after.gauge(name) - self._before.gauge(name))
+
+    def lowest(self, name: str) -> int:
+        return min(self._before.gauge(name), self._after.gauge(name))
+
+    def by_label(self, name: str, label: str) -> dict[str, float]:
+        old = self._before.metrics.by_label(name, label)
+        return {key: value - old.get(key, 0) for key, value in self._after.metrics.by_label(name, label).items()}
+
+    def latency(self, name: str) -> Latency:
+        before, after = self._before.metrics, self._after.metrics
+        bounds, counts = after.buckets(name)
+        if not bounds:
+            return Latency()
+        old_counts = before.buckets(name)[1] or [0.0] * len(counts)
+        rows = zip([*bounds, 2 * bounds[-1]], counts, old_counts, strict=False)
+        buckets = tuple((bound, int(new - old)) for bound, new, old in rows if new > old)
+        return Latency(buckets, after.total(f"{name}_sum") - before.total(f"{name}_sum"))
+
+    def round_trips_s(self) -> dict[str, float]:
+        sums, counts = self.by_label(f"{_ROUND_TRIP}_sum", "To"), self.by_label(f"{_ROUND_TRIP}_count", "To")
+        return {peer: sums.get(peer, 0.0) / count for peer, count in counts.items() if count > 0}
+
+    def is_stalled(self) -> bool:
+        """A sync is not in the metrics until it returns. Meanwhile raft's loop stands still.
+
+        So the member keeps its leader and receives messages, unlike one that is partitioned; and it does not respond to
+        them, unlike one that is busy applying. A sole member can only be recognized by its waiting proposals.
+        """
+        if self.count(f"{_SYNC}_count") or not self.lowest("etcd_server_has_leader"):
+            return False
+        received = self.by_label("etcd_network_peer_received_bytes_total", "From").values()
+        if not received:
+            is_busy = self._after.gauge("etcd_disk_defrag_inflight") or self.count(
+                "etcd_server_proposals_applied_total"
+            )
+            return bool(self.lowest(_PENDING)) and not is_busy
+        sent = self.by_label("etcd_network_peer_sent_bytes_total", "To").values()
+        is_mute = max(sent, default=0) < _IDLE_LINK_BYTES_PER_S * self.seconds
+        return self._after.is_blocked and any(received) and is_mute

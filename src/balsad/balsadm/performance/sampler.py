@@ -1,0 +1,170 @@
+"""`Sampler`: reads all members at intervals, and returns what happened in between. It writes nothing to the cluster."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.cluster.connection import Connection, page_tls
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import PROBE_TIMEOUT_S, MemberStatus, probe_cluster, run_concurrently
+from balsad.balsadm.cluster.probing import PROBE_KEY
+from balsad.balsadm.hosts.host import configured_host
+from balsad.balsadm.performance import diagnosis, loads
+from balsad.balsadm.performance.host_probe import HostProbe
+from balsad.balsadm.performance.member_reader import MemberReader
+from balsad.balsadm.performance.samples import ClusterSample, Gap, merge
+from balsad.balsadm.performance.write_watch import WriteWatch
+from balsad.balsadm.texts import Texts
+from balsad.client.client import Client
+from balsad.client.loops import sleep
+from balsad.errors import RequestError
+
+STEP_S: Final = 2.0
+WINDOW_S: Final = 6.0
+"""The shortest time on which a finding is based."""
+_ROUND_TRIP_WAIT_S: Final = 35.0
+_DISCOVERY_INTERVAL_S: Final = 60.0
+
+
+def reachable_members(statuses: Sequence[MemberStatus]) -> list[KnownMember]:
+    """The started members, each with the one client URL at which it responded or was last tried."""
+    return [
+        KnownMember(
+            name=status.name,
+            id=f"{status.member.ID:x}",
+            peer_urls=tuple(status.member.peerURLs),
+            client_urls=(status.endpoint,),
+        )
+        for status in statuses
+        if status.endpoint
+    ]
+
+
+class Sampler:
+    def __init__(
+        self, client: Client, connection: Connection, texts: Texts, *, uses_ssh: bool, names_load: bool = True
+    ) -> None:
+        """`uses_ssh` applies to a cluster in the cluster file. Without `names_load`, no watch or log is read."""
+        self._client, self._connection, self._texts = client, connection, texts
+        self._uses_ssh = uses_ssh and connection.cluster is not None
+        self._names_load = names_load
+        self._tls = page_tls(connection)
+        self._readers: list[MemberReader] = []
+        self._watch: WriteWatch | None = None
+        self._read_at = self._discovered_at = 0.0
+
+    async def start(self, members: Sequence[KnownMember]) -> None:
+        """Take the first reading."""
+        await self._set_members(members)
+        await self._read()
+
+    async def close(self) -> None:
+        if self._watch is not None:
+            self._watch.close()
+        await self._set_members(())
+
+    async def next(self, interval_s: float) -> ClusterSample:
+        """The sample that ends `interval_s` after the previous one, or later if the members respond slowly."""
+        if time.monotonic() > self._discovered_at + _DISCOVERY_INTERVAL_S or not self._readers:
+            self._discovered_at = time.monotonic()
+            with suppress(RequestError):  # the known members are still read, and their errors reported
+                await self._set_members(reachable_members(await probe_cluster(self._client, PROBE_TIMEOUT_S)))
+        await sleep(self._client.loop, max(0.0, self._read_at + interval_s - time.monotonic()))
+        return await self._with_host_reports(await self._read())
+
+    async def observe(self, seconds: float) -> ClusterSample:
+        """One sample of at least this duration. It is extended while a suspicion needs more evidence."""
+        sample = await self.next(min(seconds, STEP_S))
+        while (
+            sample.seconds < seconds
+            or (sample.seconds < WINDOW_S and diagnosis.is_suspicious(sample))
+            or (sample.seconds < _ROUND_TRIP_WAIT_S and diagnosis.awaits_round_trips(sample))
+        ):
+            sample = merge([sample, await self.next(STEP_S)])
+        return sample
+
+    async def _set_members(self, members: Sequence[KnownMember]) -> None:
+        previous = {reader.member: reader for reader in self._readers}
+        self._readers = [previous.pop(member) if member in previous else self._new_reader(member) for member in members]
+        self._discovered_at = time.monotonic()
+        for reader in previous.values():
+            await reader.client.close()
+
+    def _new_reader(self, member: KnownMember) -> MemberReader:
+        settings = self._connection.host_settings(member.name)
+        may_ask = self._uses_ssh or not configured_host(member.name, member.peer_urls, settings).ssh
+        host = HostProbe(member, settings) if may_ask else None
+        return MemberReader(member, self._client.only(member.client_urls[0]), self._tls, host)
+
+    async def _read(self) -> ClusterSample:
+        readers, end = self._readers, time.time()
+        previous, self._read_at = self._read_at, time.monotonic()
+        names = {reader.member.id: reader.member.name for reader in readers}
+        await run_concurrently(self._client, (reader.read(names) for reader in readers))
+        sample = ClusterSample(
+            start=end - (self._read_at - previous),
+            end=end,
+            members=tuple(reader.sample for reader in readers),
+            prefixes=loads.total(reader.prefixes for reader in readers),
+            clients=loads.trimmed(loads.total(reader.clients for reader in readers), loads.parent_client),
+            gaps=tuple(
+                Gap("counters", reader.member.name, reader.counters_error)
+                for reader in readers
+                if reader.counters_error
+            ),
+        )
+        if self._watch is not None:
+            sample = _with_watched_writes(sample, self._watch)
+        if self._names_load:
+            self._place_watch()
+        return replace(sample, prefixes=_trimmed_prefixes(sample.prefixes))
+
+    def _place_watch(self) -> None:
+        """Watch a responsive member, preferably a follower, unless all members count their own load."""
+        usable = [reader for reader in self._readers if reader.serves_reads]
+        if all(reader.is_balsad and not reader.counters_error for reader in usable):
+            usable = []
+        clients = [reader.client for reader in usable if not reader.sample.is_leader]
+        clients = clients or [reader.client for reader in usable]
+        if self._watch is not None and self._watch.client not in clients:
+            self._watch.close()
+            self._watch = None
+        if self._watch is None and clients:
+            self._watch = WriteWatch(clients[0])
+
+    async def _with_host_reports(self, sample: ClusterSample) -> ClusterSample:
+        readers = self._readers
+        logging = [reader for reader in readers if self._names_load and diagnosis.needs_log(sample, reader.sample)]
+        calls = (reader.ask_host(wants_log=reader in logging) for reader in readers)
+        logs = [report.log for report in await run_concurrently(self._client, calls) if report.log is not None]
+        gaps = [
+            Gap("host", reader.member.name, self._texts.reason(reader.host_error.id, reader.host_error.facts))
+            for reader in readers
+            if reader.host_error is not None and (reader in logging or reader.is_blocked)
+        ]
+        return replace(
+            sample,
+            members=tuple(reader.sample for reader in readers),
+            logged_prefixes=_trimmed_prefixes(loads.total(log.prefixes for log in logs)),
+            logged_clients=loads.trimmed(loads.total(log.clients for log in logs), loads.parent_client),
+            gaps=(*sample.gaps, *gaps),
+        )
+
+
+def _trimmed_prefixes(prefixes: loads.Loads) -> loads.Loads:
+    """Without the sampler's own reads."""
+    others = {name: load for name, load in prefixes.items() if name != PROBE_KEY and load.weight}
+    return loads.trimmed(others, loads.parent_prefix)
+
+
+def _with_watched_writes(sample: ClusterSample, watch: WriteWatch) -> ClusterSample:
+    """The watch sees the writes through all members, so it replaces those that some members have counted."""
+    written = watch.take(sample.applied(lambda member: member.puts), sample.applied(lambda member: member.put_bytes))
+    if watch.error:
+        return replace(sample, gaps=(*sample.gaps, Gap("watch", watch.client.endpoints[0], watch.error)))
+    counted = {name: replace(load, writes=0, write_bytes=0, write_s=0) for name, load in sample.prefixes.items()}
+    return replace(sample, prefixes=loads.total([counted, written]))

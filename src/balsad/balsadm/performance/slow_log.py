@@ -1,0 +1,85 @@
+"""The prefixes and clients in etcd's log lines about slow requests.
+
+apply request took too long    after 100 ms: the key and the size, but no client
+request stats                  after 300 ms: also the client
+trace                          after 100 ms: the time spent reading keys, apart from the wait for raft
+
+Only prefixes, addresses and numbers are kept: the lines can contain tokens.
+"""
+
+from __future__ import annotations
+
+import codecs
+import json
+import re
+from contextlib import suppress
+from datetime import datetime
+from typing import Any, Final
+
+from balsad.balsadm.performance.loads import total
+from balsad.base.go.durations import parse_duration
+from balsad.base.load import NAME_BYTES_MAX, Load, LoadTable, prefix_of
+
+PERIOD_S: Final = 60.0
+"""How far back the sampler reads a log."""
+LINE_PATTERN: Final = "request stats|took too long|range_begin"
+_KEY: Final = re.compile(r'\bkey: ?"((?:[^"\\]|\\[0-3][0-7]{2}|\\x[0-9a-f]{2}|\\[nrt"\'\\])*)"')
+_WRITE: Final = re.compile(r"\b(?:request_)?(?:put|delete_range): ?[<{]")
+_READ_STEP: Final = re.compile(r"'(?:range keys|count revisions|filter and sort)[^']*'.*\(duration: ([^)]+)\)")
+
+
+class SlowLog:
+    def __init__(self, text: str, since: float = 0.0) -> None:
+        """Lines of other kinds or formats are ignored, and so are those before the Unix time `since`."""
+        self._applied, self._served, self._traced, self._clients = (LoadTable() for _ in range(4))
+        for line in text.splitlines():
+            if re.search(LINE_PATTERN, line):
+                with suppress(ValueError, KeyError, TypeError, OverflowError, RecursionError):
+                    entry = json.loads(line[line.index("{") :])  # after the prefix of journald or a container runtime
+                    if not since or datetime.fromisoformat(entry["ts"]).timestamp() >= since:
+                        self._add(entry)
+
+    @property
+    def clients(self) -> dict[str, Load]:
+        return self._clients.rows
+
+    @property
+    def prefixes(self) -> dict[str, Load]:
+        """A request may have lines of both kinds, so they are not added up."""
+        applied, served = self._applied.rows, self._served.rows
+        rows = {
+            name: Load(*map(max, applied.get(name, Load()).values(), served.get(name, Load()).values()))
+            for name in applied | served
+        }
+        return total([rows, {name: load for name, load in self._traced.rows.items() if name in rows}])
+
+    def _add(self, entry: dict[str, Any]) -> None:
+        if entry["msg"] == "request stats":
+            request = entry["request content"]
+            load = Load(reads=1, read_bytes=float(int(entry["response size"])))
+            if str(entry["response type"]).endswith(("/Put", "/DeleteRange")) or _WRITE.search(request):
+                load = Load(writes=1, write_bytes=float(int(entry["request size"])))
+            self._served.add(_prefix(request), load)
+            self._clients.add(str(entry["remote"])[:NAME_BYTES_MAX], load)
+        elif entry["msg"] == "apply request took too long":
+            load = Load(writes=1, write_bytes=_sum_of("value_size", entry["request"]))
+            if "read-only" in entry["prefix"]:
+                load = Load(reads=1, read_bytes=_sum_of("size", entry["response"]))
+            self._applied.add(_prefix(entry["request"]), load)
+        elif match := re.search(r"range_begin:(.*?); ", entry["detail"]):
+            steps = filter(None, map(_READ_STEP.search, entry["steps"]))
+            seconds = sum(parse_duration(step[1]) for step in steps) / 1e9
+            self._traced.add(prefix_of(match[1].encode()), Load(read_s=seconds))
+
+
+def _prefix(request: str) -> str:
+    """Of the first key that a request in protobuf's text format writes, or else reads. Raises ValueError."""
+    write = _WRITE.search(request)
+    match = _KEY.search(request, write.start() if write else 0)
+    if match is None:
+        raise ValueError("the request has no key")
+    return prefix_of(codecs.decode(match[1].encode(), "unicode_escape").encode("latin-1"))
+
+
+def _sum_of(field: str, text: str) -> int:
+    return sum(map(int, re.findall(rf"\b{field}: ?(\d{{1,12}})", text)))

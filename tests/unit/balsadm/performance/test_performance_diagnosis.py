@@ -1,0 +1,100 @@
+"""The causes of slowness are told apart from each other, and from what only resembles them."""
+
+from dataclasses import replace
+
+import pytest
+
+from balsad.balsadm.cluster.metrics import Metrics
+from balsad.balsadm.performance import loads
+from balsad.balsadm.performance.diagnosis import awaits_round_trips, find_causes
+from balsad.balsadm.performance.points import point_of
+from balsad.balsadm.performance.readings import MemberSeries, Reading
+from balsad.balsadm.performance.samples import merge
+from balsad.balsadm.texts import LANGUAGES, Texts
+from balsad.base.load import Load
+from balsad.server import observe
+from tests.kit.balsadm.sample_builder import FAR, SLOW, latency, sample
+
+ETCD = {"has_counters": False}
+BIG_WRITES = Load(writes=200, write_bytes=20e6)
+SCANS = Load(reads=20, read_bytes=2000, read_s=8)
+CASES = {
+    "busy": (sample(), []),
+    "busy etcd": (sample(every=ETCD), []),
+    "one slow sync": (sample(sync=latency(0.003) + latency(0.9, 1)), []),
+    "a network that has recovered": (sample(**FAR), []),
+    "events for many watchers": (sample(every=ETCD, events=1_000_000, sent_bytes=8_000_000_000), []),
+    "many clients with a few watches": (sample(watches=40_000, open_files=10_000), []),
+    "reads that wait like all others": (sample(load=SCANS, slow_requests=20, read_s=0.3), []),
+    "scans": (sample(load=SCANS, slow_requests=20), [("heavy-reader", "/app/big/")]),
+    "reads that etcd did not log": (sample(every=ETCD, sent_bytes=1_000_000_000), [("heavy-reader", "")]),
+    "a flood of writes": (sample(load=Load(writes=90_000), pending=500), [("heavy-writer", "/app/big/")]),
+    "a backlog from a slow disk": (sample(sync=latency(0.05), pending=500), [("disk-slow", "etcd03")]),
+    "disks under a writer": (sample(load=BIG_WRITES, every={"sync": latency(0.05)}), [("heavy-writer", "/app/big/")]),
+    "slow commits": (sample(commit=latency(0.6, 10)), [("disk-slow", "etcd03")]),
+    "slow WAL writes": (sample(wal_write=latency(0.2)), [("disk-slow", "etcd03")]),
+    "repeated spikes": (sample(sync=latency(0.003) + latency(0.9, 4)), [("disk-slow", "etcd03")]),
+    "a stall that has ended": (sample(sync=latency(0.003) + latency(7, 1)), [("disk-stalled", "etcd03")]),
+    **{id: (slow, [(id, "/app/big/" if id.startswith("heavy") else "etcd03")]) for id, slow in SLOW.items()},
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_a_sample_and_its_repetition_have_exactly_these_causes(case):
+    given, expected = CASES[case]
+
+    assert [finding.key for finding in find_causes(given)] == expected
+    assert [finding.key for finding in find_causes(merge([given, given]))] == expected
+    for finding in find_causes(given):
+        assert all(finding.about in Texts(code).finding(*finding.key, finding.facts) for code in LANGUAGES)
+
+
+def test_a_load_that_delays_nothing_is_only_information():
+    assert [finding.severity for finding in find_causes(sample(load=BIG_WRITES))] == ["info"]
+
+
+def test_slow_reads_wait_for_round_trips_unless_a_disk_explains_them():
+    assert awaits_round_trips(sample(quorum_s=0.2, round_trips_s={}))
+    assert not awaits_round_trips(sample(quorum_s=0.2, round_trips_s={}, sync=latency(0.2)))
+
+
+def test_a_load_over_many_prefixes_and_connections_is_named_by_what_they_share():
+    prefixes = loads.trimmed({f"/app/user{n}/files/": BIG_WRITES for n in range(500)}, loads.parent_prefix)
+    clients = loads.trimmed({f"app@[::1]:{n}": BIG_WRITES for n in range(500)}, loads.parent_client)
+
+    (finding,) = find_causes(replace(sample(), prefixes=prefixes, clients=clients))
+
+    assert (finding.about, finding.facts["client"], finding.facts["writes_per_s"]) == ("/app/", "app@[::1]", 10_000)
+    assert max(len(prefixes), len(clients)) <= loads.ROWS_MAX
+
+
+def test_a_sample_has_only_the_increase_and_none_across_a_restart():
+    metrics, series = observe.Metrics(), MemberSeries("m1")
+    metrics.put_total.value = 1000
+    metrics.wal_fsync_s.observe(5.0)
+    series.add(Reading(Metrics(metrics.render()), 0), {})
+    metrics.put_total.value += 50
+    metrics.wal_fsync_s.observe(0.0015, times=100)
+
+    point = point_of(series.add(Reading(Metrics(metrics.render()), 10), {}), 10)
+
+    assert (point.writes_per_s, point.sync_s, point.commit_s) == (5, pytest.approx(0.0015), None)
+    assert series.add(Reading(Metrics(observe.Metrics().render()), 20), {}).seconds == 0
+
+
+@pytest.mark.parametrize(
+    ("has_leader", "received", "sent", "stalled_s"),
+    [(1, 3000, 60, 10), (0, 3000, 60, None), (1, 0, 60, None), (1, 3000, 3000, None)],
+    ids=["stalled", "without a leader", "partitioned", "defragmenting"],
+)
+def test_a_blocked_member_is_stalled_only_if_it_ignores_raft(has_leader, received, sent, stalled_s):
+    series = MemberSeries("m1")
+    for step in (0, 1):
+        page = (
+            f"etcd_server_has_leader {has_leader}\n"
+            f'etcd_network_peer_received_bytes_total{{From="a"}} {step * received}\n'
+            f'etcd_network_peer_sent_bytes_total{{To="a"}} {step * sent}\n'
+        )
+        member = series.add(Reading(Metrics(page), 10 * step, is_blocked=True), {})
+
+    assert point_of(member, 10).sync_s == stalled_s

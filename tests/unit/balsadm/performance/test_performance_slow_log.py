@@ -1,0 +1,46 @@
+"""The prefixes and clients in etcd's log."""
+
+import json
+
+import pytest
+
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.performance.slow_log import SlowLog
+from tests.kit.balsadm.balsadm_kit import balsadm
+
+LIST = r'key:"/caf\303\251/a" range_end:"/caf\303\2510" '
+UPDATE = 'compare:<key:"/lock/a" > success:<request_put:<key:"/registry/pods/a/b" value_size:900 >> failure:<>'
+APPLY = {"ts": "2026-01-01T08:00:00.000+0800", "msg": "apply request took too long", "prefix": ""}
+LOGIN = {**APPLY, "request": 'authenticate:<name:"root" simple_token:"SecretToken" > '}
+STATS = {"ts": "2026-01-01T00:00:30.5Z", "msg": "request stats", "remote": "10.0.0.9:5000"}
+STEPS = ["'agreement among raft nodes'  (duration: 2s)", "trace[1] 'range keys from bolt db'  (duration: 250ms)"]
+ENTRIES = [
+    {**APPLY, "prefix": "read-only range ", "request": LIST, "response": "range_response_count:9 size:9000"},
+    {**STATS, "response type": "/etcdserverpb.KV/Range", "request content": LIST, "response size": 9000},
+    {**STATS, "msg": "trace[1] range", "detail": "{range_begin:/café/a; range_end:/café0; }", "steps": STEPS},
+    {**APPLY, "request": UPDATE},
+    {**STATS, "request content": 5, "response size": None},
+    LOGIN,
+]
+LOG = "".join(f"etcd[7]: {json.dumps(entry)}\n" for entry in ENTRIES) + '{"msg":"request stats", "rem'
+
+
+def test_explain_lists_each_slow_request_once():
+    result = balsadm("explain", LOG, "-w", "json").json["result"]
+
+    assert [tuple(row.values()) for row in result["logged_prefixes"] + result["logged_clients"]] == [
+        ("/café/", 1, 9000, 0, 0),
+        ("/registry/pods/", 0, 0, 1, 900),
+        ("10.0.0.9:5000", 1, 9000, 0, 0),
+    ]
+
+
+def test_old_lines_and_the_wait_for_raft_are_left_out():
+    prefixes = SlowLog(LOG, since=1_767_225_610).prefixes
+
+    assert {name: load.read_s for name, load in prefixes.items()} == {"/café/": pytest.approx(0.25)}
+
+
+@pytest.mark.parametrize("text", [LOGIN["request"], json.dumps(LOGIN)])
+def test_the_token_of_a_slow_login_is_masked(text):
+    assert redact(text) == text.replace("SecretToken", "***")
