@@ -57,7 +57,11 @@ def find_causes(sample: ClusterSample, round_trip_s_max: float = ROUND_TRIP_S_MA
 def is_suspicious(sample: ClusterSample) -> bool:
     """Whether a short sample calls for a longer one."""
     return bool(find_causes(sample)) or any(
-        member.stalled_s or member.pending or member.slow_requests or member.sync.median_s > _SYNC_S_OUTLIER
+        member.stalled_s
+        or member.pending
+        or member.slow_requests
+        or member.sync.median_s > _SYNC_S_OUTLIER
+        or (member.read_s or 0) > 2 * ROUND_TRIP_S_MAX
         for member in sample.members
     )
 
@@ -139,20 +143,20 @@ def _typical_s(latency: Latency) -> float:
 
 def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
     """The member with the slowest links. Round trips are smoothed over a minute, so reads must be slow now as well."""
-    members = {member.name: member for member in sample.measured if member.quorum_s is not None}
+    members = {member.name: member for member in sample.measured if member.read_s is not None}
     if not all(member.round_trips_s for member in members.values()):
         return  # with some links unknown, the wrong end could be blamed
     links = {
         name: {
             peer: min(seconds, members[peer].round_trips_s.get(name, seconds))
             for peer, seconds in member.round_trips_s.items()
-            if peer in members and max(member.quorum_s or 0, members[peer].quorum_s or 0) > limit_s / 2
+            if peer in members and max(_wait_s(member), _wait_s(members[peer])) > limit_s / 2
         }
         for name, member in members.items()
     }
     slow = [name for name in links if max(links[name].values(), default=0) > limit_s / 2]
     if slow:
-        name = max(slow, key=lambda name: (sum(links[name].values()), members[name].quorum_s))
+        name = max(slow, key=lambda name: (sum(links[name].values()), _wait_s(members[name])))
         peer, seconds = max(links[name].items(), key=lambda link: link[1])
         yield Finding(
             id="peer-slow",
@@ -161,6 +165,11 @@ def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
             remedy=command_line("ping", "-c", "20", "--", members[peer].host or peer),
             facts={"peer": peer, "ms": round(1000 * seconds)},
         )
+
+
+def _wait_s(member: MemberSample) -> float:
+    """How long its reads wait for other members, or the time after which all of them timed out."""
+    return (member.read_s or 0.0) if member.quorum_s is None else member.quorum_s
 
 
 # ---- clients

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
@@ -63,6 +64,7 @@ class MemberReader:
         self._host_call: Future[HostReport] | None = None
         self._host_retry_at = 0.0
         self._hung_since: float | None = None
+        self._status_s: deque[float] = deque(maxlen=5)
         self._log = HostReport()
         self._log_due_at = self._log_pause_s = 0.0
 
@@ -114,8 +116,8 @@ class MemberReader:
             return reading
         with suppress(RequestError):  # a refusal takes the same way
             await self.client.maintenance.status(timeout=_REQUEST_S)
-        status_s = time.monotonic() - started - read_s
-        return replace(reading, read_s=read_s, quorum_s=max(0.0, read_s - status_s))
+        self._status_s.append(time.monotonic() - started - read_s)
+        return replace(reading, read_s=read_s, quorum_s=max(0.0, read_s - min(self._status_s)))
 
     async def ask_host(self, *, wants_log: bool) -> HostReport:
         """Ask why the member is blocked, or else for its log. A hanging sync is recorded in `sample`."""

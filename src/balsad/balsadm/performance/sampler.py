@@ -79,12 +79,14 @@ class Sampler:
     async def observe(self, seconds: float) -> ClusterSample:
         """One sample of at least this duration. It is extended while a suspicion needs more evidence."""
         sample = await self.next(min(seconds, STEP_S))
+        steps = [sample]
         while (
             sample.seconds < seconds
             or (sample.seconds < WINDOW_S and diagnosis.is_suspicious(sample))
             or (sample.seconds < _ROUND_TRIP_WAIT_S and diagnosis.awaits_round_trips(sample))
         ):
-            sample = merge([sample, await self.next(STEP_S)])
+            steps.append(await self.next(STEP_S))
+            sample = merge(steps)
         return sample
 
     async def _set_members(self, members: Sequence[KnownMember]) -> None:

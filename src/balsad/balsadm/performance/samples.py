@@ -82,7 +82,7 @@ class MemberSample:
     read_s: float | None = None
     """The slowest of the sampler's linearizable reads."""
     quorum_s: float | None = None
-    """The shortest time that one of those reads waited for the other members."""
+    """How long those reads usually waited for the other members; None if all failed."""
     pending: int = 0
     """The lowest number of waiting proposals."""
 
@@ -165,12 +165,13 @@ def _merge_member(samples: Sequence[MemberSample]) -> MemberSample:
     measured = [sample for sample in samples if sample.seconds] or samples
     sums: dict[str, Any] = {name: sum(getattr(sample, name) for sample in measured) for name in _SUMS}
     sums |= {name: sum((getattr(sample, name) for sample in measured), Latency()) for name in _LATENCIES}
+    waits_s = [sample.quorum_s for sample in measured if sample.quorum_s is not None]
     return replace(
         measured[-1],
         error=samples[-1].error,
         stalled_s=max(sample.stalled_s for sample in samples),
         read_s=max((sample.read_s for sample in measured if sample.read_s is not None), default=None),
-        quorum_s=min((sample.quorum_s for sample in measured if sample.quorum_s is not None), default=None),
+        quorum_s=median_low(waits_s) if waits_s else None,
         pending=min(sample.pending for sample in measured),
         **sums,
     )

@@ -1,0 +1,55 @@
+"""`balsadm top` with missing data, the charts of the guard's samples, and the guard's move of a slow leader."""
+
+import time
+
+import pytest
+
+from balsad.balsadm.performance.store import open_store, store_path
+from balsad.testing import Member
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.guarded import guarded
+from tests.kit.balsadm.pages import balsadm_ui
+from tests.kit.balsadm.sample_builder import latency, sample
+from tests.kit.clients.recover_load import Load
+from tests.kit.hosts.recover_hosts import operated
+from tests.kit.processes.slow_disk import delayed_syncs
+from tests.kit.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+
+
+def test_a_mixed_cluster_is_measured_and_a_stopped_member_fails_the_command(tmp_path, monkeypatch):
+    with operated(tmp_path, "mixed", monkeypatch) as cluster:
+        output = balsadm("top", "--window=1s", "-w", "json").json
+        assert output["code"] == 0
+        assert {member["counts_load"] for member in output["result"]["members"]} == {True, False}
+
+        cluster[2].kill()
+        output = balsadm("top", "--window=1s", "-w", "json").json
+        assert output["code"] == 1
+        assert [finding["id"] for finding in output["findings"] if finding["about"] == "m3"] == ["member-unavailable"]
+
+
+def test_each_period_of_the_charts_shows_its_stored_peak(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    peaks = {"week": (3 * 86400, 3.5), "day": (7200, 2.5), "hour": (600, 1.5)}
+    with open_store(store_path("prod")) as store:
+        for age_s, sync_s in peaks.values():
+            store.add(sample(end=time.time() - age_s, sync=latency(sync_s)))
+    with Member() as member:
+        (tmp_path / "clusters.toml").write_text(f'[clusters.prod]\nendpoints = ["{member.url}"]\n')
+        with balsadm_ui(tmp_path) as pages:
+            cookie = pages.log_in()
+            for period, (_, sync_s) in peaks.items():
+                wait_until(lambda: f"peak {sync_s} s" in pages.ask(f"/charts?period={period}", Cookie=cookie).text)
+
+
+def test_the_guard_moves_the_leadership_away_from_a_slow_disk(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch) as cluster, guarded(cluster, leader="always") as guards:
+        load, slow = Load(cluster, writers=2, pause_s=0.1), cluster.leader()
+        try:
+            with delayed_syncs(int(slow.pid_path.read_text()), 0.15):
+                guards.wait_for(f"leader {slow.name} done")
+                assert cluster.leader() is not slow
+        finally:
+            load.end()
