@@ -20,7 +20,7 @@ from tests.kit.waiting import wait_until
 
 CAUSES = ("disk-slow", "disk-stalled", "peer-slow", "heavy-reader", "heavy-writer", "watch-leak")
 MEMBERS = ("m1", "m2", "m3")
-GUARD = (sys.executable, "-c", "from balsad.balsadm.cli import main; main()", "guard")
+GUARD = ("setsid", sys.executable, "-c", "from balsad.balsadm.cli import main; main()", "guard")
 
 
 @contextmanager
@@ -28,7 +28,7 @@ def load(cluster, kind, *members):
     """The client runs on the first member's host."""
     program = [sys.executable, "-m", "tests.kit.programs.paced_load", kind, str(cluster.authority.file)]
     arguments = ["ip", "netns", "exec", members[0], *program, *map(cluster.client_url, members)]
-    with subprocess.Popen(arguments, stdout=subprocess.PIPE) as process:
+    with subprocess.Popen(arguments, stdout=subprocess.PIPE, start_new_session=True) as process:
         try:
             assert process.stdout.readline(), f"the {kind} load did not start"
             yield
@@ -109,7 +109,8 @@ def check_busy(cluster):
 def start(directory, release):
     program = [sys.executable, "-m", "balsad"] if release == "balsad" else [judge(release)]
     hosts = "".join(f'[clusters.prod.hosts.{name}]\nssh = ""\n' for name in MEMBERS)
-    cluster = FaultCluster(directory, [program] * 3, hosts)
+    # Linux shares the CPU among sessions, so a client does not starve the members, as if each had its own host.
+    cluster = FaultCluster(directory, [["setsid", *program]] * 3, hosts)
     for path in (cluster.target, *map(cluster.data_dir, MEMBERS)):
         command("mount", "-o", "remount,size=1g", str(path))
     os.environ.update(cluster.environment)

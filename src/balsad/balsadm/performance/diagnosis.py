@@ -27,6 +27,7 @@ _SYNC_S_HARMFUL: Final = 0.1
 _COMMIT_S_HARMFUL: Final = 0.25
 _SPIKE_S: Final = 0.25
 _OUTLIER_FACTOR: Final = 4
+_OVERLOAD_FACTOR: Final = 20
 _SYNCS_MIN: Final = 3
 _SYNCS_MIN_FOR_ADVICE: Final = 50
 
@@ -122,9 +123,11 @@ def _slow_disk(member: MemberSample, others: list[MemberSample], *, is_loaded: b
         return finding("sync", sync_s)
     if is_loaded:
         return None
-    if _typical_s(member.wal_write) > _SYNC_S_OUTLIER:
+    # Unlike a sync, these also take CPU time, so they are slow on an overloaded host.
+    overload_s = _OVERLOAD_FACTOR * member.status_s
+    if _typical_s(member.wal_write) > max(_SYNC_S_OUTLIER, overload_s):
         return finding("write", member.wal_write.median_s)
-    if _typical_s(member.commit) > _COMMIT_S_HARMFUL:
+    if _typical_s(member.commit) > max(_COMMIT_S_HARMFUL, overload_s):
         return finding("commit", member.commit.median_s)
     if (spikes := member.sync.count_above(_SPIKE_S)) >= _SYNCS_MIN:
         return finding("spikes", _SPIKE_S, count=spikes)

@@ -117,7 +117,9 @@ class MemberReader:
         with suppress(RequestError):  # a refusal takes the same way
             await self.client.maintenance.status(timeout=_REQUEST_S)
         self._status_s.append(time.monotonic() - started - read_s)
-        return replace(reading, read_s=read_s, quorum_s=max(0.0, read_s - min(self._status_s)))
+        return replace(
+            reading, read_s=read_s, quorum_s=max(0.0, read_s - min(self._status_s)), status_s=self._status_s[-1]
+        )
 
     async def ask_host(self, *, wants_log: bool) -> HostReport:
         """Ask why the member is blocked, or else for its log. A hanging sync is recorded in `sample`."""

@@ -27,8 +27,9 @@ class Reading:
     """The duration of a linearizable read."""
     quorum_s: float | None = None
     """The part of it that was spent waiting for other members; None if it failed."""
+    status_s: float = 0.0
     is_blocked: bool = False
-    """Whether that read timed out."""
+    """Whether the read timed out."""
 
     def gauge(self, name: str) -> int:
         return int(self.metrics.value(name) or 0)
@@ -83,6 +84,7 @@ class MemberSeries:
             stalled_s=self._stalled_s,
             read_s=max((end.read_s for end in (before, reading) if end.read_s is not None), default=None),
             quorum_s=min((end.quorum_s for end in (before, reading) if end.quorum_s is not None), default=None),
+            status_s=max(before.status_s, reading.status_s),
             pending=change.lowest(_PENDING),
             # A dead peer's last round trip is reported forever.
             round_trips_s={

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from statistics import median_low
+from statistics import median_high, median_low
 from typing import Any, Final
 
 from balsad.balsadm.performance import loads
@@ -83,6 +83,8 @@ class MemberSample:
     """The slowest of the sampler's linearizable reads."""
     quorum_s: float | None = None
     """How long those reads usually waited for the other members; None if all failed."""
+    status_s: float = 0.0
+    """The usual duration of a status request. It needs no disk, so it shows a shortage of CPU."""
     pending: int = 0
     """The lowest number of waiting proposals."""
 
@@ -172,6 +174,7 @@ def _merge_member(samples: Sequence[MemberSample]) -> MemberSample:
         stalled_s=max(sample.stalled_s for sample in samples),
         read_s=max((sample.read_s for sample in measured if sample.read_s is not None), default=None),
         quorum_s=median_low(waits_s) if waits_s else None,
+        status_s=median_high(sample.status_s for sample in measured),
         pending=min(sample.pending for sample in measured),
         **sums,
     )

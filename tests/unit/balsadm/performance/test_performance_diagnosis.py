@@ -32,6 +32,7 @@ CASES = {
     "a backlog from a slow disk": (sample(sync=latency(0.05), pending=500), [("disk-slow", "etcd03")]),
     "disks under a writer": (sample(load=BIG_WRITES, every={"sync": latency(0.05)}), [("heavy-writer", "/app/big/")]),
     "slow commits": (sample(commit=latency(0.6, 10)), [("disk-slow", "etcd03")]),
+    "commits that wait for a CPU": (sample(commit=latency(0.6, 10), status_s=0.1), []),
     "slow WAL writes": (sample(wal_write=latency(0.2)), [("disk-slow", "etcd03")]),
     "repeated spikes": (sample(sync=latency(0.003) + latency(0.9, 4)), [("disk-slow", "etcd03")]),
     "a stall that has ended": (sample(sync=latency(0.003) + latency(7, 1)), [("disk-stalled", "etcd03")]),
