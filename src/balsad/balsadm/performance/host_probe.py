@@ -8,10 +8,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.host import configured_host
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.linux import without_prompts
+from balsad.balsadm.hosts.machine import Machine
 from balsad.balsadm.hosts.probe import Probe
 from balsad.balsadm.hosts.servers import EtcdServer
 from balsad.balsadm.performance.slow_log import LINE_PATTERN, PERIOD_S, SlowLog
@@ -53,19 +56,26 @@ class HostReport:
 
 
 class HostProbe:
-    """It changes nothing on the host. All calls block, and raise Problem."""
+    """It changes nothing on the host, and starts no helper pod. All calls block, and raise Problem."""
 
     def __init__(self, member: KnownMember, settings: Mapping[str, str]) -> None:
         self._member, self._settings = member, settings
+        self._pod = configured_host(member.name, member.peer_urls, settings).pod
         self._installation: Installation | None = None
 
     def read_log(self) -> HostReport:
+        if self._pod and (statefulset := routes.selected()):
+            options = ("--all-containers", f"--since={PERIOD_S:.0f}s", "--tail=3000")
+            command = shlex.join(statefulset.kubectl.command("logs", self._pod, *options))
+            return HostReport(log=SlowLog(Machine("", self._member.name).run(command)))
         probe = self._ask(_LOG)
         if not probe.text("log") or not probe.text("now").isdigit():
             raise Problem("top-no-log", host=probe.machine.place)
         return HostReport(log=SlowLog(probe.text("log"), since=int(probe.text("now")) - PERIOD_S))
 
     def check_threads(self) -> HostReport:
+        if self._pod:
+            raise Problem("top-pod", pod=self._pod)
         return HostReport(hangs_in_sync=bool(self._ask(_HUNG).text("hung")))
 
     def _ask(self, script: str) -> Probe:

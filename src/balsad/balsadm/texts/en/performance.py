@@ -113,4 +113,5 @@ TEXTS: Final[dict[str, str]] = {
     "guard.why.also-slow": "the disk of {member} is slow as well",
     "guard.why.moved-before": "since the last move, the leader's disk has never been fast for {hours} hours",
     "guard.why.slow-briefly": "the leadership is moved only after the disk has been slow for {minutes} minutes",
+    "problem.top-pod": "The threads in the pod {pod} are not inspected.",
 }

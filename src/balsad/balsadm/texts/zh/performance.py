@@ -113,4 +113,5 @@ TEXTS: Final[dict[str, str]] = {
     "guard.why.also-slow": "{member} 的磁盘也慢",
     "guard.why.moved-before": "上次转移之后，leader 的磁盘从未连续正常 {hours} 小时",
     "guard.why.slow-briefly": "磁盘持续慢 {minutes} 分钟后才会转移 leader",
+    "problem.top-pod": "不会检查 pod {pod} 中的线程。",
 }
