@@ -209,10 +209,11 @@ def _heavy_readers(sample: ClusterSample) -> Iterator[Finding]:
             {name: load for name, load in table.items() if _bulk_reads(load) > _BULK_READ_BYTES_PER_S}
             for table in (sample.logged_prefixes, sample.logged_clients)
         )
-    busiest = max(sample.members, key=lambda member: member.sent_bytes)
     amount = estimated + sum(load.read_bytes for load in sample.prefixes.values() if _bulk_reads(load))
     names = _names(prefixes, clients, _bulk_reads)
-    yield _heavy("heavy-reader", sample, names, member=busiest.name, **_throughput(amount / sample.seconds))
+    if not names["prefix"]:
+        names["member"] = max(sample.members, key=lambda member: member.sent_bytes).name
+    yield _heavy("heavy-reader", sample, names, **_throughput(amount / sample.seconds))
 
 
 def _costly_readers(sample: ClusterSample) -> Iterator[Finding]:
