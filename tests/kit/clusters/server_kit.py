@@ -65,6 +65,7 @@ class FakeCall:
         self.prepared: Any = None
         self.message: bytes | None = None
         self.pending_bytes = 0
+        self.streamed_bytes = 0
         self.on_writable: Callable[[], None] | None = None
         self.on_cancel: Callable[[], None] | None = None
 

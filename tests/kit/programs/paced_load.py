@@ -60,7 +60,7 @@ async def reader(client):
 
 
 async def writer(client):
-    await repeat(20, lambda number: client.kv.put(f"{WRITTEN}{number % 10}", LARGE))
+    await repeat(2, lambda _: asyncio.gather(*(client.kv.put(f"{WRITTEN}{number}", LARGE) for number in range(10))))
 
 
 async def leak(client):

@@ -27,7 +27,7 @@ def record_samples(context: Context, stop: threading.Event) -> None:
             logged = ""
         except FAILURES as error:
             text = problem_text(context.text, context.session.problem_of(error))
-            if text != logged:
+            if text != logged and not stop.is_set():
                 Log(context).say("guard.samples-failed", reason=text)
             logged = text
             stop.wait(INTERVAL_S)

@@ -157,7 +157,10 @@ def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
         }
         for name, member in members.items()
     }
-    slow = [name for name in links if max(links[name].values(), default=0) > limit_s / 2]
+    # Below the limit, only a link that stands out counts: hosts that are short of CPU delay all links alike.
+    best_s = min((seconds for member in members.values() for seconds in member.round_trips_s.values()), default=0)
+    notable_s = min(limit_s, max(limit_s / 2, _OUTLIER_FACTOR * best_s))
+    slow = [name for name in links if max(links[name].values(), default=0) > notable_s]
     if slow:
         name = max(slow, key=lambda name: (sum(links[name].values()), _wait_s(members[name])))
         peer, seconds = max(links[name].items(), key=lambda link: link[1])

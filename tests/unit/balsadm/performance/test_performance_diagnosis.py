@@ -23,6 +23,7 @@ CASES = {
     "busy etcd": (sample(every=ETCD), []),
     "one slow sync": (sample(sync=latency(0.003) + latency(0.9, 1)), []),
     "a network that has recovered": (sample(**FAR), []),
+    "equally delayed links": (sample(every={"round_trips_s": {"etcd01": 0.06}, "quorum_s": 0.1}), []),
     "events for many watchers": (sample(every=ETCD, events=1_000_000, sent_bytes=8_000_000_000), []),
     "many clients with a few watches": (sample(watches=40_000, open_files=10_000), []),
     "reads that wait like all others": (sample(load=SCANS, slow_requests=20, read_s=0.3), []),
