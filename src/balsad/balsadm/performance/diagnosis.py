@@ -7,6 +7,7 @@ compared with the others, medians are preferred to tails, and what another cause
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from statistics import median_low
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
@@ -157,9 +158,10 @@ def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
         }
         for name, member in members.items()
     }
-    # Below the limit, only a link that stands out counts: hosts that are short of CPU delay all links alike.
+    # Hosts that are short of CPU delay all links alike, and erratically. A link must stand out, or exceed that noise.
     best_s = min((seconds for member in members.values() for seconds in member.round_trips_s.values()), default=0)
-    notable_s = min(limit_s, max(limit_s / 2, _OUTLIER_FACTOR * best_s))
+    noise_s = _OUTLIER_FACTOR * median_low([member.jitter_s for member in members.values()] or [0.0])
+    notable_s = min(max(limit_s, noise_s), max(limit_s / 2, _OUTLIER_FACTOR * best_s))
     slow = [name for name in links if max(links[name].values(), default=0) > notable_s]
     if slow:
         name = max(slow, key=lambda name: (sum(links[name].values()), _wait_s(members[name])))

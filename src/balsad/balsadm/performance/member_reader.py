@@ -118,7 +118,11 @@ class MemberReader:
             await self.client.maintenance.status(timeout=_REQUEST_S)
         self._status_s.append(time.monotonic() - started - read_s)
         return replace(
-            reading, read_s=read_s, quorum_s=max(0.0, read_s - min(self._status_s)), status_s=self._status_s[-1]
+            reading,
+            read_s=read_s,
+            quorum_s=max(0.0, read_s - min(self._status_s)),
+            status_s=self._status_s[-1],
+            jitter_s=max(self._status_s) - min(self._status_s),
         )
 
     async def ask_host(self, *, wants_log: bool) -> HostReport:

@@ -28,6 +28,7 @@ class Reading:
     quorum_s: float | None = None
     """The part of it that was spent waiting for other members; None if it failed."""
     status_s: float = 0.0
+    jitter_s: float = 0.0
     is_blocked: bool = False
     """Whether the read timed out."""
 
@@ -85,6 +86,7 @@ class MemberSeries:
             read_s=max((end.read_s for end in (before, reading) if end.read_s is not None), default=None),
             quorum_s=min((end.quorum_s for end in (before, reading) if end.quorum_s is not None), default=None),
             status_s=max(before.status_s, reading.status_s),
+            jitter_s=reading.jitter_s,
             pending=change.lowest(_PENDING),
             # A dead peer's last round trip is reported forever.
             round_trips_s={

@@ -85,6 +85,8 @@ class MemberSample:
     """How long those reads usually waited for the other members; None if all failed."""
     status_s: float = 0.0
     """The usual duration of a status request. It needs no disk, so it shows a shortage of CPU."""
+    jitter_s: float = 0.0
+    """The spread of the last few of those durations."""
     pending: int = 0
     """The lowest number of waiting proposals."""
 
@@ -175,6 +177,7 @@ def _merge_member(samples: Sequence[MemberSample]) -> MemberSample:
         read_s=max((sample.read_s for sample in measured if sample.read_s is not None), default=None),
         quorum_s=median_low(waits_s) if waits_s else None,
         status_s=median_high(sample.status_s for sample in measured),
+        jitter_s=max(sample.jitter_s for sample in measured),
         pending=min(sample.pending for sample in measured),
         **sums,
     )

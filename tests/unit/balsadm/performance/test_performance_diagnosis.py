@@ -18,12 +18,15 @@ from tests.kit.balsadm.sample_builder import FAR, SLOW, latency, sample
 ETCD = {"has_counters": False}
 BIG_WRITES = Load(writes=200, write_bytes=20e6)
 SCANS = Load(reads=20, read_bytes=2000, read_s=8)
+ALL_FAR = {"round_trips_s": {"etcd02": 0.2}, "quorum_s": 0.2}
 CASES = {
     "busy": (sample(), []),
     "busy etcd": (sample(every=ETCD), []),
     "one slow sync": (sample(sync=latency(0.003) + latency(0.9, 1)), []),
     "a network that has recovered": (sample(**FAR), []),
     "equally delayed links": (sample(every={"round_trips_s": {"etcd01": 0.06}, "quorum_s": 0.1}), []),
+    "a slow network for all": (sample(every=ALL_FAR), [("peer-slow", "etcd01")]),
+    "starved hosts": (sample(every={**ALL_FAR, "jitter_s": 0.1}), []),
     "events for many watchers": (sample(every=ETCD, events=1_000_000, sent_bytes=8_000_000_000), []),
     "many clients with a few watches": (sample(watches=40_000, open_files=10_000), []),
     "reads that wait like all others": (sample(load=SCANS, slow_requests=20, read_s=0.3), []),
