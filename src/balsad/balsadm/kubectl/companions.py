@@ -30,14 +30,17 @@ def _spawn(script: str, command: Sequence[str], output: int) -> subprocess.Popen
 class Companion:
     """A program that serves until it is closed."""
 
-    def __init__(self, command: Sequence[str], ready: str) -> None:
-        """Returns when it has printed a line that matches `ready`. Raises OSError with its last line otherwise."""
+    def __init__(self, command: Sequence[str], ready: str, fatal: str = "") -> None:
+        """Returns when it has printed a line that matches `ready`. Raises OSError with its last line otherwise.
+
+        It is ended if it prints a line that matches `fatal`.
+        """
         self.ready_text = ""
         """What `ready` has matched."""
         self._lines: deque[str] = deque(["no response"], maxlen=1)
         self._has_started = threading.Event()
         self._process = _spawn(_UNTIL_CLOSED, command, subprocess.PIPE)
-        self._reader = threading.Thread(target=self._read, args=(ready,), name="kubectl", daemon=True)
+        self._reader = threading.Thread(target=self._read, args=(ready, fatal), name="kubectl", daemon=True)
         self._reader.start()
         self._has_started.wait(_START_S)
         if not self.ready_text:
@@ -46,11 +49,15 @@ class Companion:
 
     @property
     def is_running(self) -> bool:
-        return self._process.poll() is None
+        return self._reader.is_alive() and self._process.poll() is None
 
     @property
     def last_line(self) -> str:
         return _LOG_PREFIX.sub("", self._lines[-1])
+
+    def ends_within(self, timeout_s: float) -> bool:
+        self._reader.join(timeout_s)
+        return not self.is_running
 
     def close(self) -> None:
         assert self._process.stdin is not None
@@ -58,11 +65,14 @@ class Companion:
         self._process.kill()
         self._process.wait()
 
-    def _read(self, ready: str) -> None:
+    def _read(self, ready: str, fatal: str) -> None:
         assert self._process.stdout is not None
         with self._process.stdout as output:
             for line in filter(None, (os.fsdecode(line).strip() for line in output)):
                 self._lines.append(line)
+                if fatal and re.search(fatal, line):
+                    self._process.kill()
+                    break
                 if not self.ready_text and (match := re.search(ready, line)):
                     self.ready_text = match[0]
                     self._has_started.set()

@@ -1,4 +1,4 @@
-"""Port forwards, opened and reopened on demand. Each port has its own kubectl, which exits at its first error."""
+"""Port forwards, opened and reopened on demand. Each port has its own kubectl, which one error makes unusable."""
 
 from __future__ import annotations
 
@@ -14,7 +14,10 @@ from balsad.balsadm.kubectl.api import Kubectl
 from balsad.balsadm.kubectl.companions import Companion
 
 LOOPBACK: Final = "127.0.0.1"
-_REFUSAL_WAIT_S: Final = 0.3
+_FATAL: Final = "an error occurred forwarding|error creating .* stream"
+"""After these errors, kubectl may keep accepting connections without forwarding them."""
+_TEST_S: Final = 3.0
+_REPORT_S: Final = 0.1
 _RETRY_S: Final = 1.0
 
 
@@ -49,14 +52,12 @@ class Forward:
             self._process.close()
 
     def _open(self) -> Companion:
-        """kubectl accepts every connection, and closes it if the pod refuses."""
-        process = Companion(self._command, rf"(?<=from {LOOPBACK}:)\d+")
-        with suppress(OSError), socket.create_connection((LOOPBACK, int(process.ready_text))) as connection:
-            connection.settimeout(_REFUSAL_WAIT_S)
-            try:
-                if connection.recv(1):
-                    return process
-            except TimeoutError:
-                return process
+        """kubectl accepts every connection. An empty one shows whether the pod does, and cannot block the forward."""
+        process = Companion(self._command, rf"(?<=from {LOOPBACK}:)\d+", _FATAL)
+        with suppress(OSError), socket.create_connection((LOOPBACK, int(process.ready_text)), _TEST_S) as connection:
+            connection.shutdown(socket.SHUT_WR)
+            connection.recv(1)
+        if not process.ends_within(_REPORT_S):
+            return process
         process.close()
-        raise connection_refused()
+        raise connection_refused() if "connection refused" in process.last_line.lower() else OSError(process.last_line)

@@ -44,6 +44,11 @@ def test_a_program_that_does_not_start_reports_its_last_line():
         Companion(["echo", "error: no such context"], "ready")
 
 
+def test_a_program_that_reports_a_fatal_error_is_ended():
+    with closing(Companion(["sh", "-c", "echo ready; echo stuck; exec sleep 600"], "ready", "stuck")) as program:
+        assert program.ends_within(120)
+
+
 @pytest.mark.slow
 def test_a_killed_process_leaves_nothing_behind(tmp_path):
     (directory := tmp_path / "secrets").mkdir()

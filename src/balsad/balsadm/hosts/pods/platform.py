@@ -57,7 +57,8 @@ class PodPlatform(Platform):
         statefulset, name = _locate(host.ssh)
         pod, servers = statefulset.pod(name), [MemberPod(statefulset, name).server]
         if container_id := statefulset.running_container(pod):
-            servers.insert(0, replace(MemberPod(statefulset, name, pod).server, pid=container_id))
+            member = MemberPod(statefulset, name, pod)
+            servers.insert(0, replace(member.server, pid=container_id, endpoints=(member.endpoint,)))
         return HostSurvey(servers=tuple(servers))
 
     def supervisor(self, host: MemberHost) -> PodSupervisor:
