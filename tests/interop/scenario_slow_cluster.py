@@ -84,8 +84,9 @@ def await_recorded(expected, since):
 def check_cause(cluster, cause, member, *, is_balsad):
     fault, about = plant(cluster, cause, member)
     print(f"planting {cause} on {member}", flush=True)
-    started, limit_s = datetime.now(UTC), 300 if cause == "peer-slow" else 60
+    limit_s = 300 if cause == "peer-slow" else 60
     with fault:
+        started = datetime.now(UTC)
         facts = await_cause((cause, about), limit_s, "top")
         assert (datetime.now(UTC) - started).total_seconds() < limit_s
         if is_balsad and "client" in facts:

@@ -65,10 +65,10 @@ async def writer(client):
 
 async def leak(client):
     stream = await client.channel.stream("/etcdserverpb.Watch/Watch")
-    for batch in range(400):
-        for number in range(100):
+    for batch in range(10):
+        for number in range(4000):
             stream.send(WatchRequest(create_request=WatchCreateRequest(key=f"{WATCHED}{batch}-{number}".encode())))
-        for _ in range(100):
+        for _ in range(4000):
             await stream.read()
     print("running", flush=True)
     await stream.read()
