@@ -123,6 +123,8 @@ class Network:
         command("ip", "link", "add", f"via-{name}", "up", "type", "bridge")
         # A bridge takes the lowest address of its ports, which would invalidate its neighbours' ARP entries.
         command("ip", "link", "set", "bridge0", "address", self._bridge_address())
+        # That may be this port's address, and the second bridge would keep the frames for it.
+        command("ip", "link", "set", f"far-{name}", "address", f"02:00:00:00:00:{list(self.addresses).index(name):02x}")
         for device, bridge in (("out", "bridge0"), ("in", f"via-{name}"), ("far", f"via-{name}")):
             command("ip", "link", "set", f"{device}-{name}", "master", bridge, "up")
         yield
