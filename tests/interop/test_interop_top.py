@@ -53,3 +53,14 @@ def test_the_guard_moves_the_leadership_away_from_a_slow_disk(tmp_path, monkeypa
                 assert cluster.leader() is not slow
         finally:
             load.end()
+
+
+def test_recover_leader_moves_the_leadership_once(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch) as cluster:
+        former = cluster.leader()
+        assert balsadm("recover", "leader", "m4", "--yes").code == 2
+
+        assert balsadm("recover", "leader", former.name, "--yes", "-w", "json").json["code"] == 0
+
+        assert cluster.leader() is not former
+        assert balsadm("recover", "leader", former.name).code == 0, "nothing to do, so nothing to confirm"
