@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from balsad.server.transport.http2_base import Http2Base
 
 ADJUST_INTERVAL_S: Final = 1.0
-SAMPLES_PER_S: Final = 50
+SAMPLES_PER_S: Final = 20
 _WATCH_SAMPLES: Final = 1000
 _FIELDS_MAX: Final = 256
 """Only the beginning of a message is searched, so that the cost of a sample is bounded."""
@@ -94,7 +94,7 @@ class _CallSampler:
         if size < ALWAYS_SAMPLED_BYTES:
             calls = self._stride
             self._samples += 1
-            if self._samples > 2 * SAMPLES_PER_S:  # a burst must not wait for `adjust`
+            if self._samples > 5 * SAMPLES_PER_S:  # a burst must not wait for `adjust`
                 self._stride, self._samples = 4 * self._stride, 0
             self._skip()
         try:

@@ -69,7 +69,7 @@ async def test_many_calls_and_watches_are_estimated_in_a_bounded_table(client, _
 
     loads = await counters(client)
 
-    assert loads["/busy/"].reads == pytest.approx(1500, rel=0.5)
+    assert loads["/busy/"].reads == pytest.approx(1500, rel=0.7)  # over four standard deviations
     assert len(loads) <= 2 * ROWS_MAX
     assert sum(load.watches for load in (await counters(client, "clients")).values()) == 1100
     for watcher in watchers:
