@@ -43,7 +43,7 @@ def lost_majority(cluster):
     cluster.write(survivor.name)
     inode = survivor.db.stat().st_ino
     cluster.pods["etcd-0"].damage_data()
-    if cluster.shape == "tls":  # here an empty member may rejoin under its old ID, which would restore the quorum
+    if cluster.shape != "plain":  # there an empty member may rejoin under its old ID, which would restore the quorum
         cluster.pods["etcd-1"].damage_data()
     else:
         cluster.pods["etcd-1"].lose_volume()
