@@ -38,10 +38,10 @@ HOME: Final = "/usr/lib/balsad"
 
 # Unused standard modules, and readline, whose licence would apply to the whole archive.
 EXCLUDED: Final = (
-    *("test", "idlelib", "tkinter", "turtledemo", "turtle.py", "ensurepip", "pydoc_data", "lib2to3", "sqlite3"),
+    *("test", "idlelib", "tkinter", "turtledemo", "turtle.py", "ensurepip", "pydoc_data", "lib2to3"),
     *("curses", "dbm", "_pyrepl", "site-packages", "config-*", "EXTERNALLY-MANAGED", "LICENSE.txt"),
     *("lib-dynload/_test*", "lib-dynload/_ctypes_test*", "lib-dynload/_xxtest*", "lib-dynload/xx*"),
-    *("lib-dynload/_tkinter*", "lib-dynload/_sqlite3*", "lib-dynload/_curses*", "lib-dynload/readline*"),
+    *("lib-dynload/_tkinter*", "lib-dynload/_curses*", "lib-dynload/readline*"),
     *("lib-dynload/_dbm*", "lib-dynload/_gdbm*"),
 )
 

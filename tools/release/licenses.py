@@ -19,7 +19,7 @@ GCC: Final = "GPL-3.0-only WITH GCC-exception-3.1"
 
 # Packages that are used only for the build or are excluded from the archive.
 NOT_INCLUDED: Final = {
-    *("_openmp_mutex", "ld_impl_linux-64", "ld_impl_linux-aarch64", "libgomp", "libsqlite", "ncurses", "pip"),
+    *("_openmp_mutex", "ld_impl_linux-64", "ld_impl_linux-aarch64", "libgomp", "ncurses", "pip"),
     *("python_abi", "readline", "tk", "tzdata", "zstd", "icu", "packaging", "setuptools", "wheel"),
 }
 
