@@ -61,7 +61,7 @@ def _as_typed(context: Context, name: str) -> list[str]:
     return [f"--{name}"] if context.flags.flags[name].value is True else context.given(name)
 
 
-def _observe_s(text: str) -> float:
+def _observe_s(text: str) -> float | None:
     if not text:
-        return TIMING.observe_s
+        return None
     return 0.0 if text in ("0", "0s") else parse_duration(text)

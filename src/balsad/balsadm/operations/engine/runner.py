@@ -50,6 +50,7 @@ from balsad.balsadm.operations.engine.steps import (
     perform,
     set_timeout,
 )
+from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.output.printer import Output
 
 P = TypeVar("P")
@@ -69,6 +70,7 @@ KINDS: Final = {
 """The class that resumes a journal, by `Operation.KIND`."""
 
 _BASELINE: Final = "baseline"
+_OBSERVE_S: Final = "observe_s"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,7 +85,8 @@ class Runner:
     """Shows the steps, and returns only if they are to be run."""
     make_claim: Callable[[str, Sequence[Owner]], TargetClaim]
     """Receives the kind of operation, and the owners whose claims count as its own."""
-    observe_s: float
+    observe_s: float | None
+    """None without --observe: a resumed operation then keeps its own period."""
 
     @property
     def interrupted(self) -> Journal | None:
@@ -184,6 +187,11 @@ class Runner:
         output.say("abandon.closed", id=journal.id, path=journal.directory)
         output.suggest(commands)
 
+    def _observation_s(self, journal: Journal) -> float:
+        if self.observe_s is not None:
+            return self.observe_s
+        return float(journal.facts.get(_OBSERVE_S, TIMING.observe_s))
+
     def _claim(self, journal: Journal) -> TargetClaim:
         owners = [Owner.of(known) for known in (journal, journal.supersedes) if known is not None]
         return self.make_claim(str(journal.facts.get("kind")), owners)
@@ -203,6 +211,7 @@ class Runner:
             "command": list(self.command),
             COMMAND_LINE: self.output.retry_command,
             _BASELINE: to_plain(baseline),
+            _OBSERVE_S: self._observation_s(journal),
             LOCKED: [to_plain(host) for host in cluster_lock.hosts],
         }
         journal.begin(**journal.facts, **recorded)
@@ -237,7 +246,7 @@ class Runner:
             claim=claim,
             baseline=baseline,
             pass_gate=pass_gate,
-            observe_s=self.observe_s,
+            observe_s=self._observation_s(journal),
         )
         with _releasing_members(cluster_lock, journal), operation.running():
             steps = operation.steps()
