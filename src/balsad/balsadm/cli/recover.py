@@ -34,7 +34,7 @@ from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizi
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.journal import Journal, refuse_second, unfinished
-from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host, removal
+from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
 from balsad.balsadm.operations.engine.member_hosts import (
     has_data,
     inspect_member,
@@ -42,6 +42,7 @@ from balsad.balsadm.operations.engine.member_hosts import (
     report_data_dir,
 )
 from balsad.balsadm.operations.engine.runner import run_action
+from balsad.balsadm.operations.recover.clean import removal
 from balsad.balsadm.operations.recover.free_space import BACKUP, FreeSpace, SpacePlan, plan_space, save_history
 from balsad.balsadm.operations.recover.move_leader import MoveLeader, plan_leader_move
 from balsad.balsadm.operations.recover.replace_member import MemberPlan, ReplaceMember, find_member, old_version

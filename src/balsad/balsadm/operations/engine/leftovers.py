@@ -12,15 +12,12 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.operations.engine.journal import END, FILE, Journal, time_of
-from balsad.balsadm.operations.engine.steps import Action
 
 if TYPE_CHECKING:
     from balsad.balsadm.hosts.host import MemberHost
@@ -45,6 +42,10 @@ class Leftover:
     def place(self) -> str:
         return "localhost" if self.host is None else self.host.place
 
+    @property
+    def has_local_files(self) -> bool:
+        return self.host is None and bool(_files(self.path))
+
     def remove(self) -> None:
         """Raises Problem, OSError."""
         if self.host is not None:
@@ -58,22 +59,6 @@ class Leftover:
                 shutil.rmtree(path)
             else:
                 os.unlink(path)
-
-
-def removal(leftovers: Sequence[Leftover]) -> Action:
-    hosts = list(dict.fromkeys(leftover.host for leftover in leftovers if leftover.host is not None))
-
-    def remove(_: object) -> None:
-        for leftover in leftovers:
-            leftover.remove()
-
-    def verify(_: object) -> None:
-        remaining = {(host, found.path) for host in hosts for found in on_host(host)}
-        for leftover in leftovers:
-            if (leftover.host, leftover.path) in remaining or (leftover.host is None and _files(leftover.path)):
-                raise Problem("leftover-remains", host=leftover.place, path=leftover.path)
-
-    return Action(do=remove, verify=verify, hosts=hosts)
 
 
 def on_host(host: MemberHost) -> list[Leftover]:

@@ -1,0 +1,25 @@
+"""Remove the old data that earlier repairs kept."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.operations.engine.leftovers import Leftover, on_host
+from balsad.balsadm.operations.engine.steps import Action
+
+
+def removal(leftovers: Sequence[Leftover]) -> Action:
+    hosts = list(dict.fromkeys(leftover.host for leftover in leftovers if leftover.host is not None))
+
+    def remove(_: object) -> None:
+        for leftover in leftovers:
+            leftover.remove()
+
+    def verify(_: object) -> None:
+        remaining = {(host, found.path) for host in hosts for found in on_host(host)}
+        for leftover in leftovers:
+            if (leftover.host, leftover.path) in remaining or leftover.has_local_files:
+                raise Problem("leftover-remains", host=leftover.place, path=leftover.path)
+
+    return Action(do=remove, verify=verify, hosts=hosts)
