@@ -113,6 +113,7 @@ def locks(cluster):
 def test_every_kind_of_operation_is_refused_while_another_holds_the_lock(single, before):
     commands = {
         "space": "recover space",
+        "leader": "recover leader m1",
         "member": "recover member m1",
         "rebuild": "recover reset",
         "restart": "restart",
