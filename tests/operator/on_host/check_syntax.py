@@ -12,7 +12,10 @@ from balsad.balsadm.hosts.host import MemberHost
 from tests.operator.on_host.this_host import install, sh
 
 pytest_plugins = ["tests.operator.on_host.this_host"]
-RECORDER = '#!/bin/sh\ncat /proc/$$/cmdline > "/srv/$CASE.arguments"; cat /proc/$$/environ > "/srv/$CASE.environ"\n'
+RECORDER = """#!/bin/sh
+printf '%s\\0' "$0" "$@" > "/srv/$CASE.arguments"
+cat /proc/$$/environ > "/srv/$CASE.environ"
+"""
 CASES = 30
 STARTS = ["ETCD_A=", "ETCD_B = ", "\tETCD_C=", "export ETCD_A=", "#ETCD_B=", "; ", "ETCD_C", "=", ""]
 IN_FILE = [
@@ -82,7 +85,7 @@ def assert_predicted(cases: dict) -> None:
         assert {key: value for key, value in settings.environ.items() if "ETCD_" in key} == variables, str(
             settings.files
         )
-        assert settings.command == arguments.split("\0")[1:-1], str(settings.files)
+        assert settings.command == arguments.split("\0")[:-1], str(settings.files)
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("SEEDS", "1"))))
