@@ -142,10 +142,12 @@ def releases_must_fit(cluster: TlsCluster) -> None:
     cluster.balsadm("backup", "run")
     new_unit = host.run(f"cat {UNIT}")
     host.write(UNIT, old_unit)
+    host.run("mv /etc/systemd/system/etcd.service.d /etc/upgrade-drop-ins")
     host.run(f"systemctl stop etcd; systemctl daemon-reload; rm -r {DATA_DIR}/member")
     for command in (("recover", "member", "etcd02"), ("restore", "latest"), ("recover", "reset")):
         assert "program-too-old" in refused(*command)
     host.write(UNIT, new_unit)
+    host.run("mv /etc/upgrade-drop-ins /etc/systemd/system/etcd.service.d")
     host.run("systemctl daemon-reload")
     cluster.balsadm("recover", "member", "etcd02", "--yes")
 
