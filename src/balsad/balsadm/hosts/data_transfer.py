@@ -13,6 +13,7 @@ from balsad.balsadm.base.files import create_private
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name, write_script
+from balsad.balsadm.hosts.machine import ArchiveBroken
 
 # A log is a large file with little in it: where tar can leave out the holes, it does.
 # Its exit code 1 only says that a file grew meanwhile. Links are followed: here they would lead to other data.
@@ -90,8 +91,15 @@ class HostWork:
         wal = self.host.wal_dir
         source = wal if wal and below == "wal" else f"{self.host.data_dir}/member/{below}"
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        script = _PACK_IN_POD if self.host.pod else _PACK
-        self.host.machine.fetch(script.format(source=shlex.quote(source), z="z" if below == "wal" else ""), directory)
+        is_gzipped = bool(self.host.pod) and below == "wal"
+        script = (_PACK_IN_POD if self.host.pod else _PACK).format(
+            source=shlex.quote(source), z="z" if is_gzipped else ""
+        )
+        try:
+            self.host.machine.fetch(script, directory, is_gzipped=is_gzipped)
+        except ArchiveBroken:
+            # BusyBox's tar stops at a file that shrinks, and etcd briefly truncates its WAL at each start.
+            self.host.machine.fetch(script, directory, is_gzipped=is_gzipped)
         if wal and below == ".":
             shutil.rmtree(os.path.join(directory, "wal"), ignore_errors=True)
             if self.host.machine.run(f"test ! -d {shlex.quote(wal)} || echo present"):

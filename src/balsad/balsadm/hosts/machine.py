@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import gzip
 import os
 import shlex
 import socket
 import subprocess
 import tarfile
 import tempfile
+import zlib
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from typing import IO, Final, TypeVar
 from urllib.parse import urlsplit
@@ -45,6 +47,10 @@ class HostFailed(Problem):
         super().__init__("host-failed", host=host, member=member, reason=reason)
 
 
+class ArchiveBroken(HostFailed):
+    """A command has succeeded, but its archive is incomplete."""
+
+
 @dataclass(frozen=True, slots=True)
 class Machine:
     """`ssh` is what the system's ssh calls it, empty for this machine. All calls raise Problem."""
@@ -71,23 +77,27 @@ class Machine:
             out.seek(0)
             return out.read().decode(errors="replace").strip()
 
-    def fetch(self, command: str, directory: str) -> None:
+    def fetch(self, command: str, directory: str, *, is_gzipped: bool = False) -> None:
         """Unpack the tar archive that a command prints into a directory here.
 
         Raises OSError if the local directory cannot be written, which is not a fault of the remote machine.
         """
-        broken: tarfile.TarError | None = None
+        broken: Exception | None = None
 
         def unpack(stream: IO[bytes]) -> None:
             nonlocal broken
             try:
-                with tarfile.open(fileobj=stream, mode="r|*", bufsize=_BLOCK_BYTES) as archive:
+                with (
+                    # tarfile would expand all zeros of a WAL segment at once, and copy them again for each block.
+                    gzip.GzipFile(fileobj=stream, mode="rb") if is_gzipped else nullcontext(stream) as plain,
+                    tarfile.open(fileobj=plain, mode="r|", bufsize=_BLOCK_BYTES) as archive,
+                ):
                     archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # from Python 3.11.4 on
                     # With the default, each read of 16 KiB copies the rest of the block.
                     archive.copybufsize = _BLOCK_BYTES  # type: ignore[attr-defined]
                     archive.extractall(directory)
                 stream.read()  # padding, which tar has to get rid of
-            except tarfile.TarError as error:
+            except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error) as error:
                 broken = error  # unless the command says why
 
         if current_platform(self.ssh).run(self, command, unpack) is None:
@@ -95,7 +105,7 @@ class Machine:
                 assert process.stdout is not None
                 unpack(process.stdout)
         if broken is not None:
-            raise HostFailed(self.place, self.member, str(broken)) from broken
+            raise ArchiveBroken(self.place, self.member, str(broken)) from broken
 
     @contextmanager
     def _started(

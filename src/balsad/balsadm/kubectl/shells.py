@@ -93,7 +93,7 @@ class _Shell:
             if consume is not None:
                 consume(parts[0])
             output, errors, code = (part.read().decode(errors="replace").strip() for part in parts)
-        except (BrokenPipeError, EOFError):
+        except BrokenPipeError:
             self._process.wait()
             self._log.seek(0)
             return Completed(KUBECTL_FAILED, "", self._log.read().decode(errors="replace").strip())
@@ -106,7 +106,7 @@ class _Shell:
 
 
 class _Part(io.RawIOBase):
-    """A shell's output up to the next `end`. The parts of a response share `pending`. Raises EOFError."""
+    """A shell's output up to the next `end`. The parts of a response share `pending`. Raises BrokenPipeError."""
 
     def __init__(self, descriptor: int, pending: bytearray, end: bytes) -> None:
         self._descriptor = descriptor
@@ -123,7 +123,7 @@ class _Part(io.RawIOBase):
         pending = self._pending
         while (position := pending.find(self._end)) < 0 and len(pending) <= len(self._end):
             if not (block := os.read(self._descriptor, _BLOCK_BYTES)):
-                raise EOFError
+                raise BrokenPipeError
             pending += block
         if position == 0:
             del pending[: len(self._end)]
