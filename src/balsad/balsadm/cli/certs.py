@@ -13,6 +13,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import start
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.invocation.context import Context
@@ -56,7 +57,7 @@ def list_all(context: Context) -> None:
 def _entry(file: CertificateFile, certificate: x509.Certificate, defects: Sequence[Finding]) -> dict[str, Any]:
     return {
         "host": file.machine.place,
-        "path": file.path,
+        "path": routes.file_name(file.path),
         "members": file.members,
         "roles": [role.value for role in file.roles],
         "subject": certificate.subject.rfc4514_string(),

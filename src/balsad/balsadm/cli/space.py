@@ -77,11 +77,11 @@ def _advise_on_compaction(session: ClusterSession, output: Output, member: Known
         output.say("space.history.unknown", member=member.name)
     elif retention := server.auto_compaction_retention:
         output.result["auto_compaction_retention"] = retention
-        command = session.for_this_cluster("balsadm restart --set auto-compaction-retention=VALUE")
+        command = output.advice("balsadm restart --set auto-compaction-retention=VALUE")
         output.say("space.history.too-long", member=member.name, retention=retention, command=command)
     else:
         command = "balsadm restart --set auto-compaction-mode=periodic --set auto-compaction-retention=1h"
-        output.say("space.history.unlimited", member=member.name, command=session.for_this_cluster(command))
+        output.say("space.history.unlimited", member=member.name, command=output.advice(command))
 
 
 @contextmanager
@@ -105,7 +105,7 @@ def advising_if_stopped(session: ClusterSession, output: Output) -> Iterator[Non
         if host.quota_bytes and size >= _FULL_SHARE * host.quota_bytes:
             start += f" --set quota-backend-bytes={2 * size}"
         fields = {"member": host.name, "host": host.place, "size": humanize_bytes(size), "quoted": quote(host.data_dir)}
-        output.note("space.stopped", **fields, command=session.for_this_cluster(start))
+        output.note("space.stopped", **fields, command=output.advice(start))
         problem.suggest(start)
         raise
 

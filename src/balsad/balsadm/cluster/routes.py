@@ -74,6 +74,12 @@ def member_urls(urls: Sequence[str]) -> Sequence[str]:
     return [url for url in urls if statefulset and statefulset.pod_named_by(_split(url)[0])] or urls
 
 
+def file_name(path: str) -> str:
+    """A local file's name in findings. The copy of a Secret has another path in each process."""
+    statefulset = selected()
+    return (statefulset and statefulset.reference_of(path)) or path
+
+
 def etcdctl(endpoints: Sequence[str], credentials: Mapping[str, str], *arguments: str) -> str:
     """An etcdctl command for the operator. In a pod, it has placeholders for the certificate files there."""
     statefulset = selected()

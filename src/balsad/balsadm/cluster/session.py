@@ -33,6 +33,8 @@ class ClusterSession:
         """`console` is used to ask for a password. `command` is recorded with changes of the membership."""
         self.cluster_name = ""
         """The name in the cluster file; empty until `connection` is used, and for a cluster without a name."""
+        self.runs_in_pods = False
+        """Also unknown until `connection` is used."""
         self.needs_login = True
         """A login needs a quorum. Commands that only inspect members set this to False."""
         self._flags = flags
@@ -52,6 +54,7 @@ class ClusterSession:
 
         found = connection_of(self._flags, os.environ, self.cluster_file)
         self.cluster_name = found.name
+        self.runs_in_pods = found.statefulset is not None
         return found
 
     @property

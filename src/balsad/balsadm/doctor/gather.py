@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import call_endpoint, why_unreachable
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
@@ -183,9 +184,9 @@ class Gatherer:
             *http_probes.map_concurrently(files, http_probes.stored_certificate),
         ]:
             if isinstance(result, CertificateFacts):
-                certificates.append(result)
+                certificates.append(replace(result, about=routes.file_name(result.about)))
             elif about not in silent:
-                unread[about] = result
+                unread[routes.file_name(about)] = result
         for about, result in http_probes.presented_certificates(peers, tls):
             if isinstance(result, CertificateFacts):
                 certificates.append(
@@ -204,11 +205,11 @@ class Gatherer:
             with open(path, errors="replace") as file:
                 cas = pem.parse(file.read())
         except (OSError, ValueError) as error:
-            self.unread("certificates", path, str(error))
+            self.unread("certificates", routes.file_name(path), str(error))
             return
         issuers = {certificate.issuer for certificate in self.facts.certificates}
         used = [ca for ca in cas if ca.subject.rfc4514_string() in issuers]
-        self.facts = replace(self.facts, ca_file=(path, pem.encode(used or cas)))
+        self.facts = replace(self.facts, ca_file=(routes.file_name(path), pem.encode(used or cas)))
 
     def backups(self, listed: Sequence[Backup], target: str) -> None:
         backups = [

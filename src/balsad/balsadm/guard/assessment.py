@@ -19,7 +19,7 @@ from balsad.balsadm.doctor.health import gather, probe_facts
 from balsad.balsadm.guard.alerts import Key
 from balsad.balsadm.guard.history import Facts, Member
 from balsad.balsadm.guard.messages import problem_text
-from balsad.balsadm.guard.rules import COMPACTION, MEMBER, Decision
+from balsad.balsadm.guard.rules import CERTIFICATES, COMPACTION, MEMBER, Decision
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.invocation.context import Context, SilentContext
@@ -111,6 +111,8 @@ def preflight(context: Context, facts: Facts, due: Decision) -> str:
         return next(_member_obstacles(context, facts, due.about), "")
     if due.action == COMPACTION:
         return next(_compaction_obstacles(context, due), "")
+    if due.action == CERTIFICATES and context.session.connection.statefulset is not None:
+        return context.text("guard.certificates-in-secrets")
     return ""
 
 

@@ -21,6 +21,7 @@ from balsad.balsadm.kubectl.forwards import LOOPBACK, Forward, connection_refuse
 
 _NAME: Final = r"[a-z0-9][a-z0-9.-]*"
 _REFERENCE: Final = re.compile(rf"(secret|configmap)/{_NAME}/[\w.-]+|env/\w+")
+_FILE_SETTINGS: Final = ("cacert", "cert", "key")
 _RECENT_S: Final = 1.0
 
 
@@ -168,9 +169,13 @@ class StatefulSet:
         reference = self.settings.get(setting, "")
         return os.path.join(self._directory, reference.replace("/", "_")) if reference else ""
 
+    def reference_of(self, path: str) -> str:
+        """The reference whose `local_path` this is; empty for any other file."""
+        return next((self.settings.get(name, "") for name in _FILE_SETTINGS if self.local_path(name) == path), "")
+
     def fetch_files(self, *paths: str) -> None:
         """Write those of these files that are a `local_path`. They last as long as this process."""
-        for setting in ("cacert", "cert", "key"):
+        for setting in _FILE_SETTINGS:
             if (path := self.local_path(setting)) and path in paths:
                 content = self.content(self.settings[setting])
                 with self._mutex:

@@ -13,6 +13,7 @@ from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
 from balsad.balsadm.output.columns import boxed, column_lines
+from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.output.progress import ProgressMeter
 from balsad.balsadm.output.terminal import Color, Colored, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
@@ -28,6 +29,7 @@ class SelectedCluster(Protocol):
     """What the output needs to know about the cluster that a command works on."""
 
     cluster_name: str
+    runs_in_pods: bool
 
     def for_this_cluster(self, command: str) -> str: ...
 
@@ -160,11 +162,17 @@ class Output:
         """Add a finding to the JSON object. Returns its remedy and its fallback, for the selected cluster."""
         if finding.severity == "error":
             self.code = self.code or FAILED
-        remedy = self._session.for_this_cluster(finding.remedy)
-        otherwise = self._session.for_this_cluster(finding.otherwise)
+        remedy = self.advice(finding.remedy)
+        otherwise = self.advice(finding.otherwise)
         fields = {"id": finding.id, "severity": finding.severity, "about": finding.about, "facts": finding.facts}
         self.findings.append({**fields, "remedy": remedy, **({"otherwise": otherwise} if otherwise else {}), **more})
         return remedy, otherwise
+
+    def advice(self, command: str) -> str:
+        """A suggested command as it applies to the selected cluster."""
+        if self._session.runs_in_pods and (comment := advice_for_pods(command, self.text)):
+            return comment
+        return self._session.for_this_cluster(command)
 
     def fail(self, problem: Problem) -> None:
         self.code = problem.code
@@ -181,7 +189,7 @@ class Output:
 
     def suggest(self, commands: Sequence[str], text_id: str = "next.first") -> None:
         """Print the commands to run next. They are alternatives, best first."""
-        self.next_commands = [redact_passwords(self._session.for_this_cluster(command)) for command in commands]
+        self.next_commands = [redact_passwords(self.advice(command)) for command in commands]
         for number, command in enumerate(self.next_commands):
             self.note("next.other" if number else text_id, command=command)
 

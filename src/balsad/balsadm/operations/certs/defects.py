@@ -13,6 +13,7 @@ from cryptography import x509
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.platform import POD_PREFIX
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -42,6 +43,8 @@ def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> 
         return [*defects, *ca_file_defects(inventory, file, now)]
     defects += leaf_defects(inventory, file, file.certificates, now)
     defects += bundle_defects(about, file.certificates[1:], now)
+    if file.ssh.startswith(POD_PREFIX):
+        return defects  # a helper pod has no openssl
     try:
         if not KeyFile(file.ssh, file.key_path).matches(file.certificates[0].public_key()):
             defects.append(

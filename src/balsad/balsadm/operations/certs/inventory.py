@@ -17,6 +17,7 @@ from typing import Final
 from cryptography import x509
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import HostFailed, Machine, on_all
@@ -85,7 +86,7 @@ class CertificateFile:
     """Why it could not be read."""
 
     def __str__(self) -> str:
-        return f"{self.machine.place}:{self.path}"
+        return f"{self.machine.place}:{routes.file_name(self.path)}"
 
     @property
     def machine(self) -> Machine:

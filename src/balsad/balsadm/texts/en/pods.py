@@ -47,4 +47,8 @@ TEXTS: Final[dict[str, str]] = {
     "cluster.found-distribution": "Found the etcd of {installer} on this machine. To add a different cluster, pass --endpoints.",
     "problem.pod-not-on-loopback": "etcd in the pod {pod} listens only at {urls}, which a port forward cannot reach. Nothing was changed. Add 127.0.0.1 to its listen-client-urls, or run balsadm in a pod.",
     "guard.member-in-pod": "{member} runs in a pod, which Kubernetes may only be moving or restarting",
+    "pods.advice.certificates": "# Renew it with the tool that issued it, such as cert-manager or the chart, so that its Secret is updated.",
+    "pods.advice.settings": "# Set {flags} in the Helm values, the operator's resource or the StatefulSet.",
+    "pods.advice.image": "# Change the image in the Helm values, the operator's resource or the StatefulSet.",
+    "guard.certificates-in-secrets": "the certificates of pods are in Secrets, which balsadm does not edit",
 }

@@ -47,4 +47,8 @@ TEXTS: Final[dict[str, str]] = {
     "cluster.found-distribution": "在本机找到 {installer} 的 etcd。如需添加其他集群，请指定 --endpoints。",
     "problem.pod-not-on-loopback": "Pod {pod} 中的 etcd 只监听 {urls}，端口转发无法访问。未做任何更改。请把 127.0.0.1 加入它的 listen-client-urls，或在 Pod 中运行 balsadm。",
     "guard.member-in-pod": "{member} 运行在 Pod 中，Kubernetes 可能只是在迁移或重启它",
+    "pods.advice.certificates": "# 请用签发它的工具（例如 cert-manager 或 chart）续期，以更新对应的 Secret。",
+    "pods.advice.settings": "# 请在 Helm values、Operator 的资源或 StatefulSet 中设置 {flags}。",
+    "pods.advice.image": "# 请在 Helm values、Operator 的资源或 StatefulSet 中更改镜像。",
+    "guard.certificates-in-secrets": "Pod 的证书保存在 Secret 中，balsadm 不会修改它们",
 }
