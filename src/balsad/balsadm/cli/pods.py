@@ -10,12 +10,13 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import connection_of_cluster, with_flags
-from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import reach, serves
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.hosts.pods import credentials
 from balsad.balsadm.hosts.pods.member_pod import MemberPod
 from balsad.balsadm.hosts.pods.obstacles import owner_refusal, require_forwardable
+from balsad.balsadm.hosts.pods.replicas import member_of_pod
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.kubectl.api import Kubectl, current_kubeconfig
 from balsad.balsadm.kubectl.statefulset import StatefulSet
@@ -61,7 +62,7 @@ def discover(context: Context) -> tuple[dict[str, Any], Membership]:
         settings["id"] = cluster_id
         if context.session.call(_stores_itself(context, statefulset)):
             table["backs-kubernetes"] = True
-    return settings, Membership(members=tuple(map(_known_member, members)), source=context.name)
+    return settings, Membership(members=tuple(map(member_of_pod, members)), source=context.name)
 
 
 def _login(context: Context) -> dict[str, str]:
@@ -122,10 +123,3 @@ async def _stores_itself(context: Context, statefulset: StatefulSet) -> bool:
         return False
     uid = statefulset.settings["uid"].encode()
     return any(uid in item.value or item.value.startswith(b"k8s:enc:") for item in response.kvs)
-
-
-def _known_member(member: MemberPod) -> KnownMember:
-    name = member.server.flags.get("name", "$")
-    return KnownMember(
-        name=member.name if "$" in name else name, peer_urls=member.peer_urls, client_urls=(member.endpoint,)
-    )

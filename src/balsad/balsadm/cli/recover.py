@@ -19,7 +19,7 @@ from balsad.balsadm.cli.space import advising_if_stopped, report_contents
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.zombies import find_zombies
-from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden
+from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden, report_removed_pods
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -172,6 +172,7 @@ def space(context: Context) -> None:
 
     with runner.prepared() as journal:
         runner.carry_out(cluster, journal, FreeSpace, make_plan)
+    report_removed_pods(context)
 
 
 def _kept(context: Context) -> int:

@@ -13,7 +13,7 @@ _OF_STALE_BACKUPS: Final = frozenset({"changes-behind", "backup-old", "no-backup
 _OF_NO_QUORUM: Final = frozenset({"member-down", "member-hidden", "peer-slow", "changes-behind", *_OF_AN_OUTAGE})
 
 _CLUSTER_WIDE: Final[dict[str, frozenset[str]]] = {
-    "no-leader": _OF_NO_QUORUM,
+    "no-leader": _OF_NO_QUORUM | {"pod-not-member"},
     "member-down": _OF_AN_OUTAGE,
     "disk-stalled": _OF_AN_OUTAGE,
     "disk-slow": _OF_AN_OUTAGE,
@@ -65,6 +65,9 @@ def group_by_cause(findings: Sequence[Finding]) -> list[Finding]:
 def _explains(cause: Finding, finding: Finding, *, has_quorum: bool) -> bool:
     if cause.id in ("cert-expiry", "cert-names"):
         return _certificate_explains(cause, finding, has_quorum=has_quorum)
+    if cause.id == "scaled-down":
+        has_no_pod = finding.about in str(cause.facts["members"]).split(", ")
+        return finding.id == "no-leader" or (finding.id == "member-down" and has_no_pod)
     if cause.id == "client-url-shared":
         return finding.id == "member-hidden" and finding.about in str(cause.facts["members"]).split(", ")
     if finding.id in _CLUSTER_WIDE.get(cause.id, ()):

@@ -181,6 +181,8 @@ class Facts:
     """What the backup target shows about continuous backup, verification and timelines."""
     host_findings: tuple[Finding, ...] = ()
     """What would block a repair on the members' hosts."""
+    replica_findings: tuple[Finding, ...] = ()
+    """How the replicas of a StatefulSet differ from the members."""
     backup_health: BackupHealth | None = None
     machine: MachineFacts | None = None
     sample: ClusterSample | None = None

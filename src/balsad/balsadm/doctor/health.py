@@ -153,7 +153,18 @@ def _facts_of(sources: Sources, members: Sequence[MemberStatus], *, restarts: bo
     zombies = {f"{zombie.member.ID:x}" for zombie in find_zombies(members, sources.session.recorded)}
     described = _with_starts(sources, members, restarts=restarts)
     described = tuple(replace(member, is_zombie=member.id in zombies) for member in described)
-    return replace(facts, state=health.state, alarms=alarms, members=described)
+    facts = replace(facts, state=health.state, alarms=alarms, members=described)
+    return _with_replicas(sources, facts)
+
+
+def _with_replicas(sources: Sources, facts: Facts) -> Facts:
+    if (statefulset := sources.session.connection.statefulset) is None:
+        return facts
+    from balsad.balsadm.cluster.member_records import KnownMember
+    from balsad.balsadm.hosts.pods.replicas import replica_findings
+
+    members = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
+    return replace(facts, replica_findings=tuple(replica_findings(statefulset, members)))
 
 
 def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:
@@ -313,6 +324,13 @@ def report_hidden(sources: Sources, statuses: Sequence[MemberStatus]) -> None:
     """Report members that are unreachable from this machine only: replacing their data would not help."""
     facts = replace(initial_facts(sources), members=members_of(statuses))
     sources.output.report(*diagnose(facts, ["member-hidden"]))
+
+
+def report_removed_pods(sources: Sources) -> None:
+    """Warn of the pods that still need a repair. A full database fails Bitnami's probe, which triggers its hook."""
+    if sources.session.connection.statefulset is not None:
+        for finding in diagnose(observe(sources).facts, ["pod-not-member"]):
+            sources.output.report(replace(finding, severity="warning"))
 
 
 def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:

@@ -77,7 +77,7 @@ def without_replacement_steps(result: CheckResult) -> CheckResult:
     alerts = [
         alert
         for alert in result.found
-        if alert.id not in ("name-mismatch", "learner-stuck", "repair-runs", "member-zombie")
+        if alert.id not in ("name-mismatch", "learner-stuck", "repair-runs", "member-zombie", "pod-not-member")
         and "unstarted" not in (alert.facts.get("reason"), alert.facts.get("state"))
     ]
     return replace(result, found=alerts, unchecked=result.unchecked | {"name-mismatch", "member-down"})

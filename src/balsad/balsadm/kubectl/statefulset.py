@@ -8,10 +8,10 @@ import re
 import tempfile
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from typing import Any, Final
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -75,6 +75,11 @@ class StatefulSet:
         """The pod that a DNS name or a member name refers to; empty for any other name."""
         match = re.match(rf"({re.escape(self.name)}-\d+)(\.|$)", host)
         return match[1] if match else ""
+
+    def pod_of_member(self, name: str, peer_urls: Sequence[str]) -> str:
+        """Empty if neither the member's URLs nor its name refer to a pod."""
+        hosts = (urlsplit(url).hostname or "" for url in peer_urls)
+        return next(filter(None, map(self.pod_named_by, (*hosts, name))), "")
 
     def pod(self, name: str) -> Resource | None:
         pod = self.api.find(f"pods/{name}")

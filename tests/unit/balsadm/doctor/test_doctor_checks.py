@@ -214,7 +214,8 @@ def test_a_healthy_cluster_has_no_findings() -> None:
 
 
 def test_each_check_has_a_planted_fault() -> None:
-    assert {*PLANTED, *FROM_BACKUP_TARGET, "repair-blocked"} == CHECKS.keys()  # see tests/operator/on_host
+    elsewhere = {"repair-blocked", "pod-not-member", "scaled-down"}  # tests/operator/on_host, test_pods_replicas.py
+    assert {*PLANTED, *FROM_BACKUP_TARGET, *elsewhere} == CHECKS.keys()
 
 
 @pytest.mark.parametrize("id", PLANTED)

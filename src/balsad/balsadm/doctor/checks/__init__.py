@@ -42,11 +42,13 @@ class Check:
 CHECKS: Final[dict[str, Check]] = {
     "repair-runs": Check(recovery.repair_runs),
     "repair-unfinished": Check(recovery.repair_unfinished),
+    "scaled-down": Check(availability.scaled_down),
     "no-leader": Check(availability.no_leader),
     "member-down": Check(availability.member_down),
     "member-hidden": Check(availability.member_hidden),
     "member-zombie": Check(availability.member_zombie),
     "alarm-space": Check(resources.alarm_space),
+    "pod-not-member": Check(availability.pod_not_member),
     "alarm-corrupt": Check(members.alarm_corrupt),
     "cluster-mismatch": Check(members.cluster_mismatch),
     "hash-differs": Check(members.hash_differs, (HASHES,)),
@@ -87,6 +89,8 @@ CHECKS: Final[dict[str, Check]] = {
 STATUS_CHECKS: Final = (
     *("repair-runs", "repair-unfinished", "no-leader", "member-down", "member-hidden", "member-zombie"),
     *(
+        "scaled-down",
+        "pod-not-member",
         "alarm-space",
         "alarm-corrupt",
         "cluster-mismatch",

@@ -135,3 +135,11 @@ def member_zombie(facts: Facts) -> Iterator[Finding]:
             yield Finding(
                 id="member-zombie", about=member.id, severity="error", remedy=remedy, facts={"name": member.name}
             )
+
+
+def scaled_down(facts: Facts) -> Iterator[Finding]:
+    return (finding for finding in facts.replica_findings if finding.id == "scaled-down")
+
+
+def pod_not_member(facts: Facts) -> Iterator[Finding]:
+    return (finding for finding in facts.replica_findings if finding.id == "pod-not-member")

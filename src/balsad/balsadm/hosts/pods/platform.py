@@ -91,7 +91,8 @@ def _locate(ssh: str) -> tuple[StatefulSet, str]:
 
 
 def _not_a_member(ssh: str) -> Problem:
-    return Problem("not-a-pod", code=REFUSED, name=ssh.partition("/")[2])
+    """`status` prints the command that scales the StatefulSet. Removing the member would need a quorum."""
+    return Problem("not-a-pod", code=REFUSED, name=ssh.partition("/")[2]).suggest("balsadm status")
 
 
 def _with_directories(host: MemberHost, current: MemberPod, upcoming: MemberPod) -> MemberHost:

@@ -249,7 +249,9 @@ class NewCluster(Operation[ClusterPlan]):
             return
         pids = on_all(self._all, lambda work: work.host.supervisor.pid())
         running = [work.name for work, pid in zip(self._all, pids, strict=True) if pid]
-        if 2 * len(running) > len(self._all) and not any(on_all(self._all, HostWork.is_replaced)):
+        # A pod that was no member has no ID.
+        size = min(len(self._all), sum(bool(member.id) for member in self.plan.known) or len(self._all))
+        if 2 * len(running) > size and not any(on_all(self._all, HostWork.is_replaced)):
             raise Problem("members-started-again", members=", ".join(running))
 
     def _compare(self) -> ClusterPlan:

@@ -104,7 +104,7 @@ class RebuildPlanner:
             # Another user changed the members since they were recorded: the newest data knows them.
             work = next(HostWork(host, plan.stamp) for host in plan.hosts if host.name == chosen.name)
             reported = search.members_of(work, f"{chosen.cluster_id:x}")
-            if reported is not None and reported.places != known.places:
+            if reported is not None and (reported := self._with_replicas(reported)).places != known.places:
                 self._refuse_if_repair_is_wrong(reported)
                 known, plan = reported, self._plan_hosts(reported)
                 chosen, survivors = find_newest(plan.hosts)
@@ -152,11 +152,18 @@ class RebuildPlanner:
         self._responses = responses = self.cluster.memberships([*session.connection.endpoints, *session.other_urls])
         if (known := newest([*responses, *recorded[-1:]], session.recorded_id)) is not None:
             _refuse_gone_that_responds(self.request, known, responses)
-            return with_strays(known, responses)
+            return self._with_replicas(with_strays(known, responses))
         known = fallback or self._members_on_hosts()
         if known is None or not known.members:
             raise Problem("no-members-known", code=USAGE, name=session.connection.title)
-        return known
+        return self._with_replicas(known)
+
+    def _with_replicas(self, known: Membership) -> Membership:
+        if (statefulset := self.session.connection.statefulset) is None:
+            return known
+        from balsad.balsadm.hosts.pods.replicas import with_all_replicas
+
+        return with_all_replicas(statefulset, known)
 
     def _members_on_hosts(self) -> Membership | None:
         connection = self.session.connection

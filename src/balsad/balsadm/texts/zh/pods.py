@@ -51,4 +51,6 @@ TEXTS: Final[dict[str, str]] = {
     "pods.advice.settings": "# 请在 Helm values、Operator 的资源或 StatefulSet 中设置 {flags}。",
     "pods.advice.image": "# 请在 Helm values、Operator 的资源或 StatefulSet 中更改镜像。",
     "guard.certificates-in-secrets": "Pod 的证书保存在 Secret 中，balsadm 不会修改它们",
+    "finding.pod-not-member": "Pod {about} 不是集群的成员：它已被 pre-stop 钩子移除，或 StatefulSet 刚刚扩容。如果它没有自行加入，请添加它：",
+    "finding.scaled-down": "StatefulSet {about} 的副本数不足，以下成员没有 Pod：{members}。请恢复副本数。如果要缩小仍有多数派的集群，请改用 `balsadm member remove NAME --gone`。",
 }
