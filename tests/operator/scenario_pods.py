@@ -39,14 +39,19 @@ def lost_volume(cluster):
 
 
 def lost_majority(cluster):
+    """Must follow a restore. With the first cluster ID, an empty member may rejoin and so restore the quorum."""
     survivor = cluster.pods["etcd-2"]
     cluster.write(survivor.name)
     inode = survivor.db.stat().st_ino
-    cluster.pods["etcd-0"].damage_data()
-    if cluster.shape != "plain":  # there an empty member may rejoin under its old ID, which would restore the quorum
-        cluster.pods["etcd-1"].damage_data()
-    else:
-        cluster.pods["etcd-1"].lose_volume()
+    lost = ["etcd-0", "etcd-1"]
+    if cluster.shape == "hook":  # the first one also leaves the member list
+        cluster.pods[lost.pop(0)].lose_volume()
+    for name in lost:
+        cluster.pods[name].erase_data()
+    cluster.kubectl("delete", "--grace-period=1", *(f"{kind}{name}" for kind in ("pvc/data-", "pod/") for name in lost))
+    if cluster.shape == "tls":  # the two form a new, empty cluster
+        process = wait_until(cluster.pods["etcd-0"].process, interval_s=1)
+        assert not wait_for_success(partial(cluster.oracle.keys, process.address), (RequestFailed,))
     health = {member["name"]: member["health"] for member in cluster.balsadm("status", code=1)["result"]["members"]}
     assert health["etcd-2"] == "no-quorum" and "healthy" not in health.values(), health
     repair(cluster, "recover", "quorum")
@@ -63,7 +68,7 @@ def missing_pod(cluster):
     repair(cluster, "recover", "quorum")
 
 
-def full_database(cluster):
+def fill(cluster):
     address = cluster.oracle.addresses()[0]
 
     def is_full():
@@ -73,7 +78,29 @@ def full_database(cluster):
             return "database space exceeded" in str(error)
 
     wait_until(is_full, timeout_s=900)
+
+
+def full_database(cluster):
+    fill(cluster)
     repair(cluster, "recover", "space")
+
+
+def full_for_minutes(cluster):
+    """The liveness probes fail, and the hooks remove members. `status` names each repair."""
+
+    def restarts():
+        return [pod.resource["status"]["containerStatuses"][0]["restartCount"] for pod in cluster.pods.values()]
+
+    before = restarts()
+    fill(cluster)
+    wait_until(lambda: all(map(int.__gt__, restarts(), before)), interval_s=3, timeout_s=400)
+    wait_until(cluster.oracle.members, interval_s=1)
+    for _ in range(4):
+        finding = cluster.balsadm("status", code=1)["findings"][0]
+        cluster.balsadm(*finding.get("otherwise", finding["remedy"]).split()[1:], "--yes", code=None)
+        if cluster.oracle.names() == sorted(cluster.pods) and not cluster.oracle.defect():
+            return
+    raise AssertionError(f"not repaired: {cluster.oracle.defect()}")
 
 
 def all_data_lost(cluster):

@@ -8,7 +8,7 @@ from tests.kit.pods.cluster import SHAPES
 from tests.kit.pods.kubernetes import run_on_node
 
 REPAIRS = "tests.operator.scenario_pods"
-DISASTERS = "lost_volume+lost_majority+full_database+all_data_lost"
+DISASTERS = "lost_volume+full_database+all_data_lost+lost_majority"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 
@@ -27,6 +27,11 @@ def test_one_command_repairs_each_disaster(shape, tmp_path):
 @soak
 def test_a_pod_that_kubernetes_does_not_recreate_is_repaired(tmp_path):
     run_on_node(tmp_path, REPAIRS, "tls,missing_pod")
+
+
+@soak
+def test_members_that_a_full_database_has_removed_are_brought_back(tmp_path):
+    run_on_node(tmp_path, REPAIRS, "hook,full_for_minutes")
 
 
 @soak

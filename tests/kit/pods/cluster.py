@@ -6,6 +6,7 @@ To keep one for manual tests: `python -m tests.kit.pods.cluster SHAPE DIRECTORY`
 import json
 import os
 import secrets
+import shutil
 import signal
 import socket
 import subprocess
@@ -90,6 +91,12 @@ class Pod:
             path.write_bytes(_DAMAGE)
         self.signal(signal.SIGKILL)
 
+    def erase_data(self):
+        """The member stays frozen, and its pre-stop hook has no ID to remove."""
+        self.signal(signal.SIGSTOP)
+        for path in self.volume.iterdir():
+            shutil.rmtree(path, ignore_errors=True)
+
     def lose_volume(self):
         self.cluster.kubectl("delete", f"pvc/data-{self.name}", f"pod/{self.name}")
 
@@ -159,7 +166,7 @@ class PodCluster:
         return items(f"namespaces/{self.namespace}/{kind}")
 
     def balsadm(self, *arguments, code=0, variables=None):
-        """Returns the JSON output."""
+        """Returns the JSON output. `code` is the expected exit code, or None for any."""
         own = {
             "KUBECONFIG": str(self.kubeconfig),
             "BALSAD_CONFIG": str(self.config),
@@ -171,7 +178,7 @@ class PodCluster:
         environment = os.environ | own | (variables or {})
         done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         print(f"{done.stderr}exit code {done.returncode} after {time.monotonic() - began:.0f} s")
-        assert done.returncode == code and "Traceback" not in done.stderr, done.stdout
+        assert code in (None, done.returncode) and "Traceback" not in done.stderr, done.stdout
         return json.loads(done.stdout)
 
     def add(self, **options):

@@ -13,6 +13,7 @@ from functools import partial
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
@@ -68,6 +69,8 @@ class RebuildPlanner:
         self._planned = Membership()
         """The members of the plan; the newest data may have corrected them."""
         self._responses: Sequence[Membership] = ()
+        self._empty_urls: Sequence[str] = ()
+        """The client URLs of the members that have restarted as a new cluster without data."""
         self._first: ClusterPlan | None = None
 
     def plan(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
@@ -83,6 +86,8 @@ class RebuildPlanner:
             raise _has_quorum(title)
         found = self._detect_members(self._found)
         if (found.cluster_id, found.places) != (self._found.cluster_id, self._found.places):
+            raise Problem("plan-changed", code=REFUSED)
+        if not all(self._has_restarted_empty(url, found) for url in self.cluster.serving(self._empty_urls)):
             raise Problem("plan-changed", code=REFUSED)
         current = self._plan_hosts(self._planned)
         require_silent(self.cluster, current.gone)
@@ -183,12 +188,26 @@ class RebuildPlanner:
     def _refuse_if_repair_is_wrong(self, known: Membership) -> None:
         """Members that were not among the endpoints may serve, or have expired certificates."""
         asked = self.cluster.client.endpoints
-        urls = [url for member in known.members for url in member.client_urls if url not in asked]
+        urls = [url for member in known.members for url in routes.member_urls(member.client_urls) if url not in asked]
         if urls and self.request.needs_outage:
-            self.cluster.follow([*asked, *urls])
+            self._empty_urls = [url for url in urls if self._has_restarted_empty(url, known)]
+            self.cluster.follow([*asked, *(url for url in urls if url not in self._empty_urls)])
             refuse_serving(self.session, self.cluster)
         members = (Member(name=member.name, peerURLs=list(member.peer_urls)) for member in known.members)
         self.check_certificates([MemberStatus(member) for member in members])
+
+    def _has_restarted_empty(self, url: str, known: Membership) -> bool:
+        """Members that have lost their data may form a new cluster. Its quorum counts only once it has any data."""
+        other = next((response for response in self._responses if response.source == url), None)
+        if other is None or other.cluster_id == known.cluster_id:
+            return False
+        status = self.cluster.at(url, lambda client: client.maintenance.status(timeout=self.cluster.timeout_s))
+        if status.header.revision <= 1:
+            return True
+        if self.cluster.serving([url]):
+            facts = {"endpoint": url, "found": other.cluster_id, "wanted": known.cluster_id}
+            raise Problem("other-cluster-serves", code=REFUSED, **facts).suggest("balsadm recover reset --dry-run")
+        return False
 
     def _plan_hosts(self, known: Membership) -> ClusterPlan:
         """A plan without a source."""

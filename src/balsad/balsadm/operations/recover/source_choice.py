@@ -97,7 +97,9 @@ def show_logs(
         facts = {"name": config.name, "noted": recorded, "found": f"{chosen.cluster_id:x}"}
         raise Problem("other-cluster", code=REFUSED, path=config.path, **facts)
     output.say("rebuild.kept", member=chosen.name)
-    return [survivor.name for survivor in survivors if not survivor.reason and survivor.cluster_id == chosen.cluster_id]
+    own = [survivor for survivor in survivors if not survivor.reason and survivor.cluster_id == chosen.cluster_id]
+    # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
+    return [survivor.name for survivor in own if survivor.term > 1 or survivor.term == chosen.term]
 
 
 def _row(output: Output, survivor: Survivor, chosen: Survivor) -> tuple[str, ...]:

@@ -194,4 +194,5 @@ TEXTS: Final[dict[str, str]] = {
     "example.recover quorum": "balsadm recover quorum --gone etcd02,etcd03",
     "example.recover reset": "balsadm recover reset --from etcd01",
     "salvage.unchecked": "No loss was found. The WAL does not reproduce the cluster's whole history, so the database could be checked against it only in part. After the repair, compare it with a backup: balsadm diff --from backup:latest",
+    "problem.other-cluster-serves": "{endpoint} serves as cluster {found} instead of {wanted}, and has data of its own. Nothing was changed. If that is the repaired cluster, set its `id` in the cluster file. If its members restarted empty, `balsadm recover reset` brings back the old data and discards their newer writes.",
 }

@@ -194,4 +194,5 @@ TEXTS: Final[dict[str, str]] = {
     "example.recover quorum": "balsadm recover quorum --gone etcd02,etcd03",
     "example.recover reset": "balsadm recover reset --from etcd01",
     "salvage.unchecked": "未发现数据丢失。WAL 无法重现集群的完整历史，因此只能用它检查数据库的一部分。修复后请与备份比对：balsadm diff --from backup:latest",
+    "problem.other-cluster-serves": "{endpoint} 正以集群 {found}（而不是 {wanted}）的身份提供服务，并且有自己的数据。未做任何更改。如果它是修复后的集群，请在集群文件中设置它的 `id`。如果它的成员是丢失数据后重新启动的，`balsadm recover reset` 会恢复旧数据，并丢弃它们之后的写入。",
 }
