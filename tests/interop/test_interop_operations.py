@@ -348,3 +348,32 @@ def test_an_unfinished_journal_of_the_previous_release(single, command):
     assert (host.pid_path.read_text() != pid) == (command == "recover resume")
     assert locks(single) == []
     run("restart --dry-run")
+
+
+def test_members_that_restart_empty_are_no_quorum_until_they_have_data(cluster, before):
+    run("recover reset")  # the members' flags now lead to another cluster ID
+    cluster.note_id()
+    cluster.put("kept", "1", cluster[0])
+
+    def restart_empty():
+        for host in cluster.hosts:
+            host.kill()
+        for host in cluster.hosts[1:]:
+            shutil.rmtree(host.data_dir)
+            host.start()
+        with client_of(cluster[1]) as client:
+            assert client.kv.get("kept").count == 0
+        cluster[0].start()
+        with client_of(cluster[0]) as client:
+            assert client.kv.get("kept", serializable=True).count == 1
+
+    restart_empty()
+    before(Context, "confirm", lambda: cluster.put("newer", "1", cluster[1]))
+    assert run("recover quorum", 3, "other-cluster-serves")["next"] == ["balsadm recover reset --dry-run"]
+    run("recover reset --dry-run")
+
+    restart_empty()
+    run("recover quorum")
+
+    with client_of(cluster[1]) as client:
+        assert client.kv.get("kept").count == 1

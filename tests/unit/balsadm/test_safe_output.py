@@ -23,7 +23,7 @@ HOSTILE = "a\x1b]0;title\x07\x9b2J\u202eb"
 
 
 def output_to(descriptor, format="simple"):
-    session = SimpleNamespace(cluster_name="", runs_in_pods=False, for_this_cluster=str)
+    session = SimpleNamespace(cluster_name="", for_this_cluster=str)
     return Output(Console(descriptor, descriptor), Texts("en"), format=format, command="test", session=session)
 
 

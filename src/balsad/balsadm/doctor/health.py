@@ -31,7 +31,7 @@ from balsad.balsadm.doctor.checks import (
     diagnose,
     needs,
 )
-from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, address
+from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, Unread, address
 from balsad.balsadm.doctor.gather import Gatherer, members_of
 from balsad.balsadm.operations.engine.journal import unfinished
 from balsad.balsadm.output.printer import Output
@@ -164,7 +164,11 @@ def _with_replicas(sources: Sources, facts: Facts) -> Facts:
     from balsad.balsadm.hosts.pods.replicas import replica_findings
 
     members = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
-    return replace(facts, replica_findings=tuple(replica_findings(statefulset, members)))
+    try:
+        return replace(facts, replica_findings=tuple(replica_findings(statefulset, members)))
+    except Problem as problem:
+        reason = sources.output.text.reason(problem.id, problem.facts)
+        return replace(facts, unread=(Unread(source="hosts", about=statefulset.title, reason=reason),))
 
 
 def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:

@@ -29,7 +29,6 @@ class SelectedCluster(Protocol):
     """What the output needs to know about the cluster that a command works on."""
 
     cluster_name: str
-    runs_in_pods: bool
 
     def for_this_cluster(self, command: str) -> str: ...
 
@@ -170,7 +169,8 @@ class Output:
 
     def advice(self, command: str) -> str:
         """A suggested command as it applies to the selected cluster."""
-        if self._session.runs_in_pods and (comment := advice_for_pods(command, self.text)):
+        runs_in_pods = getattr(self._session, "runs_in_pods", False)  # not in the released `SelectedCluster`
+        if runs_in_pods and (comment := advice_for_pods(command, self.text)):
             return comment
         return self._session.for_this_cluster(command)
 
