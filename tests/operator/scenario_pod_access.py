@@ -2,15 +2,18 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
 from pathlib import Path
+from urllib.request import HTTPCookieProcessor, build_opener
 
 from tests import judges
 from tests.kit.pods.cluster import HELPER_IMAGE, pod_cluster
 from tests.kit.random_operator.oracle import encode
+from tests.kit.waiting import wait_until
 
 PASSWORD = "correct horse"
 
@@ -56,6 +59,38 @@ def reading_commands(cluster):
     for command in ("ls app/", "du", "certs", "upgrade", "upgrade --check --to=3.6.17", "doctor repair-blocked"):
         cluster.balsadm(*command.split())
     assert not cluster.leftovers()
+
+
+def services(cluster):
+    """The web UI and the continuous backup follow the member to its next pod."""
+    browser, target = build_opener(HTTPCookieProcessor()), f"--target={cluster.directory}/backups"
+
+    def page(path):
+        with browser.open(f"{link[1]}/{path}") as response:
+            return response.read().decode()
+
+    with cluster.service("ui", "--listen=127.0.0.1:0") as output, cluster.service("backup", "follow", target):
+        link = wait_until(lambda: re.search(r"(http://[\d.:]+)/(\?token=\S+)", output()))
+        page(link[2])
+        assert "etcd-0" in page("")
+        cluster.kubectl("delete", "pod/etcd-0")
+        wait_until(lambda: not cluster.oracle.defect(), interval_s=1)
+        cluster.oracle.call(cluster.oracle.addresses()[0], "kv/put", key=encode("app/after-deletion"))
+        wait_until(lambda: "after-deletion" in page("keys?prefix=app/"), ignoring=(OSError,), interval_s=1)
+        for path in ("changes", "charts", "backups", "findings"):
+            assert "prod" in page(path)
+        stored = ("ls", "app/", "--backup=latest", target)
+        wait_until(lambda: "after-deletion" in str(cluster.balsadm(*stored)["result"]), interval_s=3)
+    wait_until(lambda: not cluster.leftovers())
+
+
+def scaled_down(cluster):
+    cluster.kubectl("scale", "statefulset/etcd", "--replicas=0")
+    wait_until(lambda: not cluster.items("pods"), interval_s=1)
+    finding = cluster.balsadm("status", code=1)["findings"][0]
+    assert finding["id"] == "scaled-down"
+    subprocess.run(finding["remedy"], shell=True, check=True, env=cluster.environment)
+    wait_until(lambda: not cluster.oracle.defect(), interval_s=1)
 
 
 def identity(cluster):
@@ -160,8 +195,8 @@ def password(cluster):
 
 
 CHECKS = (
-    *(reading_commands, identity, owners, unsafe_templates, prerequisites, own_store, inside_the_cluster),
-    *(distributions, first_use_in_a_disaster, password),
+    *(reading_commands, services, scaled_down, identity, owners, unsafe_templates, prerequisites, own_store),
+    *(inside_the_cluster, distributions, first_use_in_a_disaster, password),
 )
 
 

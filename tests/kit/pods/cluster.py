@@ -26,6 +26,7 @@ from tests.kit.waiting import wait_until
 
 SHAPES = ("plain", "tls", "hook")
 """There is also "balsad": the plain shape with balsad's image."""
+BALSADM = Path(sys.executable).with_name("balsadm")
 HELPER_IMAGE = "localhost/busybox:1"
 QUOTA_BYTES = 2 << 20
 _DAMAGE = b"damaged" * 4001
@@ -165,17 +166,34 @@ class PodCluster:
     def items(self, kind):
         return items(f"namespaces/{self.namespace}/{kind}")
 
-    def balsadm(self, *arguments, code=0, variables=None):
-        """Returns the JSON output. `code` is the expected exit code, or None for any."""
-        own = {
+    @property
+    def environment(self):
+        return os.environ | {
             "KUBECONFIG": str(self.kubeconfig),
             "BALSAD_CONFIG": str(self.config),
             "BALSAD_STATE_DIR": f"{self.directory}/state",
             "BALSAD_TIMING": "observe_s=1,poll_s=0.5",
         }
-        command, began = [Path(sys.executable).with_name("balsadm"), "-w", "json", *arguments], time.monotonic()
+
+    @contextmanager
+    def service(self, *arguments):
+        """A balsadm that runs until the block ends. Yields a function that returns its output so far."""
+        path = self.directory / f"{arguments[0]}.log"
+        with (
+            path.open("w") as log,
+            subprocess.Popen([BALSADM, *arguments], env=self.environment, stdout=log, stderr=log) as process,
+        ):
+            try:
+                yield path.read_text
+            finally:
+                process.terminate()
+                print(path.read_text())
+
+    def balsadm(self, *arguments, code=0, variables=None):
+        """Returns the JSON output. `code` is the expected exit code, or None for any."""
+        command, began = [BALSADM, "-w", "json", *arguments], time.monotonic()
         print("$ balsadm", *arguments)
-        environment = os.environ | own | (variables or {})
+        environment = self.environment | (variables or {})
         done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         print(f"{done.stderr}exit code {done.returncode} after {time.monotonic() - began:.0f} s")
         assert code in (None, done.returncode) and "Traceback" not in done.stderr, done.stdout

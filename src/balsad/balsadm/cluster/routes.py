@@ -181,7 +181,12 @@ class _RoutedLoop:
     async def create_connection(self, factory: Callable[[], Any], host: str, port: int, /, **options: Any) -> Any:
         from balsad.client.loops import sleep
 
+        def make_wire() -> Any:
+            wire = factory()
+            wire.connection.loop = self._loop  # asyncio accepts a reply only if it names the task's own loop
+            return wire
+
         route = _route_in_thread(host, port)
         while not route.done():
             await sleep(self._loop, _POLL_S)
-        return await self._loop.create_connection(factory, *route.result(), **options)
+        return await self._loop.create_connection(make_wire, *route.result(), **options)
