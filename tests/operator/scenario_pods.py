@@ -123,6 +123,21 @@ def restart(cluster):
     assert all(process.pid != before[name].pid for name, process in cluster.oracle.processes().items())
 
 
+def restart_during_rollout(cluster):
+    """All members are healthy while the rollout waits between two pods."""
+    spec = {"minReadySeconds": 3600, "template": {"metadata": {"annotations": {"changed": "yes"}}}}
+    cluster.kubectl("patch", "statefulset/etcd", "-p", json.dumps({"spec": spec}))
+    assert cluster.balsadm("restart", "--yes", code=3)["findings"][-1]["id"] == "pods-being-replaced"
+
+
+def expiring_certificates(cluster):
+    """The guard recognizes an alert by what it is about."""
+    findings = cluster.balsadm("doctor", "cert-expiry", "ca-expiry", code=None)["findings"]
+    assert {"secret/certs/ca.crt", "secret/root-client/tls.crt"} <= {finding["about"] for finding in findings}
+    findings += cluster.balsadm("certs")["findings"]
+    assert all(finding["remedy"].startswith("# ") for finding in findings), findings
+
+
 def large(cluster):
     """Fill the database for the checks that follow. The values compress to an eighth."""
     with Client([f"http://{cluster.oracle.addresses()[0]}:2379"], timeout=60) as client:

@@ -35,6 +35,11 @@ def test_members_that_a_full_database_has_removed_are_brought_back(tmp_path):
 
 
 @soak
+def test_certificates_and_rollouts_are_left_to_their_owners(tmp_path):
+    run_on_node(tmp_path, REPAIRS, "tls,expiring_certificates+restart_during_rollout")
+
+
+@soak
 def test_with_a_database_of_1_gib(tmp_path):
     run_on_node(tmp_path, REPAIRS, f"plain,large+{DISASTERS}")
 

@@ -72,6 +72,7 @@ class PodOperator(RandomOperator):
         workstation = Workstation("state", str(cluster.directory), False, "observe_s=1,poll_s=0.5")
         super().__init__(Site(cluster.pods, workstation, cluster.tls, "", "", "2m"), random)
         self.cluster, self.oracle = cluster, cluster.oracle
+        self._begun = set()
 
     def play_fault(self, fault):
         prepare, names = self._choose(TASKS), self.oracle.names()
@@ -84,10 +85,20 @@ class PodOperator(RandomOperator):
         return self.random.randint(2, 8)
 
     def _run(self, arguments):
+        self._begun.clear()
         result = super()._run(arguments)
         if {"resume", "abandon"} & set(arguments) and result.code not in (3, 4, KILLED):
             assert not self.cluster.leftovers(), f"left behind: {self.cluster.leftovers()}"
         return result
+
+    def _on_event(self, kind, subject):
+        """Kubernetes stops members too, so the quorum is checked at the moment when balsadm decides to stop one."""
+        pod = self.hosts.get(subject.partition(":")[2])
+        if kind == "begun" and self.unreliable and pod and pod.process() and subject not in self._begun:
+            assert self._is_rolled_out(), f"{subject} begins while Kubernetes replaces pods"
+            assert self.oracle.processes().keys() == self.hosts.keys(), f"{subject} begins while a member is down"
+        self._begun.add(subject)
+        super()._on_event(kind, subject)
 
     def _lasting_defect(self):
         """Kubernetes may still be replacing pods."""

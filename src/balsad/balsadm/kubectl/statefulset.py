@@ -96,6 +96,21 @@ class StatefulSet:
                 self._recent = (time.monotonic() + _RECENT_S, pods)
             return self._recent[1]
 
+    def terminating_pods(self) -> list[str]:
+        return sorted(name for name, pod in self.pods().items() if "deletionTimestamp" in pod["metadata"])
+
+    def outdated_pods(self) -> list[str]:
+        """The pods that a rollout has yet to replace."""
+        resource, pods = self.read(), self.pods()
+        strategy, status = resource["spec"]["updateStrategy"], resource["status"]
+        if strategy["type"] != "RollingUpdate":
+            return []
+        names = self.pod_names[strategy.get("rollingUpdate", {}).get("partition", 0) :]
+        if status.get("observedGeneration") != resource["metadata"]["generation"]:
+            return names
+        revisions = {name: pod["metadata"]["labels"].get("controller-revision-hash") for name, pod in pods.items()}
+        return [name for name in names if revisions.get(name) != status.get("updateRevision")]
+
     def _owns(self, pod: Resource) -> bool:
         uid = self.resource["metadata"]["uid"]
         return any(owner["uid"] == uid for owner in pod["metadata"].get("ownerReferences", ()))

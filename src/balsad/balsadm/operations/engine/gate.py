@@ -10,6 +10,7 @@ from dataclasses import dataclass
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.verdict import Health, quorum_of
 from balsad.balsadm.hosts.host import MemberHost
@@ -71,6 +72,8 @@ def await_quorum(cluster: ClusterClient, disruption: Disruption) -> list[MemberS
     def attempt() -> list[MemberStatus]:
         members = cluster.probe()
         require_quorum(members, disruption)
+        if any(disruption.affects(member) and is_in_quorum(member) for member in members):
+            _require_lasting_pods(members, is_planned=disruption.is_planned)
         return members
 
     return cluster.settled(attempt)
@@ -81,7 +84,20 @@ def check_ready(cluster: ClusterClient, *, cures: str = "") -> list[MemberStatus
     members = cluster.probe()
     require_healthy(members)
     _require_no_alarm(members, cures)
+    _require_lasting_pods(members, is_planned=True)
     return sorted(members, key=lambda member: member.role == "leader")
+
+
+def _require_lasting_pods(members: Sequence[MemberStatus], *, is_planned: bool) -> None:
+    """Kubernetes may be about to stop a healthy member. A repair ignores a rollout, which its fault may stall."""
+    if (statefulset := routes.selected()) is None:
+        return
+    serving = {
+        statefulset.pod_of_member(member.name, member.member.peerURLs) for member in filter(is_in_quorum, members)
+    }
+    leaving = [*statefulset.terminating_pods(), *(statefulset.outdated_pods() if is_planned else ())]
+    if names := sorted(serving.intersection(leaving)):
+        raise Problem("pods-being-replaced", code=REFUSED, pods=", ".join(names))
 
 
 def require_healthy(members: Sequence[MemberStatus], problem_id: str = "roll-unhealthy") -> None:
