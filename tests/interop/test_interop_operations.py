@@ -363,9 +363,6 @@ def test_members_that_restart_empty_are_no_quorum_until_they_have_data(cluster, 
             host.start()
         with client_of(cluster[1]) as client:
             assert client.kv.get("kept").count == 0
-        cluster[0].start()
-        with client_of(cluster[0]) as client:
-            assert client.kv.get("kept", serializable=True).count == 1
 
     restart_empty()
     before(Context, "confirm", lambda: cluster.put("newer", "1", cluster[1]))

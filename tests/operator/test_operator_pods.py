@@ -50,6 +50,6 @@ def test_access_and_refusals(tmp_path):
 
 
 @soak
-@pytest.mark.parametrize("first", [0, 5, 10])
+@pytest.mark.parametrize("first", [0, 5, 10, 15])
 def test_the_random_operator(first, tmp_path):
     run_on_node(tmp_path, "tests.kit.random_operator.pods", f"{first}-{first + 4}")

@@ -93,7 +93,7 @@ class PodOperator(RandomOperator):
 
     def _on_event(self, kind, subject):
         """Kubernetes stops members too, so the quorum is checked at the moment when balsadm decides to stop one."""
-        pod = self.hosts.get(subject.partition(":")[2])
+        pod = self.hosts.get(subject.rpartition(":")[2])
         if kind == "begun" and self.unreliable and pod and pod.process() and subject not in self._begun:
             assert self._is_rolled_out(), f"{subject} begins while Kubernetes replaces pods"
             assert self.oracle.processes().keys() == self.hosts.keys(), f"{subject} begins while a member is down"

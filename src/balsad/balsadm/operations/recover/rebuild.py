@@ -69,8 +69,6 @@ class RebuildPlanner:
         self._planned = Membership()
         """The members of the plan; the newest data may have corrected them."""
         self._responses: Sequence[Membership] = ()
-        self._empty_urls: Sequence[str] = ()
-        """The client URLs of the members that have restarted as a new cluster without data."""
         self._first: ClusterPlan | None = None
 
     def plan(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
@@ -87,8 +85,8 @@ class RebuildPlanner:
         found = self._detect_members(self._found)
         if (found.cluster_id, found.places) != (self._found.cluster_id, self._found.places):
             raise Problem("plan-changed", code=REFUSED)
-        if not all(self._has_restarted_empty(url, found) for url in self.cluster.serving(self._empty_urls)):
-            raise Problem("plan-changed", code=REFUSED)
+        if self.request.needs_outage:
+            _restarted_empty(self.session, self.cluster, self._responses)
         current = self._plan_hosts(self._planned)
         require_silent(self.cluster, current.gone)
         return replace(self._first, hosts=current.hosts, relocation=current.relocation)
@@ -190,24 +188,10 @@ class RebuildPlanner:
         asked = self.cluster.client.endpoints
         urls = [url for member in known.members for url in routes.member_urls(member.client_urls) if url not in asked]
         if urls and self.request.needs_outage:
-            self._empty_urls = [url for url in urls if self._has_restarted_empty(url, known)]
-            self.cluster.follow([*asked, *(url for url in urls if url not in self._empty_urls)])
+            self.cluster.follow([*asked, *urls])
             refuse_serving(self.session, self.cluster)
         members = (Member(name=member.name, peerURLs=list(member.peer_urls)) for member in known.members)
         self.check_certificates([MemberStatus(member) for member in members])
-
-    def _has_restarted_empty(self, url: str, known: Membership) -> bool:
-        """Members that have lost their data may form a new cluster. Its quorum counts only once it has any data."""
-        other = next((response for response in self._responses if response.source == url), None)
-        if other is None or other.cluster_id == known.cluster_id:
-            return False
-        status = self.cluster.at(url, lambda client: client.maintenance.status(timeout=self.cluster.timeout_s))
-        if status.header.revision <= 1:
-            return True
-        if self.cluster.serving([url]):
-            facts = {"endpoint": url, "found": other.cluster_id, "wanted": known.cluster_id}
-            raise Problem("other-cluster-serves", code=REFUSED, **facts).suggest("balsadm recover reset --dry-run")
-        return False
 
     def _plan_hosts(self, known: Membership) -> ClusterPlan:
         """A plan without a source."""
@@ -260,8 +244,31 @@ class RebuildPlanner:
 
 
 def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
+    """Raises Problem if the cluster has a quorum. `cluster` no longer asks the members that have restarted empty."""
+    endpoints = cluster.client.endpoints
+    if session.recorded_id and (empty := _restarted_empty(session, cluster, cluster.memberships(endpoints))):
+        cluster.follow([endpoint for endpoint in endpoints if endpoint not in empty])
     if cluster.has_quorum():
         raise _has_quorum(session.connection.title)
+
+
+def _restarted_empty(session: ClusterSession, cluster: ClusterClient, responses: Sequence[Membership]) -> list[str]:
+    """The endpoints of members that have lost their data and formed a new cluster, as pods do by themselves.
+
+    Raises Problem if that cluster has accepted writes: it may also be the result of a repair from another machine.
+    """
+    places = {place for membership in session.recorded[-1:] for place in membership.places}
+    endpoints = []
+    for response in responses:
+        if session.recorded_id in ("", response.cluster_id) or len(places & response.places) < 2:
+            continue
+        status = cluster.at(response.source, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
+        if status.header.revision <= 1:
+            endpoints.append(response.source)
+        elif status.leader:
+            facts = {"endpoint": response.source, "found": response.cluster_id, "wanted": session.recorded_id}
+            raise Problem("other-cluster-serves", code=REFUSED, **facts).suggest("balsadm recover reset --dry-run")
+    return endpoints
 
 
 def _has_quorum(name: str) -> Problem:
