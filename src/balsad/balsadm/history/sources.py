@@ -218,19 +218,26 @@ class BackupSource:
                         raise
                     output.note(f"problem.{problem.id}", **problem.facts)
                     self._exclude([base], [])
-            if request.needs_users and point.revision != point.chain.base.revision:
-                self._correct_leases(point, built.unknown_leases, path)
+            if request.needs_users:
+                self._correct_leases(request, point, built.unknown_leases, path)
             yield replace(point, time_ms=self.time_of(point)), path
 
-    def _correct_leases(self, point: RestorePoint, unknown: set[int], path: str) -> None:
-        from balsad.balsadm.backup.changes.lease_recovery import find_ttls
+    def _correct_leases(self, request: Request, point: RestorePoint, unknown: set[int], path: str) -> None:
+        from balsad.balsadm.backup.changes.lease_recovery import find_ttls, nearest_lists, read_lists
         from balsad.balsadm.backup.changes.restore import UNKNOWN_TTL_S, correct_leases
 
-        output, ttls = self.sources.output, {}
-        if unknown:
-            store, identities = self.store_of(point.stored), self.sources.backups.identities()
-            ttls = find_ttls(self.archive, store, point, identities, unknown, f"{path}.leases")
-        if removed := correct_leases(path, point.chain, ttls):
+        is_backup = point.revision == point.chain.base.revision
+        if is_backup and request.backup and request.time_ms is None:
+            return
+        output, store = self.sources.output, self.store_of(point.stored)
+        stored_lists = read_lists(store, point, lambda name: output.note("restore.lease-lists-unread", name=name))
+        lists = nearest_lists(stored_lists, point.chain, request.time_ms)
+        if is_backup and lists.before is None:
+            return
+        ttls = {lease: ttl_s for lease, ttl_s in lists.ttls.items() if lease in unknown}
+        if missing := unknown - ttls.keys():
+            ttls |= find_ttls(self.archive, store, point, self.sources.backups.identities(), missing, f"{path}.leases")
+        if removed := correct_leases(path, point.chain, lists, ttls):
             output.note("restore.leases-ended", count=removed)
         if len(ttls) < len(unknown):
             output.find("lease-ttls-unknown", count=len(unknown) - len(ttls), seconds=UNKNOWN_TTL_S)

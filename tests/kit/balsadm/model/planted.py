@@ -15,6 +15,7 @@ from pytest import MonkeyPatch
 from balsad.balsadm.backup import retention, targets
 from balsad.balsadm.backup.archive import Backup
 from balsad.balsadm.backup.changes import archiver, member, watching
+from balsad.balsadm.backup.changes.lease_lists import LeaseLister
 from balsad.balsadm.backup.changes.leases import LeaseLookup
 from balsad.balsadm.backup.changes.scheduler import Scheduler
 from balsad.balsadm.backup.changes.times import ClusterClock
@@ -99,6 +100,7 @@ def pages_are_not_checked(patch: MonkeyPatch) -> None:
 
 def lease_ttls_are_not_stored(patch: MonkeyPatch) -> None:
     patch.setattr(LeaseLookup, "request", lambda *_: None)
+    patch.setattr(LeaseLister, "take", lambda *_: [])
     patch.setattr(watching, "lease_ttls_of", lambda *_: {})
 
 

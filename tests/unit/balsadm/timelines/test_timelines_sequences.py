@@ -231,3 +231,30 @@ def test_the_checker_notices_a_silent_loss(world: World, prod: Cluster, monkeypa
 
     with pytest.raises(Violation, match="missing-data"):
         Checker(world, prod).latest()
+
+
+def test_leases_without_keys_belong_to_the_restored_point(world: World, prod: Cluster) -> None:
+    revoked, unlocked, granted = 9001, 9002, 9003
+
+    def grant(lease: int, ttl_s: int) -> None:
+        world.request(prod, lambda client: client.lease.grant(ttl_s, lease), prod.log.current.grant(lease, ttl_s))
+
+    def archived_leases() -> dict[int, int]:
+        world.put(prod, key=b"unleased")
+        wait_until_archived(world, prod)
+        return Checker(world, prod).latest().state.ttls
+
+    grant(revoked, 1000)
+    grant(unlocked, 2000)
+    world.put(prod, unlocked, key=b"lock")
+    wait_until_archived(world, prod)
+    world.request(prod, lambda client: client.lease.revoke(revoked), prod.log.current.revoke(revoked))
+    world.request(prod, lambda client: client.kv.delete(b"lock"), prod.log.current.delete(b"lock"))
+    grant(granted, 3000)
+    assert archived_leases() == {unlocked: 2000, granted: 3000}
+
+    grant(revoked, 4000)
+    world.put(prod, revoked, key=b"lock")
+    assert archived_leases() == {unlocked: 2000, granted: 3000, revoked: 4000}
+    manifest = min(name for name in world.files.copy() if name.endswith("manifest.json"))
+    assert Checker(world, prod).restore(manifest.partition("/")[0]).state.ttls == {revoked: 1000, unlocked: 2000}

@@ -17,6 +17,7 @@ The archiver:
     archiver.py     the main loop: catalog, election, new timelines
     continuity.py   compares the cluster with the catalog; member.py opens the overlapping watch
     watching.py     the watch, with catching_up.py (from a snapshot) and leases.py (TTLs)
+    lease_lists.py  polls the list of all leases
     observing.py    records idle periods and changes of users
     outbox.py       segments on the local disk, until they are stored and merged
     store.py        segments in the target

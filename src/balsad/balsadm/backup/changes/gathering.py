@@ -6,7 +6,7 @@ not ask for fragments, so each response holds whole revisions.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -14,6 +14,7 @@ from balsad.balsadm.backup.changes.lag import LagTracker
 from balsad.balsadm.backup.changes.segment import (
     EVENT,
     HEAD,
+    LeaseList,
     Moment,
     Segment,
     SegmentError,
@@ -150,11 +151,14 @@ class SegmentBuilder:
         self._digests = {revision: digest for revision, digest in digests.items() if revision >= first}
         return make_anchor(last, self._digests, term)
 
-    def cut(self, ttls: Mapping[int, int], term: int = 0) -> tuple[Segment, bytes, Anchor] | None:
+    def cut(
+        self, ttls: Mapping[int, int], term: int = 0, lists: Sequence[LeaseList] = ()
+    ) -> tuple[Segment, bytes, Anchor] | None:
         """A segment of all collected revisions, with the TTLs of new leases; None if there are no revisions."""
         if not self._moments:
             return None
         leases = [encode_lease_ttl(lease, ttl) for lease, ttl in ttls.items()]
+        leases += [listed.encode() for listed in lists]
         data = b"".join([HEAD, *(moment.encode() for moment in self._moments), *leases, *self._events])
         segment = Segment(self._first, self.next_revision - 1, self._moments[-1].time_ms)
         anchor = self.anchor(term)

@@ -1,18 +1,18 @@
-"""The leases of a restored db. A watch reports neither grants nor revocations, so they are derived from the keys."""
+"""The leases of a restored db: those of the last list or full backup before its point, corrected by the keys."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.changes.catching_up import PUT_BYTES, lease_ttls_of, rows_after
-from balsad.balsadm.backup.changes.chain import Base, following
-from balsad.balsadm.backup.changes.segment import SegmentError, lease_ttls
-from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.changes.chain import Base, Chain, following
+from balsad.balsadm.backup.changes.segment import LeaseList, SegmentError, lease_lists, lease_ttls
+from balsad.balsadm.backup.changes.store import UNREADABLE, ChangeStore
 from balsad.balsadm.backup.timelines.outcomes import RestorePoint
 from balsad.balsadm.backup.verify import fetch
 from balsad.balsadm.base.problem import Problem
@@ -49,6 +49,62 @@ def read_lease_use(view: View, after_revision: int) -> LeaseUse:
             deleted.add(previous)
     attached = set(leased.values())
     return LeaseUse(attached, deleted - attached)
+
+
+@dataclass(frozen=True, slots=True)
+class NearestLists:
+    """The lease lists on both sides of a point. There is no `before` if the point's full backup is nearer."""
+
+    before: LeaseList | None = None
+    after: LeaseList | None = None
+
+    @property
+    def ttls(self) -> dict[int, int]:
+        return {**(self.after.ttls if self.after else {}), **(self.before.ttls if self.before else {})}
+
+
+def read_lists(store: ChangeStore, point: RestorePoint, on_unreadable: Callable[[str], None]) -> Iterator[LeaseList]:
+    """The lists in the segment that has a point's revision, and in its neighbours."""
+    segments = {*point.chain.segments[-2:], *following(point.stored.usable_segments, point.revision - 1)[:1]}
+    segments.update(following(point.stored.usable_segments, point.revision)[:1])
+    for segment in sorted(segments):
+        if segment.last <= point.chain.base.revision <= point.revision:
+            continue  # The full backup is nearer.
+        try:
+            yield from lease_lists(store.read(segment))
+        except UNREADABLE:
+            on_unreadable(store.prefix + segment.name)
+
+
+def nearest_lists(lists: Iterable[LeaseList], chain: Chain, time_ms: int | None) -> NearestLists:
+    """Without a time, the last list of the chain's revision counts."""
+    before, after, base = None, None, chain.base
+    for listed in lists:
+        if listed.last <= chain.revision and (time_ms is None or listed.time_ms <= time_ms):
+            if before is None or listed.position >= before.position:
+                before = listed
+        elif listed.first >= chain.revision and (after is None or listed.position < after.position):
+            after = listed
+    is_base_before = base.revision <= chain.revision and (time_ms is None or base.time_ms <= time_ms)
+    if before is not None and is_base_before and before.position <= (base.revision, base.time_ms):
+        before = None
+    return NearestLists(before, after)
+
+
+def choose_leases(built: Mapping[int, int], use: LeaseUse, lists: NearestLists) -> tuple[dict[int, int], set[int]]:
+    """The TTLs of a point's leases, and the leases that are presumed to have ended. `built` are those in its db.
+
+    A lease that has lost its last key may have ended, unless a later list has it. If an ended lease came back, its
+    holder could renew it and assume that it still has its lock.
+    """
+    leases = dict(built)
+    if lists.before is not None:
+        known = leases | lists.ttls
+        leases = {lease: known[lease] for lease in known if lease in use.attached or lease in lists.before.ttls}
+    survivors = lists.after.ttls if lists.after else {}
+    ended = (use.emptied & leases.keys()) - survivors.keys()
+    leases = {lease: survivors[lease] for lease in use.emptied & survivors.keys()} | leases
+    return {lease: ttl_s for lease, ttl_s in leases.items() if lease not in ended}, ended
 
 
 def find_ttls(

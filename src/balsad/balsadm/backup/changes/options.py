@@ -22,6 +22,8 @@ class Timings:
     """How often the cluster's revision is read, to measure the lag. It must be well below `TIME_TOLERANCE_MS`."""
     users_poll_s: float = 0.8
     """How often the state of authentication is read. It must be below `TIME_TOLERANCE_MS`."""
+    leases_poll_s: float = 0.8
+    """How often the leases are listed, besides once for each segment."""
     silence_s: float = 6.0
     """A member that delivers no events for this long, although it has some, is replaced by another."""
     election_poll_s: float = 2.0

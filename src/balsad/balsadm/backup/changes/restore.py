@@ -16,9 +16,9 @@ from itertools import islice, takewhile
 from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.catching_up import lease_ttls_of, rows_after
+from balsad.balsadm.backup.changes.catching_up import rows_after
 from balsad.balsadm.backup.changes.chain import Base, Chain
-from balsad.balsadm.backup.changes.lease_recovery import read_lease_use
+from balsad.balsadm.backup.changes.lease_recovery import NearestLists, choose_leases, read_lease_use
 from balsad.balsadm.backup.changes.segment import Change, SegmentError, lease_ttls, whole_changes
 from balsad.balsadm.backup.changes.store import ChangeStore, SegmentKeyError
 from balsad.balsadm.backup.timelines.anchor import overlap_start
@@ -26,7 +26,7 @@ from balsad.balsadm.backup.verify import fetch
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.server.env.real import UnsyncedDisk
-from balsad.server.lease.lessor import Lease, encode_lease, lease_key
+from balsad.server.lease.lessor import Lease, decode_lease, encode_lease, lease_key
 from balsad.server.offline.db_file import compacted_revision, open_view
 from balsad.server.storage import Backend, StorageError, schema
 
@@ -90,19 +90,21 @@ def replace_users(archive: Archive, name: str, identities: Sequence[Any], path: 
     os.unlink(source)
 
 
-def correct_leases(path: str, chain: Chain, ttls: Mapping[int, int]) -> int:
-    """Set TTLs, and remove the leases that lost their last key after the full backup. Returns how many it removed.
+def correct_leases(path: str, chain: Chain, lists: NearestLists, ttls: Mapping[int, int]) -> int:
+    """Give a built db the leases of its point. `ttls` replace unknown ones. Raises Problem.
 
-    Such a lease may have ended. If it came back, its holder could renew it and assume that it still has its lock.
-    Raises Problem.
+    Returns how many leases are presumed to have ended.
     """
     with _editing(path) as backend:
-        view, ended = backend.database.view, {}
-        if chain.segments and backend.scan(schema.LEASE, b"", None):
-            ended = lease_ttls_of(view, read_lease_use(view, chain.base.revision).emptied)
-        for lease in ended:
+        rows = (row for _, row in backend.scan(schema.LEASE, b"", None))
+        built = {lease: ttl_s for lease, ttl_s, _ in map(decode_lease, rows)}
+        if not built and not lists.ttls:
+            return 0
+        use = read_lease_use(backend.database.view, lists.before.first if lists.before else chain.base.revision)
+        leases, ended = choose_leases({**built, **ttls}, use, lists)
+        for lease in built.keys() - leases.keys():
             backend.delete(schema.LEASE, lease_key(lease))
-        for lease, ttl_s in ttls.items():
+        for lease, ttl_s in leases.items() - built.items():
             _put_lease(backend, lease, ttl_s)
     return len(ended)
 

@@ -4,11 +4,12 @@
             directory        first revision      last revision       when the last change was seen, UTC
 
 It is compressed and encrypted like the parts of a full backup. Unpacked, it is one protobuf message: etcd's
-WatchResponse, with the events as the watch delivered them, and three additional fields:
+WatchResponse, with the events as the watch delivered them, and four additional fields:
 
     a0 06      format      100, varint: FORMAT. Readers refuse a higher one, and skip fields that they do not know
     aa 06      moment      101, repeated: revision (1), time_ms (2), since_ms (3)
     b2 06      lease       102, repeated: id (1), granted TTL in seconds (2)
+    ba 06      lease list  103, repeated: first (1), last (2), time_ms (3), packed pairs of ID difference and TTL (4)
     5a         event       11, repeated: etcd's mvccpb.Event
 
     age -d -i KEY FILE | zstd -d | protoc --decode=etcdserverpb.WatchResponse rpc.proto
@@ -19,7 +20,7 @@ Concatenated protobuf messages form one message, which is how segments are merge
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
@@ -34,6 +35,8 @@ EVENT: Final = 0x5A
 _FORMAT: Final = 100 << 3
 _MOMENT: Final = 101 << 3 | 2
 _LEASE: Final = 102 << 3 | 2
+_LEASE_LIST: Final = 103 << 3 | 2
+_LISTED_LEASES: Final = 4 << 3 | 2
 _NAME: Final = re.compile(r"(\d{19})-(\d{19})-(\d{8}T\d{6})\.(\d{3})Z")
 
 
@@ -100,6 +103,30 @@ def encode_lease_ttl(lease_id: int, ttl_s: int) -> bytes:
     """The field that holds the granted TTL of a lease."""
     body = b"\x08" + varint(lease_id) + b"\x10" + uvarint(ttl_s)
     return uvarint(_LEASE) + uvarint(len(body)) + body
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseList:
+    """The granted TTLs of all leases at `time_ms`, when the cluster had a revision from `first` to `last`."""
+
+    first: int
+    last: int
+    time_ms: int
+    ttls: Mapping[int, int]
+
+    @property
+    def position(self) -> tuple[int, int]:
+        return self.last, self.time_ms
+
+    def encode(self) -> bytes:
+        # etcd allocates IDs from a counter, so their differences are short.
+        pairs, previous = bytearray(), 0
+        for unsigned, ttl_s in sorted((lease % (1 << 64), ttl_s) for lease, ttl_s in self.ttls.items()):
+            pairs += uvarint(unsigned - previous) + uvarint(ttl_s)
+            previous = unsigned
+        body = b"\x08" + uvarint(self.first) + b"\x10" + uvarint(self.last) + b"\x18" + uvarint(self.time_ms)
+        body += uvarint(_LISTED_LEASES) + uvarint(len(pairs)) + pairs
+        return uvarint(_LEASE_LIST) + uvarint(len(body)) + body
 
 
 class Change(NamedTuple):
@@ -205,6 +232,29 @@ def lease_ttls(data: bytes) -> dict[int, int]:
         if tag == _LEASE:
             numbers = _numbers(data[start:end])
             ttls[to_int64(numbers.get(1, 0))] = numbers.get(2, 0)
+    return ttls
+
+
+def lease_lists(data: bytes) -> Iterator[LeaseList]:
+    """Raises SegmentError."""
+    for tag, start, end in fields(data):
+        if tag == _LEASE_LIST:
+            body = data[start:end]
+            numbers = _numbers(body)
+            yield LeaseList(numbers.get(1, 0), numbers.get(2, 0), numbers.get(3, 0), _listed_ttls(body))
+
+
+def _listed_ttls(body: bytes) -> dict[int, int]:
+    pairs = b"".join(body[start:end] for tag, start, end in fields(body) if tag == _LISTED_LEASES)
+    ttls, at, unsigned = {}, 0, 0
+    try:
+        while at < len(pairs):
+            difference, at = read_uvarint(pairs, at)
+            ttl_s, at = read_uvarint(pairs, at)
+            unsigned = (unsigned + difference) % (1 << 64)
+            ttls[to_int64(unsigned)] = ttl_s
+    except (WireError, IndexError) as error:
+        raise SegmentError(f"offset {at} of a lease list: {error}") from error
     return ttls
 
 

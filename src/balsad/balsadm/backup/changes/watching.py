@@ -19,6 +19,7 @@ from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.catching_up import events_after, lease_ttls_of, snapshot_digests
 from balsad.balsadm.backup.changes.gathering import SegmentBuilder, SkippedError
 from balsad.balsadm.backup.changes.lag import LagTracker
+from balsad.balsadm.backup.changes.lease_lists import LeaseLister
 from balsad.balsadm.backup.changes.leases import LeaseLookup
 from balsad.balsadm.backup.changes.member import (
     CompactedError,
@@ -102,6 +103,7 @@ class Watcher:
         self._term = anchor.term
         self._builder = SegmentBuilder(anchor.revision + 1, complete_ms)
         self._leases = LeaseLookup(self._timings.request_s)
+        self._lister = LeaseLister(hooks.now_ms, self._timings.request_s)
         self._endpoint = ""
         self._progress_s = self._loop.time()
         self._silence_s = self._timings.silence_s
@@ -183,6 +185,7 @@ class Watcher:
                 (self._timings.segment_s, self._store_segment),
                 (self._timings.revision_poll_s, self._poll_revision),
                 (self._timings.users_poll_s, self._observe),
+                (self._timings.leases_poll_s, self._list_leases),
             ):
                 tasks.append(self._loop.create_task(self._repeat(interval_s, work, member, stream)))
             await self._read(member, stream, overlap.rest)
@@ -280,7 +283,10 @@ class Watcher:
     async def _store_segment(self, member: Client) -> None:
         """A segment carries the TTLs of its new leases, so that a restore to any of its revisions has them."""
         if self._builder.size:
+            previous = self.observer.last
             await self._observe(member)  # The target must show a change of users before the writes that follow it.
+            if self.observer.last is not previous:  # A member that hangs must not delay the segment a second time.
+                await self._list_leases(member)
         self._is_cutting = True
         try:
             await self._leases.wait(member)
@@ -290,7 +296,8 @@ class Watcher:
 
     def _cut(self) -> None:
         delay = self._builder.delay
-        done = self._builder.cut(self._leases.ttls, self._term)
+        lists = self._lister.take(self._builder.next_revision - 1) if self._builder.size else []
+        done = self._builder.cut(self._leases.ttls, self._term, lists)
         if done is not None:
             self._leases.ttls.clear()
             try:
@@ -333,6 +340,9 @@ class Watcher:
                     self._builder.lag.observe(seen.time_ms, seen.revision)
         finally:
             self._is_observing = False
+
+    async def _list_leases(self, member: Client) -> None:
+        await self._lister.poll(member, self._builder.next_revision - 1, self._is_same_history)
 
     def _is_same_history(self) -> bool:
         """Requests reconnect by themselves, so only a watch that is still open shows that no restore came between."""

@@ -137,6 +137,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.target-incomplete": "Refused: {url} lacks the files that record how far timeline {timeline} reached. If it is a copy, complete the copy. Anything after revision {revision} would be lost.{advice}",
     "problem.users-uncertain": "Refused: users, roles or the authentication switch may have changed around the requested point. The keys are stored, and can be restored with the users of the backup {other} ({time}).{advice}",
     "problem.users-not-stored": "Refused: no full backup has the users, roles and authentication switch of the requested point. The keys can be restored with those of the backup {other} ({time}); authentication may then be off.{advice}",
+    "restore.lease-lists-unread": "{name} cannot be read. The keys are not affected, but leases without keys may differ.",
     "restore.leases-ended": "Leases that had lost all their keys count as ended and are not restored: {count}.",
     "rebuild.database-unread": "The revision of the old database of {member} could not be read: {reason}",
     "rebuild.target-unread": "The backups could not be asked for the highest revision of the cluster: {reason}",

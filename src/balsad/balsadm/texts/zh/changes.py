@@ -137,6 +137,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.target-incomplete": "已拒绝：{url} 缺少记录时间线 {timeline} 进度的文件。如果它是副本，请先完成复制。修订版本 {revision} 之后的数据将会丢失。{advice}",
     "problem.users-uncertain": "已拒绝：用户、角色或认证开关可能在所请求的恢复点前后发生过更改。键已存储，可连同备份 {other}（{time}）中的用户一起恢复。{advice}",
     "problem.users-not-stored": "已拒绝：没有全量备份包含所请求恢复点的用户、角色和认证开关。可以使用备份 {other}（{time}）中的这些设置恢复键；恢复后认证可能处于关闭状态。{advice}",
+    "restore.lease-lists-unread": "无法读取 {name}。键不受影响，但没有关联键的租约可能不同。",
     "restore.leases-ended": "有 {count} 个租约的键已全部被删除，视为已结束，不予恢复。",
     "rebuild.database-unread": "无法读取 {member} 的旧数据库的修订版本：{reason}",
     "rebuild.target-unread": "无法从备份中获知集群的最高修订版本：{reason}",
