@@ -191,3 +191,22 @@ def test_a_restore_without_a_client_certificate_says_what_is_missing(
 
         assert (done.code, done.json["findings"][-1]["id"]) == (4, "restored-unverified")
         assert balsadm("recover", "resume", "--cacert", ca.file, "--cert", cert, "--key", key).code == 0
+
+
+@pytest.mark.parametrize("kind", ["3.4", "3.6"])
+def test_a_restore_of_another_password_says_what_is_missing(
+    kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with filled(tmp_path, monkeypatch, kind) as cluster:
+        client = cluster.client()
+        cluster.loop.run(client.auth.user_add("root", "old"))
+        cluster.loop.run(client.auth.user_grant_role("root", "root"))
+        cluster.loop.run(client.auth.enable())
+        cluster.loop.run(client.close())
+        cluster[0].stop()
+        source = shutil.copyfile(cluster[0].data_dir / "member/snap/db", tmp_path / "source.db")
+
+        done = balsadm("restore", source, "--user=root:new", "--yes", "-w", "json", FAST)
+
+        assert (done.code, done.json["findings"][-1]["id"]) == (4, "restored-unverified")
+        assert balsadm("recover", "resume", "--user=root:old").code == 0

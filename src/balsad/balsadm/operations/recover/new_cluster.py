@@ -39,7 +39,7 @@ from balsad.balsadm.operations.recover.new_data import storage_version, write_ar
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import choose, db_of, survey
 from balsad.balsadm.texts import Note
-from balsad.errors import RequestError
+from balsad.errors import AuthFailedError, RequestError
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import find_v2_content
 
@@ -275,6 +275,10 @@ class NewCluster(Operation[ClusterPlan]):
             return None
 
         def all_serve() -> list[MemberStatus] | None:
+            try:
+                cluster.run(cluster.client.connect())
+            except AuthFailedError as error:  # The restored data has the passwords of its time.
+                raise Problem("restored-unverified", reason=error.text) from error
             members = cluster.probe()
             ready = {member.name for member in members if member.status is not None and member.status.leader}
             return members if names <= ready and made_id in ("", f"{members[0].cluster_id:x}") else None

@@ -178,7 +178,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.disk-space": "{host} 上 {path} 的磁盘空间不足：需要 {needed}，可用 {free}。请释放空间后重试。如果该路径位于 balsadm 的状态目录中，也可以把 BALSAD_STATE_DIR 设置到更大的磁盘。",
     "problem.source-over-quota": "{name} 经压缩和碎片整理后仍需 {size}，而成员的配额为 {quota}，集群将拒绝写入。未做任何更改。请调大所有成员的 --quota-backend-bytes，重启后重试。",
     "finding.restored-over-quota": "恢复后的数据库超出配额，集群拒绝写入。请调大所有成员的 --quota-backend-bytes 或删除部分键，然后运行：",
-    "problem.restored-unverified": "数据已恢复，成员已启动，但 balsadm 无法连接以完成验证：{reason}。请提供 CA 和客户端证书后继续：balsadm recover resume --cacert FILE --cert FILE --key FILE",
+    "problem.restored-unverified": "数据已恢复，成员已启动，但 balsadm 无法连接以完成验证：{reason}。集群现在使用所恢复数据中的用户和密码。请运行 `balsadm recover resume` 继续，并加上 --user NAME:PASSWORD 或 --cacert FILE --cert FILE --key FILE。",
     "finding.zombie-left-out": "{about}（{member_id}）在数据源的成员列表中，但早已从集群移除（僵尸成员），因此不会包含它。",
     "problem.zombie-member": "{name}（{member_id}）是僵尸成员：它早已被移除，却又出现在成员列表中。未做任何更改。应移除而不是替换它：{etcdctl} member remove {member_id}",
     "problem.duplicate-members": "成员列表中有重复的名称或 peer URL，可能存在僵尸成员：{members}。未做任何更改。请用 --members NAME=PEER-URL,... 指定真正的成员。",
