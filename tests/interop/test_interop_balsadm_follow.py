@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from balsad.client import Client
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.waiting import wait_until
@@ -107,3 +108,29 @@ def test_every_version_of_a_key_is_archived_and_restorable(tmp_path: Path) -> No
         segment.unlink()
         verified = balsadm("backup", "verify", "--changes")
         assert verified.code == 0 and "has no change segments" in verified.out
+
+
+@pytest.mark.long
+def test_a_changed_password_file_applies_without_a_restart(tmp_path: Path) -> None:
+    async def enable_auth(client: Client) -> None:
+        await client.auth.user_add("root", "old")
+        await client.auth.user_grant_role("root", "root")
+        await client.auth.enable()
+
+    async def change_password(anonymous: Client) -> None:
+        async with Client(anonymous.endpoints, user="root", password="old", loop=anonymous.loop) as client:
+            await client.auth.user_change_password("root", "new")
+
+    password = tmp_path / "password"
+    password.write_text("old")
+    with Member() as etcd:
+        ask("cluster", "add", "prod", "--endpoints", etcd.endpoint)
+        with open(tmp_path / "clusters.toml", "a") as file:
+            file.write(f'user = "root"\npassword-file = "{password}"\nbackup.target = "{tmp_path / "target"}"\n')
+        etcd.call(enable_auth)
+        with follower(tmp_path / "follower.log"):
+            wait_for(lambda: ask("backup", "list")["backups"], "a full backup")
+            etcd.call(change_password)
+            password.write_text("new")
+
+            wait_for(lambda: list(tmp_path.glob("target/timelines/*/seen-*-4-on")), "a record of the new password")

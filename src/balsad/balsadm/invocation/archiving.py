@@ -57,6 +57,10 @@ class _LiveSettings:
             cached = self._cached = version, self._read()
         return cached[1]
 
+    def read_connection(self) -> Connection:
+        """Not cached, because the password file may have changed. Raises Problem."""
+        return self._read().connection
+
     def _file_version(self) -> object:
         cluster = self._connection.cluster
         try:
@@ -115,7 +119,7 @@ def make_archiver(context: Context, on_event: events.Listener) -> Archiver:
 
     actions = BackupActions(lambda: run_backup(context, "run", _BACKUP_FLAGS), verify_chain if can_read else None)
     console = context.output.console
-    return Archiver(lambda loop: make_client(live.get().connection, loop, console), archive, options, actions, listen)
+    return Archiver(lambda loop: make_client(live.read_connection(), loop, console), archive, options, actions, listen)
 
 
 def describe(context: Context, event: events.Event) -> str:
