@@ -335,7 +335,7 @@ def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool)
     request = replace(request, needs_users=needs_users)
     if when.isdecimal():
         if not int(when):
-            raise Problem("no-chain", revision=0)
+            raise Problem("no-chain", revision=0, advice="")
         request = replace(request, revision=int(when))
     elif when:
         request = replace(request, time_ms=int(parse_past_time(when, datetime.now(UTC)).timestamp() * 1000))

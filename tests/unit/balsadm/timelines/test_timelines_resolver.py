@@ -422,3 +422,18 @@ def test_changes_that_are_older_than_the_backup_they_follow_are_refused() -> Non
 
     restored = history(timeline(1, [backup(10, 0), backup(10, 60, taken_ms=ms(60))], SEGMENTS))
     assert refusal(restored) == ("backup-of-other-history", ("1", 10))
+
+
+def test_a_revision_whose_files_have_expired_is_refused_with_the_nearest_point() -> None:
+    stored = timeline(1, [backup(10, 0), backup(30, 25, compacted=30)])
+
+    assert refusal(history(stored), revision=20) == ("no-chain", ("1", 10))
+    assert refusal(history(replace(stored, backups=stored.backups[:1])), revision=20) == ("no-chain", ("1", 30))
+
+
+def test_the_loss_of_a_new_timelines_only_backup_is_reported_at_once() -> None:
+    waiting = replace(timeline(1, [backup(10, 0)]), backups=())
+    lost = replace(waiting, entries=(BackupEntry(1, 10, 1, name_of_time(ms(0))),))
+
+    assert not assess(history(waiting), 10, EPOCH_S + 5).findings
+    assert [finding.id for finding in assess(history(lost), 10, EPOCH_S + 5).findings] == ["latest-not-restorable"]

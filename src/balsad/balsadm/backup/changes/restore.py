@@ -195,7 +195,7 @@ def _add(backend: Backend, store: ChangeStore, chain: Chain) -> Built:
 def _cut_off(backend: Backend, revision: int) -> Built:
     """Remove the rows after a revision: the db is then as it was at that revision, unless compacted since."""
     if compacted_revision(backend.database.view) > revision:
-        raise Problem("no-chain", revision=revision)
+        raise Problem("no-chain", revision=revision, advice="")
     # The view is fetched again after each commit, which may reuse its pages.
     while names := [name for name, _ in islice(rows_after(backend.database.view, revision), _ROWS_AT_ONCE)]:
         for name in names:

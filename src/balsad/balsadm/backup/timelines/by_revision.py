@@ -84,9 +84,12 @@ def at_revision(stored: StoredTimeline, revision: int) -> RestorePoint:
         # Between two full backups, revisions that no archiver stored are not a loss.
         was_stored = stored.segments and stored.segments[0].first <= revision <= stored.segments_end
         is_newer = nearest is not None and len(before) == len(stored.bases) and revision <= stored.reached
-        if nearest is None or not (was_stored or is_newer):
-            raise Problem("no-chain", revision=revision) from error
-        raise loss_refusal(stored, RestorePoint(stored, nearest), revision) from error
+        if nearest is not None and (was_stored or is_newer):
+            raise loss_refusal(stored, RestorePoint(stored, nearest), revision) from error
+        if not stored.bases or not stored.timeline.start_revision <= revision <= stored.reached:
+            raise Problem("no-chain", revision=revision, advice="") from error
+        alternative = RestorePoint(stored, nearest) if nearest else named_point(stored, stored.bases[-1].name)
+        raise Refusal("no-chain", alternative, revision=revision) from error
 
 
 def loss_refusal(stored: StoredTimeline, point: RestorePoint, wanted: int) -> Refusal:

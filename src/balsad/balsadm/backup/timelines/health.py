@@ -205,7 +205,7 @@ def _awaits_backup(stored: StoredTimeline, refusal: Problem, now: float) -> bool
     """Whether an archiver is about to take the full backup that ends a refusal."""
     if isinstance(refusal, UnknownUsersError):
         return bool(stored.observations) and now - users_periods(stored)[-1].span.first_ms / 1000 < USERS_BACKUP_S
-    return not stored.backups and now - stored.timeline.started_ms / 1000 < FIRST_BACKUP_S
+    return not (stored.backups or stored.lost_backups) and now - stored.timeline.started_ms / 1000 < FIRST_BACKUP_S
 
 
 def _settled_revision(stored: StoredTimeline, now: float) -> int:
