@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsad.balsadm.backup.changes.segment import LeaseList
+from balsad.balsadm.cluster.members import run_concurrently
 from balsad.client.client import Client
 from balsad.client.loops import sleep
 from balsad.errors import RequestError
@@ -14,6 +15,7 @@ from balsad.errors import RequestError
 LISTED_LEASES_MAX: Final = 1000
 """etcd sends all leases in one response, and each segment repeats them."""
 _PENDING_MAX: Final = 100
+_REQUESTS_AT_ONCE: Final = 100
 _PAUSE_S: Final = 10.0
 _LOOKUP_S: Final = 0.3
 """How long one poll may request TTLs, because a segment waits for it. The next poll continues."""
@@ -65,13 +67,24 @@ class LeaseLister:
             return None
         leases = {lease.ID for lease in response.leases}
         self._ttls = {lease: ttl_s for lease, ttl_s in self._ttls.items() if lease in leases}
-        for lease in leases - self._ttls.keys():
-            if member.loop.time() > deadline_s:
+        new = list(leases - self._ttls.keys())
+        for start in range(0, len(new), _REQUESTS_AT_ONCE):
+            if start and member.loop.time() > deadline_s:
                 return None
-            granted = (await member.lease.time_to_live(lease, timeout=self._timeout_s)).grantedTTL
-            if granted > 0:  # Otherwise the lease has ended already.
-                self._ttls[lease] = granted
+            lookups = (self._look_up(member, lease) for lease in new[start : start + _REQUESTS_AT_ONCE])
+            if not all(await run_concurrently(member, lookups)):
+                return None
         return LeaseList(revision, max(revision, response.header.revision), time_ms, dict(self._ttls))
+
+    async def _look_up(self, member: Client, lease: int) -> bool:
+        """Returns whether the request succeeded."""
+        try:
+            granted = (await member.lease.time_to_live(lease, timeout=self._timeout_s)).grantedTTL
+        except RequestError:
+            return False
+        if granted > 0:  # Otherwise the lease has ended already.
+            self._ttls[lease] = granted
+        return True
 
     def _pause(self, member: Client, pause_s: float) -> None:
         self._due_s = member.loop.time() + pause_s
