@@ -176,9 +176,12 @@ def check(
         check_time(folder, writes, int(chance.uniform(writes[0].at + 1, ended)), revision)
         wanted = chance.randrange(next(iter(writes)).revision, revision + 1)
         place = folder / f"at-{wanted}-{time.monotonic_ns()}"
-        earlier = balsadm("-C", "prod", "restore", "--at", wanted, "--to-dir", place)
-        if "cannot be restored" in earlier.error:
-            continue  # before the first full backup
+        earlier = balsadm("-C", "prod", "-w", "json", "restore", "--at", wanted, "--to-dir", place)
+        if earlier.code:
+            backups = balsadm("-C", "prod", "-w", "json", "backup", "list").json["result"]["backups"]
+            assert wanted < min(backup["revision"] for backup in backups), earlier.out
+            assert earlier.json["findings"][-1]["id"] in ("no-chain", "users-uncertain"), earlier.out
+            continue
         check_keys(place, writes, wanted)
 
 
