@@ -139,17 +139,17 @@ def expiring_certificates(cluster):
 
 
 def large(cluster):
-    """Fill the database for the checks that follow. The values compress to an eighth."""
+    """Fill the database for the checks that follow. The values compress to an eighth; larger ones fragment it."""
     with Client([f"http://{cluster.oracle.addresses()[0]}:2379"], timeout=60) as client:
-        for number in range(LARGE_MIB):
-            key, value = f"app/large/{number}", b"".join(os.urandom(1024) * 8 for _ in range(128))
-            wait_for_success(partial(client.kv.put, key, value), (RequestError,))
+        for number in range(4 * LARGE_MIB):
+            key, value = f"app/large/{number}", b"".join(os.urandom(1024) * 8 for _ in range(32))
+            wait_for_success(partial(client.kv.put, key, value), (RequestError,), key, interval_s=5)
             cluster.oracle.acknowledged.add(encode(key))
 
 
 def main():
     shape, names = sys.argv[1].split(",")
-    quota_bytes = LARGE_MIB * 9 // 8 << 20 if "large" in names else QUOTA_BYTES
+    quota_bytes = LARGE_MIB * 5 // 4 << 20 if "large" in names else QUOTA_BYTES
     with pod_cluster(shape, Path(sys.argv[2], shape), quota_bytes=quota_bytes) as cluster:
         assert cluster.add()["result"]["id"]
         for name in names.split("+"):

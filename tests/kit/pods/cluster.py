@@ -103,6 +103,10 @@ class Pod:
 
 
 class PodOracle(Oracle):
+    def call(self, address, method, timeout_s=60, **body):
+        """etcd reads all values of a large database to list its keys."""
+        return super().call(address, method, timeout_s, **body)
+
     def check_peer_ports(self, may_be_down):
         """The names in the peer URLs resolve only in pods."""
         for name in self.hosts.keys() - set(may_be_down):
