@@ -79,8 +79,8 @@ def services(cluster):
         wait_until(lambda: "after-deletion" in page("keys?prefix=app/"), ignoring=(OSError,), interval_s=1)
         for path in ("changes", "charts", "backups", "findings"):
             assert "prod" in page(path)
-        stored = ("ls", "app/", "--backup=latest", target)
-        wait_until(lambda: "after-deletion" in str(cluster.balsadm(*stored)["result"]), interval_s=3)
+        stored = ("ls", "app/", "--at=backup:latest", target)
+        wait_until(lambda: "after-deletion" in str(cluster.balsadm(*stored, code=None)["result"]), interval_s=3)
     wait_until(lambda: not cluster.leftovers())
 
 
