@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import shlex
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -163,6 +165,24 @@ def test_a_dead_holder_is_waited_out_and_cannot_resume_afterwards(single):
     (abandon,) = run("recover resume", 3, "operation-overtaken")["next"]
     run(run(abandon)["next"][0])
     assert locks(single) == []
+
+
+@pytest.mark.parametrize("is_overtaken", [True, False])
+def test_a_suspended_restore_continues_only_if_no_other_operation_has_run(single, is_overtaken):
+    assert balsadm("backup", "run").code == 0
+    single.put("later", "value")
+    program = [sys.executable, "-m", "tests.kit.programs.suspended_repair", "stop-all"]
+    with subprocess.Popen([*program, "restore", "latest", "--yes", "-w", "json"], stdout=subprocess.PIPE) as restore:
+        os.waitpid(restore.pid, os.WUNTRACED)
+        try:
+            run_elsewhere(single, "restart m1" if is_overtaken else "restart m1 --dry-run")  # both await the expiry
+        finally:
+            restore.send_signal(signal.SIGCONT)
+        report = json.load(restore.stdout)
+
+    assert (report["code"], report.get("next")) == ((4, ["balsadm recover abandon"]) if is_overtaken else (0, None))
+    with client_of(single[0]) as client:
+        assert bool(client.kv.get("later").kvs) == is_overtaken
 
 
 def test_restored_data_has_no_lock(single):

@@ -14,7 +14,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner
+from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
 from balsad.balsadm.operations.engine.timing import TIMING
 
 OTHER = Owner("20261218-151200", 2)
@@ -89,3 +89,15 @@ def test_failure_to_create_the_lock_is_reported_with_its_cause(lock: HostLock, t
         replace(lock, host=replace(lock.host, data_dir=str(tmp_path / "file"))).take(creates=True)
 
     assert caught.value.id == "host-failed"
+
+
+def test_a_later_repair_of_one_host_overtakes_but_a_replaced_disk_does_not(lock: HostLock, tmp_path: Path) -> None:
+    unmarked = replace(lock, host=MemberHost(name="m2", data_dir=str(tmp_path / "m2")))
+    lock.take(creates=True)
+    assert not is_overtaken([lock, unmarked])
+
+    (tmp_path / f"m2/member.{lock.owner.stamp}").mkdir(parents=True)
+    assert not is_overtaken([lock, unmarked])
+
+    (tmp_path / "m2/member.20261218-160000").mkdir()
+    assert is_overtaken([lock, unmarked])

@@ -15,11 +15,14 @@ import shlex
 import socket
 import time
 import zlib
+from collections.abc import Sequence
 from dataclasses import dataclass
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.journal import Journal, new_stamp, time_of
 from balsad.balsadm.operations.engine.timing import TIMING
 
@@ -72,6 +75,12 @@ class LockedError(Problem):
         super().__init__(id, code=REFUSED, **facts)
 
 
+class _Trace(Enum):
+    MARKED = auto()
+    MISSING = auto()
+    REPAIRED = auto()
+
+
 class _Link(NamedTuple):
     text: str = ""
     renewed_at: int = 0
@@ -119,6 +128,11 @@ class HostLock:
         """Whether the last operation that locked this host was this one."""
         return self.owner.has_written(self._read().text)
 
+    def has_later_repair(self) -> bool:
+        """Whether an operation that began after this one has moved the member's data aside."""
+        stamps = re.findall(r"(?m)^member\.(\d{8}-\d{6})$", self._run("test ! -d {directory} || ls {directory}"))
+        return any(stamp > self.owner.stamp for stamp in stamps)
+
     def renew(self) -> None:
         """Raises LockedError if another operation has taken over."""
         if holder := self._run(_IF_OWN.replace("ACTION", "touch -h")):
@@ -153,3 +167,22 @@ class HostLock:
         if self.host.ssh:
             remove = f"ssh {shlex.quote(self.host.ssh)} {shlex.quote(remove)}"
         return LockedError("host-taken", member=self.host.name, who=who, since=since, command=remove)
+
+
+def is_overtaken(locks: Sequence[HostLock]) -> bool:
+    """Whether another operation has run since these locks expired. Unreachable hosts do not count.
+
+    One missing lock proves nothing, because a disk may have been replaced. Neither does one remaining lock, because
+    the other operation may have left that host out.
+    """
+
+    def inspect(lock: HostLock) -> _Trace | None:
+        try:
+            if lock.is_marked():
+                return _Trace.MARKED
+            return _Trace.REPAIRED if lock.has_later_repair() else _Trace.MISSING
+        except Problem:
+            return None
+
+    traces = on_all(locks, inspect)
+    return _Trace.REPAIRED in traces or (_Trace.MISSING in traces and _Trace.MARKED not in traces)

@@ -20,9 +20,13 @@ from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner
+from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
 from balsad.balsadm.operations.engine.lease_lock import LeaseLock
 from balsad.balsadm.operations.engine.timing import TIMING
+
+
+class OvertakenError(LockedError):
+    """Another operation has run in the middle of this one, which therefore cannot be resumed."""
 
 
 class TargetClaim(Protocol):
@@ -86,8 +90,18 @@ class ClusterLock:
 
     def require_held(self) -> None:
         """Raises LockedError if another operation has taken over, as while this process was suspended."""
+        self.refuse_overtaken()
         for renewer in self._renewers:
-            renewer.check()
+            if renewer.loss is not None:
+                raise renewer.loss
+
+    def refuse_overtaken(self) -> None:
+        """Raises OvertakenError. An operation that has finished holds no lock, so a renewal does not detect it."""
+        lapsed = [renewer for renewer in self._renewers if renewer.has_lapsed()]
+        if lapsed and is_overtaken(list(self._hosts.values())):
+            raise OvertakenError("locks-lost")
+        for renewer in lapsed:
+            renewer.forget_lapse()
 
     def release(self, *, has_succeeded: bool = True, is_interrupted: bool = False) -> None:
         """A lock that cannot be reached expires by itself."""
@@ -119,17 +133,22 @@ class _Renewer:
     def __init__(self, renew: Callable[[], None]) -> None:
         self._renew = renew
         self._attempted_at = time.time()  # the monotonic clock stands still while a machine sleeps
-        self._loss: LockedError | None = None
+        self._reached_at = self._attempted_at
+        self._has_lapsed = False
+        self.loss: LockedError | None = None
         self._mutex = threading.Lock()
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._run, name="lock", daemon=True)
         self._thread.start()
 
-    def check(self) -> None:
+    def has_lapsed(self) -> bool:
+        """Whether the lock may have expired between two renewals."""
         if time.time() - self._attempted_at > TIMING.lock_ttl_s / 2:
             self._attempt()
-        if self._loss is not None:
-            raise self._loss
+        return self._has_lapsed
+
+    def forget_lapse(self) -> None:
+        self._has_lapsed = False
 
     def stop(self) -> None:
         self._stop.set()
@@ -144,7 +163,11 @@ class _Renewer:
             try:
                 self._renew()
             except LockedError as error:
-                self._loss = error
+                self.loss = error
             except FAILURES:
-                pass  # the other locks still hold, and a step that needs this host reports it
-            self._attempted_at = time.time()
+                self._attempted_at = time.time()
+                return  # the other locks still hold, and a step that needs this host reports it
+            now = time.time()
+            if now - self._reached_at > TIMING.lock_ttl_s - TIMING.renew_s:
+                self._has_lapsed = True
+            self._attempted_at = self._reached_at = now

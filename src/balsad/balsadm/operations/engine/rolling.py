@@ -238,6 +238,7 @@ class RollingOperation(Operation[P]):
 
     def _recover_from(self, change: MemberChange) -> None:
         """Undo a failed member's change. Raises Problem if its host is unreachable, which leaves the roll open."""
+        self.runtime.refuse_overtaken()
         output = self.runtime.output
         if change.files:
             try:

@@ -26,7 +26,6 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
-from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
@@ -34,7 +33,7 @@ from balsad.balsadm.operations.engine.cluster_client import ClusterClient, conne
 from balsad.balsadm.operations.engine.cluster_record import record_cluster, record_progress
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.host_checks import check_host
-from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
+from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
 from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, refuse_second, unfinished
 from balsad.balsadm.operations.engine.lock import TargetClaim
@@ -246,12 +245,14 @@ class Runner:
             claim=claim,
             baseline=baseline,
             pass_gate=pass_gate,
+            refuse_overtaken=cluster_lock.refuse_overtaken,
             observe_s=self._observation_s(journal),
         )
         with _releasing_members(cluster_lock, journal), operation.running():
             steps = operation.steps()
             perform(journal, steps, on_step)
             output.result["done"] = [step.id for step in steps]
+            cluster_lock.refuse_overtaken()
             self._finish(operation, baseline)
 
     def _finish(self, operation: Operation[Any], baseline: Baseline) -> None:
@@ -290,6 +291,9 @@ class Runner:
                 # Repeating a completed restore would discard the writes since then.
                 is_complete = all(step.id in journal.done for step in operation.steps())
                 self.output.retry_command = "balsadm doctor" if is_complete else operation.command_line
+            elif isinstance(problem, lock.OvertakenError):
+                problem.code = PARTLY
+                problem.suggest("balsadm recover abandon")
             else:
                 self.output.note("recover.partly")
                 if isinstance(problem, HostUnreachable):
@@ -367,15 +371,7 @@ def _is_down(cluster: ClusterClient, disruption: Disruption, baseline: Baseline)
 
 def _refuse_overtaken(journal: Journal) -> None:
     """Raises Problem if another operation has run since this one was interrupted: its plan is outdated."""
-
-    def is_marked(host: MemberHost) -> bool | None:
-        try:
-            return HostLock(host, Owner.of(journal)).is_marked()
-        except Problem:
-            return None
-
-    marks = on_all(abandon.locked_hosts(journal), is_marked)
-    if False in marks and True not in marks:
+    if is_overtaken([HostLock(host, Owner.of(journal)) for host in abandon.locked_hosts(journal)]):
         raise Problem("operation-overtaken", code=REFUSED, repair=journal.id)
 
 

@@ -89,6 +89,8 @@ class Runtime:
     baseline: Baseline
     pass_gate: Callable[[Disruption], list[MemberStatus]]
     """For a step that disrupts several members in turn. A refusal ends the operation."""
+    refuse_overtaken: Callable[[], None]
+    """For a step that changes a host after a long wait. Raises Problem if another operation has run meanwhile."""
     observe_s: float
 
 

@@ -26,6 +26,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.gone-majority": "Keep etcd stopped on the hosts of {members} if they return: together they would serve as a second cluster.",
     "problem.timing-variable": "Invalid item `{text}` in BALSAD_TIMING: expected NAME=SECONDS. Names: {known}",
     "problem.cluster-locked": "Another balsadm operation holds the lock of this cluster. Wait until it has finished.",
+    "problem.locks-lost": "The locks of this operation expired while balsadm was suspended or disconnected, and were taken over or removed. Its plan may be outdated, so it has stopped.",
     "problem.plan-changed": "The cluster or its hosts changed after the plan was shown. Nothing was changed. Run the command again to see the new plan.",
     "problem.operation-overtaken": "The locks of {repair} were taken over or removed after it was interrupted, so its plan may be outdated. Nothing was changed. Give it up: balsadm recover abandon",
     "problem.member-crashed": "The process of {member} ended {seconds} s after the member had become healthy. Check its log on its host, and run `balsadm doctor`.",

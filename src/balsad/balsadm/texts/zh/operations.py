@@ -26,6 +26,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.gone-majority": "如果 {members} 的主机恢复，请勿启动其上的 etcd：它们会组成第二个集群。",
     "problem.timing-variable": "BALSAD_TIMING 中的 `{text}` 无效：格式应为 NAME=SECONDS。可用名称：{known}",
     "problem.cluster-locked": "另一个 balsadm 操作持有此集群的锁。请等待它结束。",
+    "problem.locks-lost": "balsadm 被挂起或断开连接期间，此操作的锁已过期，并被接管或删除。计划可能已过时，因此操作已停止。",
     "problem.plan-changed": "显示计划之后，集群或主机发生了变化。未做任何更改。请重新运行命令以查看新计划。",
     "problem.operation-overtaken": "{repair} 中断后，它的锁已被接管或删除，计划可能已过时。未做任何更改。请放弃该操作：balsadm recover abandon",
     "problem.member-crashed": "{member} 恢复健康 {seconds} 秒后进程退出。请在其主机上查看日志，并运行 `balsadm doctor`。",
