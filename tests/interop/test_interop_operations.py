@@ -32,7 +32,7 @@ from balsad.balsadm.operations.membership.create import CreateCluster, CreatePla
 from balsad.client.sync import Client
 from balsad.server.offline.db_store import open_buckets
 from tests.kit.balsadm.balsadm_kit import balsadm
-from tests.kit.hosts.recover_hosts import operated
+from tests.kit.hosts.recover_hosts import Host, operated
 from tests.kit.processes.servers import newest
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -212,6 +212,23 @@ def test_members_that_return_at_the_prompt_stop_a_rebuild(cluster, before, comma
     assert len(cluster.hashes()) == 1
     assert locks(cluster) == []
     assert run("recover reset --dry-run")["result"]["plan"][0].count("localhost") == 1
+
+
+def test_no_cluster_is_restored_on_other_hosts_while_the_old_one_serves(single, before):
+    assert balsadm("backup", "run").code == 0
+    old, new = single[0], Host(single.folder, "m2", single[0].program, ())
+    new.write_script(f"m2={new.peer_url}")
+    single.hosts.append(new)
+    single.write_config({"m1": "", "m2": ""})
+    command = f"restore latest --members m2={new.peer_url}"
+    run(f"{command} --dry-run", 3, "old-cluster-serves")
+
+    old.kill()
+    before(Context, "confirm", lambda: (old.start(), single.wait(old)))
+    run(command, 3, "old-cluster-serves")
+
+    old.kill()
+    run(command)
 
 
 def test_a_member_that_returns_at_the_prompt_is_not_replaced(cluster, before):

@@ -64,7 +64,7 @@ class ClusterPlan:
     known: tuple[KnownMember, ...] = ()
     """The members as they were, with the addresses at which they served."""
     gone: tuple[KnownMember, ...] = ()
-    """Those whose hosts are lost, and so are not stopped."""
+    """Those whose hosts are lost or not in --members, and so are not stopped."""
     origin: RestoreOrigin | None = None
     reached: int = 0
     """The highest revision that the old cluster is known to have had."""

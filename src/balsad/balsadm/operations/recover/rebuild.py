@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import cached_property, partial
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -77,7 +77,7 @@ class RebuildPlanner:
         if self._first is None:
             self._first = plan = choose_source()
             self.output.say("rebuild.stays-down", name=title, members=", ".join(plan.members))
-            if 2 * len(plan.gone) > len(self._planned.members):
+            if 2 * len(plan.gone) > len(self._planned.members) or self._unlisted_majority(plan.hosts):
                 self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
             return plan
         if self.request.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
@@ -117,7 +117,8 @@ class RebuildPlanner:
         intact = show_logs(self.session, self.output, request.source, survivors, chosen)
         if not request.source and not request.members.members:
             search.refuse_newer_elsewhere(chosen, plan.hosts, [*self.session.recorded, known])
-        if request.needs_outage and len(intact) > len(known.members) // 2 and not plan.relocation.changes:
+        has_majority = len(intact) > len(known.members) // 2 and not self._unlisted_majority(plan.hosts)
+        if request.needs_outage and has_majority and not plan.relocation.changes:
             commands = dict.fromkeys(host.start_command for host in plan.hosts if host.name in intact)
             self.output.say("quorum.startable", members=", ".join(intact), command="; ".join(commands))
         return replace(
@@ -210,6 +211,10 @@ class RebuildPlanner:
         # --members names no client URLs.
         recorded = {member.name: member for listed in self.session.recorded[-1:] for member in listed.members}
         gone = [member for member in known.members if member not in present]
+        gone = [member if member.client_urls else recorded.get(member.name, member) for member in gone]
+        unlisted = self._unlisted_majority(hosts)
+        if unlisted and self._serving:
+            require_silent(self.cluster, unlisted)
         return ClusterPlan(
             hosts=tuple(hosts),
             members=tuple(wanted),
@@ -220,8 +225,24 @@ class RebuildPlanner:
             known=known.members,
             origin=request.origin,
             reached=reached_revision(self.session, self.output, self.cluster, request.origin),
-            gone=tuple(member if member.client_urls else recorded.get(member.name, member) for member in gone),
+            gone=tuple(dict.fromkeys([*gone, *unlisted])),
         )
+
+    @cached_property
+    def _serving(self) -> list[Membership]:
+        """The member lists at the endpoints that had a quorum during the first plan."""
+        return self.cluster.memberships(self.cluster.serving(self.cluster.client.endpoints))
+
+    def _unlisted_majority(self, hosts: Sequence[MemberHost]) -> list[KnownMember]:
+        """The old voters that are on none of the hosts of --members, if they could form a quorum by themselves."""
+        if not self.request.members.members:
+            return []
+        candidates = [*self._serving, *self.session.recorded[-1:]]
+        old = newest(found for found in candidates if self.session.recorded_id in ("", found.cluster_id))
+        voters = [member for member in (old or Membership()).members if not member.is_learner]
+        stopped = {url for host in hosts for url in (*host.peer_urls, *host.client_urls)}
+        unlisted = [member for member in voters if stopped.isdisjoint((*member.peer_urls, *member.client_urls))]
+        return unlisted if 2 * len(unlisted) > len(voters) else []
 
     def _names(self) -> ClusterNames:
         members = [member for member in self._planned.members if member.name not in self.request.gone]
