@@ -275,6 +275,34 @@ def test_a_sole_member_that_restarts_with_other_data_is_a_failure(single):
     run("restart", 1, "roll-other-data")
 
 
+@pytest.mark.parametrize(
+    ("flag", "error"),
+    [
+        ("--max-request-bytes=8", "member-refuses-writes"),
+        ("--advertise-client-urls=http://127.0.0.1:1", "client-url-closed"),
+    ],
+)
+def test_a_member_that_clients_cannot_use_stops_the_restart(single, flag, error):
+    config = single.config.read_text()
+    single[0].flags = [flag]
+    single[0].write_script(single.initial)
+
+    run("restart", 1, error)
+
+    assert single.config.read_text() == config
+
+
+def test_the_cluster_file_keeps_the_only_endpoint_that_works(single):
+    balsadm("status")  # records the members
+    single[0].kill()
+    single[0].flags = ["--advertise-client-urls=http://127.0.0.1:1"]
+    single[0].write_script(single.initial)
+
+    run("restart m1")
+
+    assert single[0].client_url in single.config.read_text()
+
+
 def test_an_alarm_after_the_last_step_is_a_failure(single, before):
     def raise_alarm():
         request = json.dumps({"action": "ACTIVATE", "memberID": 1, "alarm": "CORRUPT"}).encode()

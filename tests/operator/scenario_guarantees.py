@@ -35,17 +35,28 @@ def kill_before(cluster: TlsCluster, step: str, *words: str) -> None:
     assert subprocess.run([*program, *words, "--yes"]).returncode == -9
 
 
+def exceed_quota(cluster: TlsCluster) -> None:
+    """balsadm refuses a quota below the size of the database, so it is set by hand."""
+    flag = "quota-backend-bytes=1000000"
+    assert "quota-below-size" in finding_ids(cluster.balsadm("restart", f"--set={flag}", "--yes", code=3))
+    host = cluster.hosts[0]
+    host.run(f"sed -i -e 's/--quota-backend-bytes=[0-9]*//' -e '$ s/$/ --{flag}/' {UNIT}; systemctl daemon-reload")
+    assert "quota-below-size" in finding_ids(cluster.balsadm("restart", "--yes", code=3))
+    host.run("systemctl stop etcd")
+    assert "still-full" in finding_ids(cluster.balsadm("restart", cluster.name(host), "--yes", code=1))
+
+
 def quota_is_raised_when_full(cluster: TlsCluster) -> None:
     for number in range(20):
         cluster.request(lambda client, number=number: client.kv.put(f"big/{number}", "x" * 100_000, timeout=30))
-    cluster.balsadm("restart", "--set=quota-backend-bytes=1000000", "--yes", code=1)
+    exceed_quota(cluster)
     follow(cluster, cluster.balsadm("recover", "space", "--yes", code=1)["next"][0])
     cluster.request(lambda client: client.kv.put("big/new", "x" * 100_000, timeout=30))
 
 
 def stopped_and_full(cluster: TlsCluster) -> None:
     """Follows `quota_is_raised_when_full`."""
-    cluster.balsadm("restart", "--set=quota-backend-bytes=1000000", "--yes", code=1)
+    exceed_quota(cluster)
     cluster.hosts[0].run("systemctl stop etcd")
     follow(cluster, cluster.balsadm("recover", "space", "--yes", code=1)["next"][0])
     cluster.request(lambda client: client.kv.put("big/new", "x" * 100_000, timeout=30))

@@ -25,7 +25,7 @@ from balsad.balsadm.hosts.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.static_pods import KUBEADM_MANIFEST
 
 _DEFAULT_PEER_PORT: Final = 2380
-_DEFAULT_QUOTA_BYTES: Final = 2 << 30
+DEFAULT_QUOTA_BYTES: Final = 2 << 30
 
 
 class NoSupervisor(Problem):
@@ -328,7 +328,7 @@ def _ports(urls: Sequence[str]) -> set[str]:
 def _quota_bytes(server: EtcdServer) -> int:
     quota = server.flags.get("quota-backend-bytes", "")
     if quota in ("", "0") and server.settings is not None and server.settings.is_direct and server.flags:
-        return _DEFAULT_QUOTA_BYTES
+        return DEFAULT_QUOTA_BYTES
     return int(quota) if quota.isdecimal() else 0
 
 

@@ -164,11 +164,15 @@ class ClusterClient(BlockingClient):
     def accepts_writes(self) -> bool:
         """Whether the database is below its quota. A full cluster refuses a lease like a put, and no key is touched."""
         try:
-            lease = self.run(self.client.lease.grant(_PROBE_TTL_S, timeout=self.timeout_s))
+            self.run(self.probe_write(self.client))
         except NoSpaceError:
             return False
-        self.run(self.client.lease.revoke(lease.ID, timeout=self.timeout_s))
         return True
+
+    async def probe_write(self, client: Client) -> None:
+        """Commit a write that leaves nothing behind."""
+        lease = await client.lease.grant(_PROBE_TTL_S, timeout=self.timeout_s)
+        await client.lease.revoke(lease.ID, timeout=self.timeout_s)
 
     def probe(self) -> list[MemberStatus]:
         """All members, each queried directly."""

@@ -41,6 +41,7 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
         for status in statuses
         for url in (url for member in before if member.name == status.member.name for url in member.client_urls)
         if url in config.endpoints and status.member.clientURLs and url not in status.member.clientURLs
+        if not (status.is_alive and status.endpoint == url)  # this machine reaches it only at the old URL
     }
 
 

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import shlex
 import time
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.errors import CorruptError, NoSpaceError, RequestError
 
 
 def observe(cluster: ClusterClient, change: MemberChange, duration_s: float) -> None:
@@ -59,6 +63,27 @@ def await_healthy(cluster: ClusterClient, change: MemberChange, old_revision: in
         raise Problem("roll-other-data", member=member.name, found=member.revision, expected=old_revision)
     require_applied(change, member)
     check_same_keys(cluster, member)
+
+
+def require_usable(cluster: ClusterClient, host: MemberHost, old_urls: Sequence[str]) -> None:
+    """Require that clients can find the member and write through it. A member that fails this still serves reads."""
+
+    def check() -> None:
+        member = next((member for member in cluster.probe() if member.name == host.name and member.is_alive), None)
+        if member is None:
+            raise Problem("member-unhealthy-after", member=host.name, state=Health.DOWN.value)
+        urls = member.member.clientURLs
+        is_unconfirmed = bool(old_urls) and set(urls) != set(old_urls) and member.endpoint not in urls
+        # This machine may be outside the clients' network.
+        if is_unconfirmed and not any(map(host.machine.can_connect, urls)):
+            raise Problem("client-url-closed", member=host.name, urls=", ".join(urls))
+        try:
+            with suppress(NoSpaceError, CorruptError):  # the gate and the verification report alarms
+                cluster.at(member.endpoint, cluster.probe_write)
+        except RequestError as error:
+            raise Problem("member-refuses-writes", member=host.name, reason=error.text) from error
+
+    cluster.settled(check)
 
 
 def require_applied(change: MemberChange, member: MemberStatus) -> None:

@@ -3,7 +3,7 @@
     before the roll    every member is a healthy voter and no alarm is active; a backup is saved and restore-tested
     before a member    the quorum gate; if the member is the leader, leadership is transferred
     after a member     it serves a linearizable read, has the expected version, has applied what the leader had
-                       committed, and has the leader's hash
+                       committed, has the leader's hash, accepts a write, and is reachable at a new client URL
     after the first    it keeps running for the observation period
     on failure         the member's old files are restored, it is restarted, and the roll ends
 
@@ -217,6 +217,8 @@ class RollingOperation(Operation[P]):
             self._reconfigure(change)
             old_revision = max((member.revision for member in members if member.name == name), default=0)
             await_healthy(self.cluster, change, old_revision)
+            old_urls = [url for member in members if member.name == name for url in member.member.clientURLs]
+            observation.require_usable(self.cluster, change.host, old_urls)
             if is_observed and runtime.observe_s and not self.is_urgent:
                 runtime.output.note("roll.observing", member=name, seconds=f"{runtime.observe_s:g}")
                 observation.observe(self.cluster, change, runtime.observe_s)

@@ -98,7 +98,7 @@ def _require_writes(cluster: ClusterClient, members: Sequence[MemberStatus]) -> 
     if alarms or not cluster.settled(cluster.accepts_writes):
         problem = Problem("still-full", reason="database space exceeded")
         statuses = [member.status for member in members if member.status is not None]
-        raise problem.suggest(_quota_command(max(status.dbSize for status in statuses)), "balsadm recover space")
+        raise problem.suggest(quota_command(max(status.dbSize for status in statuses)), "balsadm recover space")
 
 
 def _require_space(
@@ -119,8 +119,8 @@ def _require_space(
         if quota and used >= _ALMOST_FULL_SHARE * quota:
             facts = {"member": member.name, "size": humanize_bytes(used), "quota": humanize_bytes(quota)}
             if is_goal and used >= _FULL_SHARE * quota:
-                raise Problem("almost-full", code=FAILED, **facts).suggest(_quota_command(quota))
-            output.report(Finding(id="almost-full", about=member.name, remedy=_quota_command(quota), facts=facts))
+                raise Problem("almost-full", code=FAILED, **facts).suggest(quota_command(quota))
+            output.report(Finding(id="almost-full", about=member.name, remedy=quota_command(quota), facts=facts))
             return
 
 
@@ -134,5 +134,5 @@ def _quota_of_process(name: str, hosts: Sequence[MemberHost]) -> int:
     raise Problem("quota-unobserved", member=name).suggest("balsadm status")
 
 
-def _quota_command(size: int) -> str:
+def quota_command(size: int) -> str:
     return f"balsadm restart --set quota-backend-bytes={2 * size}"

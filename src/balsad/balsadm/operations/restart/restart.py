@@ -7,9 +7,11 @@ from dataclasses import dataclass
 from functools import partial
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.files import FileChange
+from balsad.balsadm.hosts.inspection import DEFAULT_QUOTA_BYTES
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.settings import Changes
@@ -19,6 +21,7 @@ from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.member_hosts import has_data, inspect_members
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation, announce
 from balsad.balsadm.operations.engine.steps import Outcome, Step
+from balsad.balsadm.operations.engine.verification import quota_command
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
 from balsad.server.config.flag_table import FLAGS
@@ -78,6 +81,8 @@ def plan_restart(
             stored = inspected[member.name].require_stored()
             files = stored.edit(settings)
             unknown -= stored.values.keys()
+        if _QUOTA in settings or not down:
+            _require_quota_fits(member, members, settings)
         if files and installer.reverts_settings:
             output.find("installer-reverts", about=member.name, installer=installer.value)
         changes.append(MemberChange(host=host, files=files, version=version, settings=settings, timeout_s=timeout_s))
@@ -89,6 +94,20 @@ def plan_restart(
         revived=tuple(change for change in changes if change.host.name in down),
         cures=cures,
     )
+
+
+def _require_quota_fits(member: Installation, members: Sequence[MemberStatus], settings: Changes) -> None:
+    """One member above its quota raises an alarm for the whole cluster, which undoing the change would not clear."""
+    values = {**(member.next_start.flags if member.next_start else {}), **settings}
+    value = values.get(_QUOTA) or "0"
+    if _QUOTA not in values or not value.isdecimal():
+        return
+    quota = int(value) or DEFAULT_QUOTA_BYTES
+    sizes = {other.name: other.status.dbSize for other in members if other.status is not None}
+    if quota <= sizes.get(member.name, 0):
+        facts = {"member": member.name, "size": humanize_bytes(sizes[member.name]), "quota": humanize_bytes(quota)}
+        command = quota_command(max(member.host.quota_bytes // 2, *sizes.values()))  # never less than it has now
+        raise Problem("quota-below-size", code=REFUSED, **facts).suggest(command, "balsadm recover space")
 
 
 def _is_revived(member: Installation, members: Sequence[MemberStatus], settings: Changes, *, is_named: bool) -> bool:
