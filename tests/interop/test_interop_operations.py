@@ -239,6 +239,23 @@ def test_a_member_that_returns_at_the_prompt_is_not_replaced(cluster, before):
     assert run("recover member m3", 3, "plan-changed")["next"] == ["balsadm recover member m3"]
 
 
+def test_a_member_that_formed_its_own_cluster_is_replaced_without_a_recorded_id(cluster):
+    cluster.put("key", "value")
+    stray = cluster[0]
+    stray.kill()
+    shutil.rmtree(stray.data_dir)
+    stray.write_script(f"m1={stray.peer_url}")
+    stray.start()
+    cluster.wait()
+
+    run("restart", 3, "roll-unhealthy")
+    run("recover member m1")
+
+    assert len(cluster.hashes()) == 1
+    with client_of(stray) as client:
+        assert client.kv.get("key").kvs
+
+
 def test_defragmentation_ends_when_another_member_fails(cluster, before):
     def inodes():
         return {(host.data_dir / "member/snap/db").stat().st_ino for host in cluster.hosts}

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
@@ -257,13 +258,17 @@ async def without_foreign_endpoints(
     other_urls: Sequence[str] = (),
     *,
     may_be_silent: bool = False,
+    needs_one_cluster: bool = False,
 ) -> Client:
     """The client, or a replacement without the endpoints that belong to another cluster.
 
     Calls rotate over the endpoints, so a foreign one would receive some of them. If no endpoint responds for this
     cluster, `other_urls` (the recorded addresses of its members) are tried. If those fail too, the cluster may have a
     new ID and the client is kept, unless `may_be_silent` is set and only a minority of the endpoints is foreign.
+    Without a `cluster_id`, `needs_one_cluster` selects the cluster that most endpoints belong to.
     """
+    if not cluster_id and needs_one_cluster and len(endpoints) > 1:
+        return await _with_prevailing_cluster(client, endpoints)
     if not cluster_id or len(endpoints) + len(other_urls) < 2:
         return client
 
@@ -285,6 +290,28 @@ async def without_foreign_endpoints(
     if own == list(endpoints) or not is_there:
         return client
     kept = client.only(*own)
+    await client.close()
+    return kept
+
+
+async def _with_prevailing_cluster(client: Client, endpoints: Sequence[str]) -> Client:
+    """In a tie the larger cluster wins, as in `member_records.newest`. Endpoints that do not respond are kept."""
+    ids: dict[str, int] = {}
+    sizes: dict[str, int] = {}
+
+    async def identify(endpoint: str) -> None:
+        with suppress(RequestError):
+            async with single_endpoint(client, endpoint) as single:
+                await reach(single, _IDENTIFY_TIMEOUT_S)
+                listed = await single.cluster.members(linearizable=False, timeout=_IDENTIFY_TIMEOUT_S)
+                ids[endpoint], sizes[endpoint] = listed.header.cluster_id, len(listed.members)
+
+    await run_concurrently(client, map(identify, endpoints))
+    counts = Counter(ids.values())
+    if len(counts) < 2:
+        return client
+    best = max((url for url in endpoints if url in ids), key=lambda url: (counts[ids[url]], sizes[url]))
+    kept = client.only(*(url for url in endpoints if ids.get(url) in (None, ids[best])))
     await client.close()
     return kept
 

@@ -37,6 +37,8 @@ class ClusterSession:
         """Also unknown until `connection` is used."""
         self.needs_login = True
         """A login needs a quorum. Commands that only inspect members set this to False."""
+        self.needs_one_cluster = False
+        """Operations set this: even without a recorded ID, their requests must not alternate between two clusters."""
         self._flags = flags
         self.console = console
         self._command = command
@@ -76,7 +78,13 @@ class ClusterSession:
 
         client = make_client(self.connection, self.loop, self.console)
         client = self.call(
-            without_foreign_endpoints(client, self.connection.endpoints, self.recorded_id, self.other_urls)
+            without_foreign_endpoints(
+                client,
+                self.connection.endpoints,
+                self.recorded_id,
+                self.other_urls,
+                needs_one_cluster=self.needs_one_cluster,
+            )
         )
         try:
             self.call(log_in(client))

@@ -261,7 +261,14 @@ def connect(session: ClusterSession, *, may_be_down: bool = False) -> ClusterCli
     client = make_client(session.connection, session.loop, session.console)
     endpoints = session.connection.endpoints
     client = session.call(
-        without_foreign_endpoints(client, endpoints, session.recorded_id, session.other_urls, may_be_silent=True)
+        without_foreign_endpoints(
+            client,
+            endpoints,
+            session.recorded_id,
+            session.other_urls,
+            may_be_silent=True,
+            needs_one_cluster=session.needs_one_cluster,
+        )
     )
     with suppress(RequestError):
         session.loop.run(client.connect())
