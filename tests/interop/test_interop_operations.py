@@ -24,6 +24,7 @@ from balsad.balsadm.operations.engine import gate, observation, verification
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.operations.engine.lease_lock import LOCK_ID
 from balsad.balsadm.operations.engine.leftovers import Leftover
 from balsad.balsadm.operations.engine.runner import KINDS, Runner
 from balsad.balsadm.operations.engine.steps import Operation
@@ -183,6 +184,26 @@ def test_a_suspended_restore_continues_only_if_no_other_operation_has_run(single
     assert (report["code"], report.get("next")) == ((4, ["balsadm recover abandon"]) if is_overtaken else (0, None))
     with client_of(single[0]) as client:
         assert bool(client.kv.get("later").kvs) == is_overtaken
+
+
+def test_a_lock_that_lasts_an_hour_is_refused_instead_of_awaited(single):
+    with client_of(single[0]) as client:
+        client.lease.grant(3600, LOCK_ID)
+
+    run("restart", 3, "lock-lease-too-long")
+
+
+def test_the_refusals_of_a_removal_lead_to_a_command_that_works(cluster):
+    assert run("member remove m3 --gone", 3, "gone-responds")["next"] == ["balsadm member remove m3"]
+    (cluster[2].data_dir / "repair.lock").touch()  # no link can be created, as on a read-only disk
+
+    refused = balsadm("member", "remove", "m3", "--yes")
+
+    assert refused.code == 1
+    assert "--gone" in refused.error
+    cluster[2].kill()
+    cluster.wait(cluster[0], cluster[1])
+    run("member remove m3 --gone")
 
 
 def test_restored_data_has_no_lock(single):

@@ -23,6 +23,7 @@ from balsad.errors import LeaseExistError, LeaseNotFoundError, RequestError
 
 LOCK_ID: Final = 0x62616C73 << 32
 LOCK_IDS: Final = range(LOCK_ID, LOCK_ID + (1 << 32))
+_WAIT_S_MAX: Final = 60
 _SLACK_S: Final = 3.0
 """The remaining time is rounded, and an expired lease is revoked a moment later."""
 
@@ -74,6 +75,8 @@ class LeaseLock:
         previous_s = await self._remaining_s(client, LOCK_ID)
         if previous_s < 0 or await self._is_own(client):
             return
+        if previous_s > max(_WAIT_S_MAX, TIMING.lock_ttl_s):
+            raise LockedError("lock-lease-too-long", lease=f"{LOCK_ID:x}", seconds=previous_s)
         expires_at = time.monotonic() + previous_s + _SLACK_S
         while (remaining_s := await self._remaining_s(client, LOCK_ID)) >= 0:
             if remaining_s > previous_s or time.monotonic() + remaining_s > expires_at:

@@ -26,7 +26,7 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
-from balsad.balsadm.hosts.machine import HostUnreachable, on_all
+from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
@@ -201,7 +201,11 @@ class Runner:
     def _begin(self, operation: Operation[Any], cluster_lock: lock.ClusterLock, baseline: Baseline) -> None:
         journal = operation.journal
         # Only now: this creates a missing data dir, which the second plan must not see.
-        cluster_lock.take_hosts(operation.intent().hosts, is_required=True)
+        try:
+            cluster_lock.take_hosts(operation.intent().hosts, is_required=True)
+        except HostFailed:
+            self.output.note("operation.lock-failed")
+            raise
         if journal.supersedes is not None:
             with closing(journal.supersedes) as earlier:
                 earlier.resume(accepts_damage=True)

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
@@ -55,7 +56,8 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
     others = [other for other in members if other is not member]
     gate.require_quorum(members, Disruption(name=member.name, member_id=member.member.ID, removes=True))
     if is_gone and member.is_alive:
-        raise Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
+        problem = Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
+        raise problem.suggest(command_line("balsadm", "member", "remove", name))
     gate.report_finalizing(output, connect(session), member, others)
     host = None if is_gone or not member.member.name else _find_host(session, output, member, others)
     return RemovePlan(
