@@ -18,6 +18,7 @@ from balsad.balsadm.operations.engine.runner import KINDS, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
+from balsad.balsadm.texts import Texts
 
 SAMPLES = sorted((Path(__file__).parent / "journals").glob("*.jsonl"))
 FIELD_SAMPLES = Path(__file__).parent / "samples"
@@ -131,3 +132,8 @@ def test_a_step_that_is_begun_again_is_no_longer_done(tmp_path: Path) -> None:
 def test_a_defragmentation_records_each_member(tmp_path: Path) -> None:
     journal = load(FIELD_SAMPLES / "space.jsonl", tmp_path, 7).journal
     assert {step for step in journal.done if step.startswith("defragment")} == {"defragment:5f44000e312e72"}
+
+
+def test_the_plan_of_an_addition_names_the_defragmentation(tmp_path: Path) -> None:
+    step = load(RESUMED, tmp_path).steps()[-1]
+    assert "defragment" in Texts("en")(step.text_id, **step.places)

@@ -196,7 +196,7 @@ class Runner:
         return self.make_claim(str(journal.facts.get("kind")), owners)
 
     def _describe(self, step: Step) -> str:
-        return self.output.text(f"step.{step.id.partition(':')[0]}", **step.places)
+        return self.output.text(step.text_id or f"step.{step.id.partition(':')[0]}", **step.places)
 
     def _begin(self, operation: Operation[Any], cluster_lock: lock.ClusterLock, baseline: Baseline) -> None:
         journal = operation.journal

@@ -53,6 +53,8 @@ class Step:
     """Values for its text, `step.ID`. Steps that share a text have IDs of the form `ID:SUFFIX`."""
     disrupts: Disruption | None = None
     """The member that it takes out of service. The runner asks the quorum gate first."""
+    text_id: str = ""
+    """Replaces `step.ID`. The ID itself cannot change, because journals store it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

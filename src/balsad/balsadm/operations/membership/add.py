@@ -181,7 +181,7 @@ class AddMember(MembershipChange[AddPlan]):
             Step("learner-add", self._add_learner, places),
             Step("learner-start", self._start, places),
             Step("learner-promote", self._promote, places),
-            Step("member-verify", self._verify, places),
+            Step("member-verify", self._verify, places, text_id="step.member-verify-new"),
         ]
 
     def outcome(self) -> Outcome:

@@ -30,6 +30,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.learner-start": "Start {member} and wait until it has caught up; remove it again on failure",
     "step.learner-promote": "Promote {member} to a voter",
     "step.member-verify": "Check that {member} is healthy and has the same keys as the leader",
+    "step.member-verify-new": "Check that {member} is healthy and has the same keys as the leader; if its database has reached the quota, defragment it and clear its alarm",
     "step.member-backup": "Save a snapshot to {path}",
     "step.member-remove": "Remove {member} from the cluster (after a leadership transfer if it is the leader)",
     "step.member-stop": "Stop and disable {member} on {host}, and move its data to {aside}",

@@ -30,6 +30,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.learner-start": "启动 {member} 并等待其追上进度；失败则将其移除",
     "step.learner-promote": "将 {member} 提升为投票成员",
     "step.member-verify": "检查 {member} 是否健康，且键与 leader 一致",
+    "step.member-verify-new": "检查 {member} 是否健康，且键与 leader 一致；若其数据库已达到配额，则对它做碎片整理并解除其告警",
     "step.member-backup": "将快照保存到 {path}",
     "step.member-remove": "从集群中移除 {member}（若它是 leader，先转移 leader）",
     "step.member-stop": "在 {host} 上停止并禁用 {member}，将其数据移到 {aside}",
