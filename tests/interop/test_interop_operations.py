@@ -320,14 +320,15 @@ def test_a_sole_member_that_restarts_with_other_data_is_a_failure(single):
         ("--advertise-client-urls=http://127.0.0.1:1", "client-url-closed"),
     ],
 )
-def test_a_member_that_clients_cannot_use_stops_the_restart(single, flag, error):
-    config = single.config.read_text()
-    single[0].flags = [flag]
-    single[0].write_script(single.initial)
+def test_a_member_that_clients_cannot_use_stops_the_restart(tmp_path, monkeypatch, flag, error):
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as single:  # 3.6 does not start with that request limit
+        config = single.config.read_text()
+        single[0].flags = [flag]
+        single[0].write_script(single.initial)
 
-    run("restart", 1, error)
+        run("restart --timeout 1m", 1, error)
 
-    assert single.config.read_text() == config
+        assert single.config.read_text() == config
 
 
 def test_the_cluster_file_keeps_the_only_endpoint_that_works(single):
