@@ -30,7 +30,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.client-url-closed": "{member} now advertises {urls}, but neither this machine nor its own host can connect there. Check advertise-client-urls and listen-client-urls.",
     "problem.member-refuses-writes": "{member} does not accept writes after its restart: {reason}. Check its settings and its log.",
     "problem.quota-below-size": "The database of {member} has {size}, so with a quota of {quota} the cluster would refuse writes. Nothing was changed. Set a larger quota, in bytes, or free space first.",
-    "problem.lock-lease-too-long": "The lease {lease} locks this cluster for another {seconds} s. If no other operation is running, revoke that lease.",
+    "problem.lock-lease-too-long": "The lease {lease} locks this cluster for another {seconds} s. If no other operation is running, revoke it: {etcdctl} lease revoke {lease}",
     "operation.lock-failed": "Nothing was changed, because a data directory cannot be locked. If its disk has failed permanently, stop that member and treat its host as lost: `member remove`, `recover quorum` and `restore` accept --gone.",
     "problem.plan-changed": "The cluster or its hosts changed after the plan was shown. Nothing was changed. Run the command again to see the new plan.",
     "problem.operation-overtaken": "The locks of {repair} were taken over or removed after it was interrupted, so its plan may be outdated. Nothing was changed. Give it up: balsadm recover abandon",

@@ -30,7 +30,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.client-url-closed": "{member} 现在公布的地址为 {urls}，但本机和它自己的主机都无法连接。请检查 advertise-client-urls 和 listen-client-urls。",
     "problem.member-refuses-writes": "{member} 重启后不接受写入：{reason}。请检查其配置和日志。",
     "problem.quota-below-size": "{member} 的数据库大小为 {size}，配额为 {quota} 时集群会拒绝写入。未做任何更改。请设置更大的配额（单位为字节），或先释放空间。",
-    "problem.lock-lease-too-long": "租约 {lease} 还会锁定此集群 {seconds} 秒。如果没有其他操作在运行，请撤销该租约。",
+    "problem.lock-lease-too-long": "租约 {lease} 还会锁定此集群 {seconds} 秒。如果没有其他操作在运行，请撤销它：{etcdctl} lease revoke {lease}",
     "operation.lock-failed": "无法锁定数据目录，因此未做任何更改。如果磁盘已永久损坏，请停止该成员并将其主机视为已丢失：`member remove`、`recover quorum` 和 `restore` 都支持 --gone。",
     "problem.plan-changed": "显示计划之后，集群或主机发生了变化。未做任何更改。请重新运行命令以查看新计划。",
     "problem.operation-overtaken": "{repair} 中断后，它的锁已被接管或删除，计划可能已过时。未做任何更改。请放弃该操作：balsadm recover abandon",
