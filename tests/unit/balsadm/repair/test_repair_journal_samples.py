@@ -14,8 +14,9 @@ from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.intent import Baseline
 from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
-from balsad.balsadm.operations.engine.runner import KINDS, kind_of
+from balsad.balsadm.operations.engine.runner import KINDS, Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
+from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
 from balsad.balsadm.texts import Texts
@@ -137,3 +138,13 @@ def test_a_defragmentation_records_each_member(tmp_path: Path) -> None:
 def test_the_plan_of_an_addition_names_the_defragmentation(tmp_path: Path) -> None:
     step = load(RESUMED, tmp_path).steps()[-1]
     assert "defragment" in Texts("en")(step.text_id, **step.places)
+
+
+@pytest.mark.parametrize(
+    ("name", "flag_s", "expected_s"), [("observed", None, 77), ("observed", 0, 0), ("abandoned", None, 45)]
+)
+def test_the_stored_observation_period_applies_unless_another_is_given(name, flag_s, expected_s, tmp_path, monkeypatch):
+    monkeypatch.setattr(TIMING, "observe_s", 45)
+    runner = Runner(session=None, output=None, command=[], confirm=None, make_claim=None, observe_s=flag_s)
+
+    assert runner.observation_s(load(FIELD_SAMPLES / f"{name}.jsonl", tmp_path).journal) == expected_s

@@ -186,7 +186,7 @@ class Runner:
         output.say("abandon.closed", id=journal.id, path=journal.directory)
         output.suggest(commands)
 
-    def _observation_s(self, journal: Journal) -> float:
+    def observation_s(self, journal: Journal) -> float:
         if self.observe_s is not None:
             return self.observe_s
         return float(journal.facts.get(_OBSERVE_S, TIMING.observe_s))
@@ -214,7 +214,7 @@ class Runner:
             "command": list(self.command),
             COMMAND_LINE: self.output.retry_command,
             _BASELINE: to_plain(baseline),
-            _OBSERVE_S: self._observation_s(journal),
+            _OBSERVE_S: self.observation_s(journal),
             LOCKED: [to_plain(host) for host in cluster_lock.hosts],
         }
         journal.begin(**journal.facts, **recorded)
@@ -250,7 +250,7 @@ class Runner:
             baseline=baseline,
             pass_gate=pass_gate,
             refuse_overtaken=cluster_lock.refuse_overtaken,
-            observe_s=self._observation_s(journal),
+            observe_s=self.observation_s(journal),
         )
         with _releasing_members(cluster_lock, journal), operation.running():
             steps = operation.steps()
