@@ -40,6 +40,7 @@ def exceed_quota(cluster: TlsCluster) -> None:
     flag = "quota-backend-bytes=1000000"
     assert "quota-below-size" in finding_ids(cluster.balsadm("restart", f"--set={flag}", "--yes", code=3))
     host = cluster.hosts[0]
+    host.run("rm -f /etc/systemd/system/etcd.service.d/zz-balsadm.conf")
     host.run(f"sed -i -e 's/--quota-backend-bytes=[0-9]*//' -e '$ s/$/ --{flag}/' {UNIT}; systemctl daemon-reload")
     assert "quota-below-size" in finding_ids(cluster.balsadm("restart", "--yes", code=3))
     host.run("systemctl stop etcd")
