@@ -50,11 +50,10 @@ def test_a_member_that_its_peers_reach_is_not_considered_dead(tmp_path: Path, mo
             return [(finding["id"], finding["about"]) for finding in result.json["findings"]]
 
         wait_for(lambda: findings() == [("member-hidden", "m3")])  # once its new address is known to all
-        warned = balsadm("recover", "member", "m3", "--dry-run")
+        warned = balsadm("recover", "member", "m3", "--dry-run", "-w", "json")
 
-        assert (warned.code, "m3 is unreachable from this machine" in warned.out) == (0, True), (
-            warned.out + warned.error
-        )
+        assert warned.code == 0, warned.error
+        assert ("member-hidden", "m3") in [(finding["id"], finding["about"]) for finding in warned.json["findings"]]
     closed_port.release()
 
 
