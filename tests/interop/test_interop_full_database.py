@@ -79,3 +79,14 @@ def test_a_user_measures_the_prefix_that_it_may_read(url):
 
     assert result["prefixes"] == [{"prefix": "app/", "keys": 1, "size": 10, "written": 10}]
     assert result["complete"]
+
+
+def test_a_prefix_without_recent_writes_is_measured_after_a_compaction(url):
+    with Client([url]) as client:
+        for key in ("app/a", "other/a", "other/b", "other/c"):
+            client.put(key, "1")
+        client.kv.compact(3)
+
+    result = balsadm("du", "app/", "--endpoints", url, "-w", "json").json["result"]
+
+    assert (result["keys"], result["recent_revisions"], result["complete"]) == (1, 2, True)

@@ -441,6 +441,8 @@ class WatchStream:
 
     def _on_canceled(self, watcher: Watcher, response: WatchResponse) -> None:
         if response.compact_revision:
+            # etcd keeps the watcher until it is canceled, and meanwhile ignores the stream's progress requests.
+            self._cancel_id(response.watch_id)
             watcher.compact_revision = response.compact_revision
             response.events = []
             error = CompactedError()
