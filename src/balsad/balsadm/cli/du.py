@@ -5,6 +5,7 @@ from __future__ import annotations
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cli.space import advising_if_stopped, report_responsible
+from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.history.usage import Usage, describe_growth, label, measure_cluster, measure_file
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
@@ -44,6 +45,7 @@ def _measure(context: Context, root: bytes, depth: int) -> Usage:
     backup = context.flags.text("backup")
     if not backup:
         with advising_if_stopped(context.session, context.output):
+            context.session.call(reach(context.session.client, context.session.timeout_s))
             return context.session.call(measure_cluster(context.session.client, root, depth))
     from balsad.balsadm.history.file import reading
     from balsad.balsadm.history.sources import snapshot_file

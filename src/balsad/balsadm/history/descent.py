@@ -4,11 +4,13 @@
     app/jobs/             90 MB     descend: it has most of app/
     app/jobs/2026/        40 MB     no subdirectory has most of app/jobs/, which is the result
 
-Among Kubernetes objects, the descent ends at the largest kind.
+Among Kubernetes objects, the descent ends at the largest kind. Before a key's first slash, other punctuation
+also ends a directory, as in session:user:4711.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
@@ -17,6 +19,7 @@ from balsad.balsadm.history.objects import ROOT, directory_of
 
 _MOST: Final = 0.6
 _DEPTH_MAX: Final = 32
+_SEPARATOR: Final = re.compile(rb"[/:._|#-]")
 _KUBERNETES_ROOTS: Final = (ROOT, "/kubernetes.io")
 """The default --etcd-prefix, and OpenShift's."""
 
@@ -52,8 +55,8 @@ class Descent:
         """Keys begin with the root, and come in ascending order."""
         while not key.startswith(self._open[-1].prefix):
             self._close()
-        while len(self._open) < _DEPTH_MAX and (slash := key.find(b"/", len(self._open[-1].prefix) + 1)) >= 0:
-            self._open.append(Subtree(key[: slash + 1]))
+        while len(self._open) < _DEPTH_MAX and (end := _segment_end(key, len(self._open[-1].prefix))):
+            self._open.append(Subtree(key[:end]))
         self._open[-1].keys += 1
         self._open[-1].size += size
 
@@ -75,6 +78,14 @@ class Descent:
                 break
             tree = tree.largest
         return None if tree is root else tree
+
+
+def _segment_end(key: bytes, start: int) -> int:
+    """The position after the next separator; 0 if there is none. A leading separator does not end a segment."""
+    if b"/" in key[: start + 1]:
+        return key.find(b"/", start + 1) + 1
+    separator = _SEPARATOR.search(key, start + 1)
+    return separator.end() if separator else 0
 
 
 def descend(sizes: Mapping[bytes, int], root: bytes = b"") -> Subtree | None:

@@ -11,13 +11,13 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.cluster.paging import PAGE_KEYS_MAX, PrefixScan
+from balsad.balsadm.cluster.paging import PAGE_KEYS_MAX, PrefixScan, is_too_large
 from balsad.balsadm.history.descent import Descent, Subtree, descend
 from balsad.balsadm.history.objects import kind_name
 from balsad.client.encoding import decode
 from balsad.client.errors import CallTimeoutError
 from balsad.client.messages import KeyValue
-from balsad.errors import CompactedError
+from balsad.errors import CompactedError, RequestError
 
 if TYPE_CHECKING:
     from balsad.balsadm.texts import Texts
@@ -115,9 +115,8 @@ async def _add_recent_writes(client: Client, usage: Usage, deadline: float) -> N
     """Replay the recent revisions that have not been compacted. Revision 1 is the empty store."""
     next_revision = max(2, usage.revision - RECENT_REVISIONS + 1)
     while next_revision <= usage.revision:
-        watcher = client.watch.watch(
-            usage.root, prefix=True, revision=next_revision, fragment=True, verify_history=False
-        )
+        # No fragments: the CPU time that etcd needs for one is quadratic in the number of its events.
+        watcher = client.watch.watch(usage.root, prefix=True, revision=next_revision, verify_history=False)
         try:
             while next_revision <= usage.revision:
                 response = await _next_response(client, watcher, deadline)
@@ -132,7 +131,9 @@ async def _add_recent_writes(client: Client, usage: Usage, deadline: float) -> N
                 reached = response.events[-1].kv.mod_revision if response.events else response.header.revision
                 usage.recent_revisions += min(reached, usage.revision) + 1 - next_revision
                 next_revision = reached + 1
-        except CallTimeoutError:
+        except RequestError as error:
+            if not isinstance(error, CallTimeoutError) and not is_too_large(error):
+                raise
             usage.is_complete = False
             return
         finally:
