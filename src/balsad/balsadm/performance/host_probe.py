@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Final
 
 from balsad.balsadm.base.problem import Problem
@@ -20,18 +21,21 @@ from balsad.balsadm.hosts.servers import EtcdServer
 from balsad.balsadm.performance.slow_log import LINE_PATTERN, PERIOD_S, SlowLog
 
 HUNG_S: Final = 2
+# The first line with a time shows that there is a log, even if it has no slow request.
 _LOG: Final = """
 recent_log() {
     for file in "$output" "/proc/$pid/fd/2" /var/log/containers/*-"${container:-none}".log; do
         if [ -f "$file" ]; then tail -c 2000000 "$file"; return; fi
     done
     if [ -n "$container" ]; then
-        for runtime in docker podman crictl; do "$runtime" logs --tail 3000 "$container" 2>&1 && return; done
+        for runtime in docker podman crictl; do
+            lines=$("$runtime" logs --timestamps --tail 3000 "$container" 2>&1) && printf '%s\\n' "$lines" && return
+        done
     fi
-    journalctl -q -a -o cat -n 3000 "_PID=$pid"
+    journalctl -q -a -o short-iso -n 3000 "_PID=$pid"
 }
-section now; date +%s
-section log; recent_log | awk -v pattern="$pattern" '$0 ~ pattern || (/"msg":/ && !seen++)'
+section now; date +%Y-%m-%dT%H:%M:%S%z
+section log; recent_log | awk -v pattern="$pattern" '$0 ~ pattern || (/:[0-9][0-9]:/ && !seen++)'
 """
 # A thread hangs if it is in the same fsync or fdatasync twice, and has not run in between. balsad may sync in a child.
 _HUNG: Final = """
@@ -69,9 +73,10 @@ class HostProbe:
             command = shlex.join(statefulset.kubectl.command("logs", self._pod, *options))
             return HostReport(log=SlowLog(Machine("", self._member.name).run(command)))
         probe = self._ask(_LOG)
-        if not probe.text("log") or not probe.text("now").isdigit():
+        if not probe.text("log") or not probe.text("now"):
             raise Problem("top-no-log", host=probe.machine.place)
-        return HostReport(log=SlowLog(probe.text("log"), since=int(probe.text("now")) - PERIOD_S))
+        now = datetime.fromisoformat(probe.text("now"))
+        return HostReport(log=SlowLog(probe.text("log"), since=now.timestamp() - PERIOD_S, zone=now.tzinfo))
 
     def check_threads(self) -> HostReport:
         if self._pod:

@@ -4,6 +4,7 @@ apply request took too long    after 100 ms: the key and the size, but no client
 request stats                  after 300 ms: also the client
 trace                          after 100 ms: the time spent reading keys, apart from the wait for raft
 
+A line is JSON, or has --log-format=console, or is etcd 3.4's plain text, which has only the first kind.
 Only prefixes, addresses and numbers are kept: the lines can contain tokens.
 """
 
@@ -13,7 +14,7 @@ import codecs
 import json
 import re
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime, tzinfo
 from typing import Any, Final
 
 from balsad.balsadm.performance.loads import total
@@ -26,18 +27,19 @@ LINE_PATTERN: Final = "request stats|took too long|range_begin"
 _KEY: Final = re.compile(r'\bkey: ?"((?:[^"\\]|\\[0-3][0-7]{2}|\\x[0-9a-f]{2}|\\[nrt"\'\\])*)"')
 _WRITE: Final = re.compile(r"\b(?:request_)?(?:put|delete_range): ?[<{]")
 _READ_STEP: Final = re.compile(r"'(?:range keys|count revisions|filter and sort)[^']*'.*\(duration: ([^)]+)\)")
+_TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
+_PLAIN_LINE: Final = re.compile(r'[^"]*?(read-only (?:range )?)?request (".*") with result (".*") took too long')
 
 
 class SlowLog:
-    def __init__(self, text: str, since: float = 0.0) -> None:
-        """Lines of other kinds or formats are ignored, and so are those before the Unix time `since`."""
+    def __init__(self, text: str, since: float = 0.0, zone: tzinfo | None = UTC) -> None:
+        """Other lines are ignored, and so are those before the Unix time `since`. `zone` is for times without one."""
         self._applied, self._served, self._traced, self._clients = (LoadTable() for _ in range(4))
         for line in text.splitlines():
             if re.search(LINE_PATTERN, line):
                 with suppress(ValueError, KeyError, TypeError, OverflowError, RecursionError):
-                    entry = json.loads(line[line.index("{") :])  # after the prefix of journald or a container runtime
-                    if not since or datetime.fromisoformat(entry["ts"]).timestamp() >= since:
-                        self._add(entry)
+                    if not since or _parse_time(line, zone) >= since:
+                        self._add(_parse_entry(line))
 
     @property
     def clients(self) -> dict[str, Load]:
@@ -70,6 +72,32 @@ class SlowLog:
             steps = filter(None, map(_READ_STEP.search, entry["steps"]))
             seconds = sum(parse_duration(step[1]) for step in steps) / 1e9
             self._traced.add(prefix_of(match[1].encode()), Load(read_s=seconds))
+
+
+def _parse_time(line: str, zone: tzinfo | None) -> float:
+    """Raises ValueError."""
+    match = _TIME.search(line)
+    if match is None:
+        raise ValueError("the line has no time")
+    logged = datetime.fromisoformat(match[0])
+    return logged.replace(tzinfo=logged.tzinfo or zone).timestamp()
+
+
+def _parse_entry(line: str) -> dict[str, Any]:
+    """The fields of the JSON format. journald or a container runtime may have added a prefix. Raises ValueError."""
+    if line.startswith('{"log":'):  # a file of Docker's
+        line = json.loads(line)["log"]
+    if plain := _PLAIN_LINE.match(line):
+        request, response = json.loads(plain[2]), json.loads(plain[3])
+        return {
+            "msg": "apply request took too long",
+            "prefix": plain[1] or "",
+            "request": request,
+            "response": response,
+        }
+    start = line.index("{")
+    console_message = re.split(r"\t| {2,}", line[:start].rstrip())[-1]  # journalctl expands tabs
+    return {"msg": console_message, **json.loads(line[start:])}
 
 
 def _prefix(request: str) -> str:

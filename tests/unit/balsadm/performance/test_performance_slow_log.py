@@ -1,6 +1,7 @@
 """The prefixes and clients in etcd's log."""
 
 import json
+from datetime import timedelta, timezone
 
 import pytest
 
@@ -39,6 +40,27 @@ def test_old_lines_and_the_wait_for_raft_are_left_out():
     prefixes = SlowLog(LOG, since=1_767_225_610).prefixes
 
     assert {name: load.read_s for name, load in prefixes.items()} == {"/café/": pytest.approx(0.25)}
+
+
+PLAIN = f'read-only range request {json.dumps(LIST)} with result "size:9000" took too long (120.9ms) to execute'
+FIELDS = json.dumps({name: ENTRIES[0][name] for name in ("prefix", "request", "response")})
+CONSOLE = f"2026-01-01T00:00:00.1Z\twarn\ttxn/util.go:93\tapply request took too long\t{FIELDS}"
+FORMATS = {
+    "3.4 in the journal": f"2026-01-01T01:00:00+0100 n1 etcd[54]: {PLAIN}",
+    "3.4 in a file": f"2026-01-01 08:00:00.123456 W | etcdserver: {PLAIN}",
+    "3.4 in a pod": f"2026-01-01T00:00:00.123456789Z stderr F 2026-01-01 00:00:00.123456 W | etcdserver: {PLAIN}",
+    "console": CONSOLE,
+    "console in the journal": CONSOLE.replace("\t", " " * 8),
+    "Docker's file": json.dumps({"log": json.dumps(ENTRIES[0]) + "\n", "stream": "stderr"}),
+}
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_each_log_format_has_the_prefix_and_the_time(name):
+    zone = timezone(timedelta(hours=8))
+
+    assert SlowLog(FORMATS[name], 1_767_225_590, zone).prefixes["/café/"].read_bytes == 9000
+    assert SlowLog(FORMATS[name], 1_767_225_610, zone).prefixes == {}
 
 
 @pytest.mark.parametrize("text", [LOGIN["request"], json.dumps(LOGIN)])

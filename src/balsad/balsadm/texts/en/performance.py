@@ -50,7 +50,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.top-flags": "--window must be at least 1s, and --limit must not be negative.",
     "problem.top-no-history": "There are no samples of {name} in {path}. `balsadm guard` records them: run this command on its machine, as its user.",
     "problem.top-no-sample": "The guard has no sample of {time}. Its first sample is of {first}, and its last of {last}.",
-    "problem.top-no-log": "No JSON log was found on {host} in a file, a container or the journal.",
+    "problem.top-no-log": "No log was found on {host} in a file, a container or the journal.",
     "problem.top-no-process": "The member's process was not found on {host}.",
     "problem.top-host-skipped": "ssh is used only for a cluster in the cluster file, and without --skip-hosts.",
     "problem.top-host-slow": "The host did not respond within {seconds} s.",

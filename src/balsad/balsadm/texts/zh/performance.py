@@ -50,7 +50,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.top-flags": "--window 至少为 1s，--limit 不能为负数。",
     "problem.top-no-history": "{path} 中没有 {name} 的采样。采样由 `balsadm guard` 记录：请在它所在的机器上以相同用户运行此命令。",
     "problem.top-no-sample": "guard 没有 {time} 的采样。最早的采样在 {first}，最新的在 {last}。",
-    "problem.top-no-log": "在 {host} 的文件、容器和 journal 中都没有找到 JSON 日志。",
+    "problem.top-no-log": "在 {host} 的文件、容器和 journal 中都没有找到日志。",
     "problem.top-no-process": "在 {host} 上没有找到该成员的进程。",
     "problem.top-host-skipped": "仅当集群在集群文件中且未指定 --skip-hosts 时才使用 ssh。",
     "problem.top-host-slow": "主机在 {seconds} 秒内没有响应。",
