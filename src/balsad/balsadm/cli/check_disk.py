@@ -16,7 +16,14 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.performance.disk_check import P99_S_MAX, SyncTimes, measure
+from balsad.balsadm.performance.disk_check import (
+    DURATION_S_MIN,
+    P99_S_MAX,
+    SyncTimes,
+    is_in_memory,
+    measure,
+    wal_directory,
+)
 
 _PERCENTILES: Final = {"p50": 50, "p99": 99, "p999": 99.9, "max": 100}
 
@@ -36,6 +43,8 @@ class _Disk:
 def run(context: Context) -> None:
     output, names = context.output, context.flags.texts("only")
     duration_s = parse_duration(context.flag("duration"))
+    if duration_s < DURATION_S_MIN:
+        raise Problem("check-disk-duration", code=USAGE)
     if context.args and names:
         raise Problem("check-disk-both", code=USAGE)
     disks = [_local_disk(context.args[0])] if context.args else _member_disks(context.session, names)
@@ -52,6 +61,8 @@ def run(context: Context) -> None:
     for disk in disks:  # one at a time, so that a majority is undisturbed
         output.note("check-disk.measuring", name=disk.name)
         with context.reporting():
+            if is_in_memory(disk.machine, disk.directory):
+                output.find("disk-in-memory", severity="info", about=disk.name)
             results.append((disk, measure(disk.machine, disk.directory, duration_s)))
     _show(output, results)
 
@@ -69,7 +80,7 @@ def _local_disk(directory: str) -> _Disk:
     running = [
         server.name or server.source
         for server in find_running()
-        if may_share_disk(server.data_dir) or (server.wal_dir and may_share_disk(server.wal_dir))
+        if may_share_disk(server.data_dir) or may_share_disk(server.wal_dir or f"{server.data_dir}/member/wal")
     ]
     return _Disk(Machine("", ""), os.path.abspath(directory), running)
 
@@ -85,7 +96,8 @@ def _member_disks(session: ClusterSession, names: Sequence[str]) -> list[_Disk]:
         if not paths.data_dir:
             raise member.problem or Problem("check-disk-unknown", code=REFUSED, member=name)
         may_run = member.running is not None or member.problem is not None
-        disks.append(_Disk(member.host.machine, paths.wal_dir or paths.data_dir, [name] if may_run else []))
+        directory = paths.wal_dir or wal_directory(member.host.machine, paths.data_dir)
+        disks.append(_Disk(member.host.machine, directory, [name] if may_run else []))
     return disks
 
 

@@ -26,6 +26,8 @@ from balsad.server.env.portable import reserve, sync_data
 BLOCK_BYTES: Final = 2300
 FILE_BYTES: Final = 22 << 20
 P99_S_MAX: Final = 0.01
+DURATION_S_MIN: Final = 100 * P99_S_MAX
+"""A 99th percentile needs 100 syncs."""
 _BLOCKS: Final = FILE_BYTES // BLOCK_BYTES
 _FREE_BYTES_MIN: Final = FILE_BYTES + (64 << 20)
 """A running member must still be able to allocate its next WAL segment."""
@@ -58,6 +60,21 @@ class SyncTimes:
     @property
     def is_fast_enough(self) -> bool:
         return self.percentile(99) <= P99_S_MAX
+
+
+def wal_directory(machine: Machine, data_dir: str) -> str:
+    """It may be a link or a mount point to another disk. `data_dir` if it does not exist yet. Raises Problem."""
+    path = f"{data_dir}/member/wal"
+    exists = Probe(machine).ask(f"section wal; [ -d {shlex.quote(path)} ] && echo yes").text("wal")
+    return path if exists else data_dir
+
+
+def is_in_memory(machine: Machine, directory: str) -> bool:
+    """Raises Problem."""
+    return Probe(machine).ask(f"section type; stat -f -c %T {shlex.quote(directory)}").text("type") in (
+        "tmpfs",
+        "ramfs",
+    )
 
 
 def measure(machine: Machine, directory: str, duration_s: float) -> SyncTimes:

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.performance.disk_check import is_in_memory, wal_directory
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.demo import BIN
 from tests.kit.hosts.recover_hosts import operated
@@ -20,7 +22,7 @@ print(measure_with_dd(Machine("", ""), sys.argv[1], 2).percentile(50))
 """
 
 
-@pytest.mark.parametrize("arguments", [["/dev/null"], [".", "--duration=0"], [".", "--only=m1"]])
+@pytest.mark.parametrize("arguments", [["/dev/null"], [".", "--duration=1ms"], [".", "--only=m1"]])
 def test_invalid_arguments_are_usage_errors(arguments):
     assert balsadm("check-disk", *arguments).code == 2
 
@@ -55,7 +57,17 @@ def test_the_disk_of_a_running_member_is_loaded_only_after_a_confirmation(tmp_pa
             refused = balsadm("check-disk", *arguments)
             assert refused.code == 3 and "m2" in refused.error
 
-        output = balsadm("check-disk", "--only=m2", "--duration=200ms", "--yes", "-w", "json").json
+        output = balsadm("check-disk", "--only=m2", "--duration=1s", "--yes", "-w", "json").json
 
         (disk,) = output["result"]["disks"]
-        assert (disk["path"], output["code"]) == (str(cluster[1].data_dir), int(disk["p99_s"] > 0.01))
+        assert (disk["path"], output["code"]) == (f"{cluster[1].data_dir}/member/wal", int(disk["p99_s"] > 0.01))
+
+
+def test_a_link_from_the_data_directory_to_another_file_system_is_followed(tmp_path):
+    machine = Machine("", "")
+    assert wal_directory(machine, str(tmp_path)) == str(tmp_path)
+    (tmp_path / "member").mkdir()
+    (tmp_path / "member/wal").symlink_to("/dev/shm")
+
+    assert is_in_memory(machine, wal_directory(machine, str(tmp_path)))
+    assert not is_in_memory(machine, "/proc")
