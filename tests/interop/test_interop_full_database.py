@@ -40,6 +40,8 @@ def test_a_kind_is_found_and_deleted_under_the_alarm(url):
 
     (command,) = re.findall(r"balsadm (.*) --dry-run", balsadm("du", "--endpoints", url).out)
     deleted = balsadm(*shlex.split(command), "--yes")
+    (copy,) = re.findall(r"Saving the copy as (.*)\.", deleted.out)
+    assert balsadm("k8s", "undo", copy, "--endpoints", url, "--dry-run").code == 0
     freed = balsadm("recover", "space", "--endpoints", url, "--yes")
 
     assert (deleted.code, freed.code) == (0, 0), deleted.error + freed.error

@@ -234,6 +234,8 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
     facts = {"cluster": context.session.connection.title, "revision": revision, "about": shown(about)}
     copy, path = keep_copy(os.environ, datetime.now(UTC), facts)
     output.result.update(copy=copy, path=path)
+    output.say("k8s.copy", copy=copy)
+    output.console.flush()  # a signal may end the process before it prints the command for the undo
     conflicts, changed_count, deleted_count = set[bytes](), 0, 0
     try:
         with output.progress("k8s.progress") as meter:

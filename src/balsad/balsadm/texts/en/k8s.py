@@ -33,6 +33,7 @@ TEXTS: Final[dict[str, str]] = {
     "k8s.kubectl-first": "Prefer kubectl delete while the API server works.",
     "k8s.no-finalizers": "It has no finalizers. Nothing to do.",
     "k8s.own-finalizer": "Only Kubernetes' own finalizer remains, so the deletion should finish by itself. If it does not, run this command without --finalizers-only.",
+    "k8s.copy": "Saving the copy as {copy}.",
     "k8s.step-copy": "save a copy of the objects: {count}",
     "k8s.step-finalizers": "remove finalizers from objects, which Kubernetes then processes: {count}",
     "k8s.step-waited": "delete terminating objects that wait only for finalizers: {count}",

@@ -33,6 +33,7 @@ TEXTS: Final[dict[str, str]] = {
     "k8s.kubectl-first": "API server 正常时，请优先使用 kubectl delete。",
     "k8s.no-finalizers": "它没有 finalizer，无需操作。",
     "k8s.own-finalizer": "只剩 Kubernetes 自己的 finalizer，删除应会自行完成。如果没有完成，请去掉 --finalizers-only 重新运行。",
+    "k8s.copy": "副本保存为 {copy}。",
     "k8s.step-copy": "保存 {count} 个对象的副本",
     "k8s.step-finalizers": "移除 {count} 个对象的 finalizer，之后由 Kubernetes 处理",
     "k8s.step-waited": "删除 {count} 个仅在等待 finalizer 的删除中对象",
