@@ -17,7 +17,7 @@ from balsad.balsadm.output.columns import columns, terminal_width, width, wrap
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import Color, printable
 from balsad.balsadm.performance import loads
-from balsad.balsadm.performance.diagnosis import awaits_round_trips, find_causes
+from balsad.balsadm.performance.diagnosis import awaits_round_trips, find_causes, find_symptoms
 from balsad.balsadm.performance.samples import ClusterSample, MemberSample
 from balsad.balsadm.texts import Texts
 from balsad.base.load import Load
@@ -108,7 +108,11 @@ def _summary(texts: Texts, sample: ClusterSample) -> str:
         return _sentence(texts, findings[0])
     if not sample.measured:
         return texts("top.no-data")
-    return texts("top.awaits-round-trips" if awaits_round_trips(sample) else "top.no-cause")
+    if awaits_round_trips(sample):
+        return texts("top.awaits-round-trips")
+    if symptom := next(find_symptoms(sample), None):
+        return symptom.written(texts)
+    return texts("top.no-cause")
 
 
 def _notes(texts: Texts, sample: ClusterSample) -> Iterator[str]:

@@ -77,7 +77,9 @@ def examine(sources: Sources, ids: Sequence[str] = (), *, inspects_hosts: bool =
     report = observe(sources, restarts=True)
     facts = report.facts
     if SAMPLE in needs(ids):  # first, so that it does not measure the load of the other checks
-        facts = replace(facts, sample=_take_sample(sources, report.members, uses_ssh=inspects_hosts))
+        facts = replace(
+            facts, sample=_take_sample(sources, report.members, uses_ssh=inspects_hosts, is_requested=bool(ids))
+        )
     facts = gather(sources, facts, needs(ids), ids, root)
     if inspects_hosts and HOSTS in needs(ids):
         from balsad.balsadm.doctor.hosts import with_host_findings
@@ -86,9 +88,11 @@ def examine(sources: Sources, ids: Sequence[str] = (), *, inspects_hosts: bool =
     return replace(report, facts=facts, findings=diagnose(facts, ids))
 
 
-def _take_sample(sources: Sources, statuses: Sequence[MemberStatus], *, uses_ssh: bool) -> ClusterSample | None:
+def _take_sample(
+    sources: Sources, statuses: Sequence[MemberStatus], *, uses_ssh: bool, is_requested: bool
+) -> ClusterSample | None:
     """Of the members that respond or hang: one with a stalled disk may still serve its metrics."""
-    from balsad.balsadm.performance.sampler import Sampler, reachable_members
+    from balsad.balsadm.performance.sampler import WINDOW_S, Sampler, reachable_members
 
     members = reachable_members([status for status in statuses if status.is_alive or status.health is Health.HUNG])
     if not members:
@@ -97,7 +101,7 @@ def _take_sample(sources: Sources, statuses: Sequence[MemberStatus], *, uses_ssh
     sampler = Sampler(session.client, session.connection, sources.output.text, uses_ssh=uses_ssh)
     try:
         session.call(sampler.start(members))
-        return session.call(sampler.observe(_SAMPLE_S))
+        return session.call(sampler.observe(WINDOW_S if is_requested else _SAMPLE_S))
     finally:
         session.call(sampler.close())
 

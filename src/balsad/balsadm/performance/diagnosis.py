@@ -15,6 +15,7 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.performance.loads import Loads, dominant, parent_client, parent_prefix
 from balsad.balsadm.performance.samples import ClusterSample, Latency, MemberSample
+from balsad.balsadm.texts import Note
 from balsad.base.load import Load
 
 ROUND_TRIP_S_MAX: Final = 0.1
@@ -42,6 +43,8 @@ _FLOOD_WRITES_PER_S: Final = 500
 _FLOOD_PENDING: Final = 100
 _WATCHES_MAX: Final = 5000
 _WATCHES_PER_CONNECTION_MAX: Final = 20
+_FULL_SHARE: Final = 0.95
+_NOTICEABLE_READ_S: Final = 0.25
 _IOSTAT: Final = "iostat -x 5 3"
 
 
@@ -54,6 +57,21 @@ def find_causes(sample: ClusterSample, round_trip_s_max: float = ROUND_TRIP_S_MA
         findings += _slow_network(sample, round_trip_s_max)
     findings += _leaked_watches(sample)
     return sorted(findings, key=lambda finding: finding.severity == "info")
+
+
+def find_symptoms(sample: ClusterSample) -> Iterator[Note]:
+    """What clients may have noticed although no cause was found. The evidence is too weak for an alert."""
+    for member in sample.measured:
+        if member.size >= _FULL_SHARE * member.quota > 0:
+            yield Note("top.symptom.full", {"about": member.name, "percent": 100 * member.size // member.quota})
+    for member in sample.measured:
+        if member.sync.median_s > _SYNC_S_HARMFUL:
+            yield Note("top.symptom.few-syncs", {"about": member.name, "ms": round(1000 * member.sync.median_s)})
+    if any(member.leader_changes for member in sample.members):
+        yield Note("top.symptom.election", {})
+    for member in sorted(sample.measured, key=lambda member: -(member.read_s or 0)):
+        if member.read_s and member.read_s > _NOTICEABLE_READ_S:
+            yield Note("top.symptom.slow-read", {"about": member.name, "ms": round(1000 * member.read_s)})
 
 
 def is_suspicious(sample: ClusterSample) -> bool:

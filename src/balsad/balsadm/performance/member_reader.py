@@ -38,6 +38,7 @@ _HOST_WAIT_S: Final = 15.0
 _LOG_PAUSE_S_MAX: Final = 30.0
 _HOST_RETRY_S: Final = 300.0
 _POLL_S: Final = 0.02
+_SLOW_REQUESTS_MIN: Final = 10
 
 
 class LoadResponse(Message):
@@ -55,6 +56,7 @@ class MemberReader:
         self.clients: loads.Loads = {}
         self.is_balsad = False
         self.is_blocked = False
+        self.has_been_slow = False
         self.serves_reads = False
         self.counters_error = ""
         self.host_error = None if host else Problem("top-host-skipped")
@@ -78,6 +80,7 @@ class MemberReader:
             return
         reading = Reading(metrics, time.monotonic())
         self.is_balsad = metrics.value("balsad_memory_budget_bytes") is not None
+        self.has_been_slow = reading.gauge("etcd_server_slow_apply_total") >= _SLOW_REQUESTS_MIN
         if self.is_balsad:
             await self._read_counters()
         with suppress(RequestError):

@@ -80,6 +80,8 @@ class Sampler:
         """One sample of at least this duration. It is extended while a suspicion needs more evidence."""
         sample = await self.next(min(seconds, STEP_S))
         steps = [sample]
+        if any(reader.has_been_slow for reader in self._readers):
+            seconds = max(seconds, WINDOW_S)  # a shorter sample can fall between two requests of a heavy client
         while (
             sample.seconds < seconds
             or (sample.seconds < WINDOW_S and diagnosis.is_suspicious(sample))

@@ -59,6 +59,26 @@ def test_a_missing_file_a_gap_and_damage_are_errors(path):
     assert failure() == (1, "samples-damaged")
 
 
+@pytest.mark.parametrize(
+    ("fields", "words"),
+    [
+        ({}, "No cause of slowness"),
+        ({"quota": 50_000_000}, "etcd03 is at 100 %"),
+        ({"sync": latency(0.2, 2)}, "etcd03 may be slow"),
+        ({"leader_changes": 1}, "leader changed"),
+        ({"read_s": 0.7}, "etcd03 took 700 ms"),
+    ],
+)
+def test_a_symptom_without_a_cause_is_in_the_summary(path, fields, words):
+    with open_store(path) as store:
+        store.add(sample(**fields))
+
+    output = balsadm("top", "--at=2023-11-14T22:13:15Z", "--lang=en", "-w", "json").json
+
+    assert words in output["result"]["summary"]
+    assert output["findings"] == []
+
+
 def test_control_characters_in_names_are_escaped(path):
     with open_store(path) as store:
         store.add(replace(sample(), prefixes={"/a\x1b[2J\n/": Load(writes=200, write_bytes=20e6)}))
