@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from balsad.balsadm.performance.sampler import WINDOW_S
 from balsad.balsadm.performance.store import open_store, store_path
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -12,6 +13,7 @@ from tests.kit.balsadm.pages import balsadm_ui
 from tests.kit.balsadm.sample_builder import latency, sample
 from tests.kit.clients.recover_load import Load
 from tests.kit.hosts.recover_hosts import operated
+from tests.kit.processes.servers import HeldPort, newest, start
 from tests.kit.processes.slow_disk import delayed_syncs
 from tests.kit.waiting import wait_until
 
@@ -28,6 +30,25 @@ def test_a_mixed_cluster_is_measured_and_a_stopped_member_fails_the_command(tmp_
         output = balsadm("top", "--window=1s", "-w", "json").json
         assert output["code"] == 1
         assert [finding["id"] for finding in output["findings"] if finding["about"] == "m3"] == ["member-unavailable"]
+
+
+def test_metrics_on_a_port_of_their_own_are_read_from_the_configured_url(tmp_path, monkeypatch):
+    config, port = tmp_path / "clusters.toml", HeldPort()
+    monkeypatch.setenv("BALSAD_CONFIG", str(config))
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    url = f"http://127.0.0.1:{port.number}"
+    with start(newest("3.6"), tmp_path / "data", f"--listen-client-http-urls={url}", healthy=False) as member:
+        config.write_text(f'[clusters.prod]\nendpoints = ["{member.client_url}"]\n')
+        wait_until(lambda: balsadm("du").code == 0)
+        output = balsadm("top", "--window=1s", "-w", "json").json
+        assert (output["code"], [gap["source"] for gap in output["result"]["unread"]]) == (1, ["metrics"])
+
+        config.write_text(f'{config.read_text()}hosts.default.metrics-url = "{url}"\n')
+
+        assert balsadm("top", "--window=1s").code == 0
+        started = time.monotonic()
+        assert balsadm("doctor", "heavy-reader", "-w", "json").json["findings"] == []
+        assert time.monotonic() - started >= WINDOW_S, "a named check must not fall between two heavy requests"
 
 
 def test_each_period_of_the_charts_shows_its_stored_peak(tmp_path, monkeypatch):

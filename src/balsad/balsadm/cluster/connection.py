@@ -87,6 +87,10 @@ class Connection:
         hosts = {} if self.cluster is None else self.cluster.settings.get("hosts", {})
         return {**hosts.get(member, {}), "endpoints": ",".join(self.endpoints)}
 
+    def metrics_url(self, member: str, endpoint: str) -> str:
+        """With --listen-client-http-urls, a member's client URL serves only gRPC."""
+        return self.host_settings(member).get("metrics-url") or endpoint
+
     def of_user(self, user: str, password: str) -> Connection:
         return replace(self, user=user, password=password)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
@@ -132,13 +132,14 @@ class Gatherer:
 
     # ---- pages, certificates, backups
 
-    def metrics(self, tls: SSLContext | None) -> None:
-        """Read each member's metrics and clock."""
+    def metrics(self, tls: SSLContext | None, url_of: Callable[[str, str], str]) -> None:
+        """Read each member's metrics and clock. `url_of` takes its name and endpoint."""
         from balsad.balsadm.doctor import http_probes
 
         read = {}
         for member, result in http_probes.map_concurrently(
-            self.facts.responding, lambda member: http_probes.read_metrics(member, tls)
+            self.facts.responding,
+            lambda member: http_probes.read_metrics(member, url_of(member.name, member.endpoint), tls),
         ):
             if isinstance(result, str):
                 self.unread("metrics", member.name, result)

@@ -283,7 +283,7 @@ def gather(sources: Sources, facts: Facts, wanted: frozenset[str], ids: Sequence
     if facts.responding:
         gatherer.foreign_endpoints()
         if METRICS in wanted:
-            gatherer.metrics(page_tls(connection))
+            gatherer.metrics(page_tls(connection), connection.metrics_url)
         if PEER_PORTS in wanted:
             gatherer.peer_ports()
         if USERS in wanted:

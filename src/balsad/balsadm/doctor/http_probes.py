@@ -34,9 +34,9 @@ def map_concurrently(items: Sequence[S], function: Callable[[S], T]) -> list[tup
         return list(zip(items, threads.map(attempt, items), strict=True))
 
 
-def read_metrics(member: MemberFacts, tls: SSLContext | None) -> MemberFacts:
+def read_metrics(member: MemberFacts, url: str, tls: SSLContext | None) -> MemberFacts:
     """The member with its metrics, clock and quota. Raises like `fetch_metrics`."""
-    metrics, clock = fetch_metrics(member.endpoint, tls)
+    metrics, clock = fetch_metrics(url, tls)
     quota = member.quota or max(0, int(metrics.value("etcd_server_quota_backend_bytes") or 0))
     return replace(member, metrics=metrics, clock=clock, quota=quota)
 

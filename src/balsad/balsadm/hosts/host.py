@@ -130,6 +130,7 @@ def configured_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, 
         named[key] = named.get(key, "").rstrip("/")
     endpoints = named.pop("endpoints", "").split(",")
     named.pop("distribution", None)
+    named.pop("metrics_url", None)
     if statefulset := routes.selected():
         named.pop("ssh", None)
         ssh = f"{POD_PREFIX}{statefulset.namespace}/{statefulset.pod_named_by(address) or name}"

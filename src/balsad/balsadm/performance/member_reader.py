@@ -6,7 +6,7 @@ import json
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import suppress
 from dataclasses import replace
@@ -24,7 +24,7 @@ from balsad.balsadm.hosts.host import hostname_of
 from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.host_probe import HUNG_S, HostProbe, HostReport
 from balsad.balsadm.performance.readings import MemberSeries, Reading
-from balsad.balsadm.performance.samples import MemberSample
+from balsad.balsadm.performance.samples import Gap, MemberSample
 from balsad.base.load import LOAD_METHOD, Load
 from balsad.client.client import Client
 from balsad.client.codec import BYTES, Message, field
@@ -48,7 +48,9 @@ class LoadResponse(Message):
 class MemberReader:
     """The public attributes describe the latest call of `read`."""
 
-    def __init__(self, member: KnownMember, client: Client, tls: SSLContext | None, host: HostProbe | None) -> None:
+    def __init__(
+        self, member: KnownMember, client: Client, metrics_url: str, tls: SSLContext | None, host: HostProbe | None
+    ) -> None:
         """`client` has only this member's endpoint."""
         self.member, self.client = member, client
         self.sample = MemberSample(name=member.name)
@@ -60,7 +62,8 @@ class MemberReader:
         self.serves_reads = False
         self.counters_error = ""
         self.host_error = None if host else Problem("top-host-skipped")
-        self._tls, self._host = tls, host
+        self._metrics_url, self._tls, self._host = metrics_url, tls, host
+        self._serves_only_grpc = False
         self._series = MemberSeries(member.name, hostname_of(next(iter(member.peer_urls), "")))
         self._counters: tuple[loads.Loads, loads.Loads] | None = None
         self._host_call: Future[HostReport] | None = None
@@ -77,6 +80,7 @@ class MemberReader:
             metrics = await self._result(_in_thread(self._scrape), _SCRAPE_S)
         except (OSError, HTTPException, ValueError) as error:
             self.sample, self.is_blocked = self._series.fail(why_unreachable(error)), isinstance(error, TimeoutError)
+            self._serves_only_grpc = not self.is_blocked and await self._responds()
             return
         reading = Reading(metrics, time.monotonic())
         self.is_balsad = metrics.value("balsad_memory_budget_bytes") is not None
@@ -91,8 +95,21 @@ class MemberReader:
             self.prefixes, self.clients = map(loads.increase, before, self._counters)
             self.sample = replace(self.sample, has_counters=True)
 
+    def gaps(self) -> Iterator[Gap]:
+        if self.counters_error:
+            yield Gap("counters", self.member.name, self.counters_error)
+        if self.sample.error and self._serves_only_grpc:
+            yield Gap("metrics", self.member.name, self.sample.error)
+
+    async def _responds(self) -> bool:
+        try:
+            await reach(self.client, _REQUEST_S)
+            return await read_linearizably(self.client, _REQUEST_S) is Read.SERVED
+        except RequestError:
+            return False
+
     def _scrape(self) -> Metrics:
-        metrics = fetch_metrics(self.client.endpoints[0], self._tls)[0]
+        metrics = fetch_metrics(self._metrics_url, self._tls)[0]
         if self.member.id not in metrics.by_label("etcd_server_id", "server_id"):
             raise ValueError("another server responds at its address")
         return metrics

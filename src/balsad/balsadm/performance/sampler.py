@@ -102,7 +102,8 @@ class Sampler:
         settings = self._connection.host_settings(member.name)
         may_ask = self._uses_ssh or not configured_host(member.name, member.peer_urls, settings).ssh
         host = HostProbe(member, settings) if may_ask else None
-        return MemberReader(member, self._client.only(member.client_urls[0]), self._tls, host)
+        metrics_url = self._connection.metrics_url(member.name, member.client_urls[0])
+        return MemberReader(member, self._client.only(member.client_urls[0]), metrics_url, self._tls, host)
 
     async def _read(self) -> ClusterSample:
         readers, end = self._readers, time.time()
@@ -115,11 +116,7 @@ class Sampler:
             members=tuple(reader.sample for reader in readers),
             prefixes=loads.total(reader.prefixes for reader in readers),
             clients=loads.trimmed(loads.total(reader.clients for reader in readers), loads.parent_client),
-            gaps=tuple(
-                Gap("counters", reader.member.name, reader.counters_error)
-                for reader in readers
-                if reader.counters_error
-            ),
+            gaps=tuple(gap for reader in readers for gap in reader.gaps()),
         )
         if self._watch is not None:
             sample = _with_watched_writes(sample, self._watch)

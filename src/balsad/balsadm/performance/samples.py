@@ -114,7 +114,7 @@ _SUMS: Final = (
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A source that could not be read: `counters`, `watch` or `host`."""
+    """A source that could not be read: `metrics`, `counters`, `watch` or `host`."""
 
     source: str
     about: str

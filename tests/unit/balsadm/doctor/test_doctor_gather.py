@@ -29,7 +29,7 @@ def test_http_endpoints_are_queried_for_a_member_address_without_a_scheme() -> N
     member = MemberFacts(name="m1", id="1", role="leader", endpoint=endpoint)
     gatherer = Gatherer(Facts(now=0.0, members=(member,)), Client([endpoint], loop=loop), loop)
     try:
-        gatherer.metrics(None)
+        gatherer.metrics(None, lambda _name, endpoint: endpoint)
     finally:
         server.shutdown()
         server.server_close()

@@ -24,6 +24,7 @@ TEXTS: Final[dict[str, str]] = {
     "top.etcd-hides": "etcd does not reveal who holds watches. It logs a read's prefix only after 100 ms, and a request's client only after 300 ms.",
     "top.no-syncs": "Nothing was written, so the disks were not measured. `balsadm check-disk` measures them.",
     "top.gap.counters": "Not read: the prefixes and clients of {about}, which need the root role if authentication is enabled: {reason}",
+    "top.gap.metrics": "Not read: the metrics of {about}, although gRPC responds: {reason}. If they have a port of their own (--listen-client-http-urls, --listen-metrics-urls), set `metrics-url` under `hosts` in the cluster file.",
     "top.gap.watch": "Not read: the written prefixes, from a watch of all keys at {about}: {reason}",
     "top.gap.host": "Not read: the log and process of {about}: {reason}",
     "top.episodes": "Causes recorded around that time:",

@@ -24,6 +24,7 @@ TEXTS: Final[dict[str, str]] = {
     "top.etcd-hides": "etcd 不提供 watch 的持有者；读请求超过 100 ms 才记录前缀，请求超过 300 ms 才记录客户端。",
     "top.no-syncs": "期间没有写入，因此未测量磁盘。可用 `balsadm check-disk` 测量。",
     "top.gap.counters": "未读取 {about} 的前缀和客户端（启用认证时需要 root 角色）：{reason}",
+    "top.gap.metrics": "gRPC 有响应，但未能读取 {about} 的指标：{reason}。如果指标使用单独的端口（--listen-client-http-urls、--listen-metrics-urls），请在集群文件的 `hosts` 中设置 `metrics-url`。",
     "top.gap.watch": "未能通过在 {about} 上 watch 所有键获得写入的前缀：{reason}",
     "top.gap.host": "未读取 {about} 的日志和进程：{reason}",
     "top.episodes": "该时刻前后记录到的原因：",
