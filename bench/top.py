@@ -1,36 +1,43 @@
 """Cost of `balsadm top`: the throughput of three etcd members under an unlimited Kubernetes load, with and without it.
 
-    python -m bench.top            8 pairs of 20 s each
-    python -m bench.top --short    5 pairs of 8 s each: about 2 minutes
+    python -m bench.top    takes under 5 minutes; needs Go and `make judges`
 
-`top` refreshes a terminal on the same machine, so its own CPU time counts against the throughput. The exit code is 1 if
-the median of the pairs loses more than 10 %. It needs Go and `make judges`.
+One load runs throughout, and is measured in short slices: without, with, with, without. This order cancels a drift.
+`top` refreshes a terminal on the same machine, so its own CPU time counts against the throughput. The result is the
+geometric mean of the pairs, with two standard errors. The exit code is 0 if that whole interval loses at most 10 %.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
-import json
+import math
 import os
 import statistics
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from balsad.client.sync import Client
 from bench.connection import LoadError
 from bench.contenders import FLAGS
-from bench.cpu import Meter, cpu_seconds
+from bench.cpu import Meter
 from bench.kubernetes import POD_BYTES, QUOTA_FLAG
 from tests.kit.clients import kubeload
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import newest
 
 RATIO_MIN: Final = 0.9
+PODS: Final = 5000
+SLICE_S: Final = 4.0
+"""Two refreshes of `top`."""
+_PAIRS_MIN: Final = 10
+_WARM_UP_S: Final = 15.0
 _START_S: Final = 120.0
 
 
@@ -60,55 +67,77 @@ def running_top(endpoints: str, directory: Path) -> Iterator[int]:
             process.kill()
 
 
-def run_load(load: Sequence[str], seconds: int, pids: Sequence[int], top_pids: Sequence[int] = ()) -> float:
-    """Returns the updates per second."""
-    schedule = ("-rate=0", f"-for={seconds}s", f"-list={seconds / 2}s", f"-compact={seconds / 3:.1f}s")
-    top_s = -cpu_seconds(top_pids)
-    with Meter(pids) as meter:
-        report = json.loads(subprocess.check_output([*load, *schedule, "run"]).splitlines()[-1])
-    top_s += cpu_seconds(top_pids)
-    updates, rate = report["update_ms"]["n"], float(report["updates_per_s"])
+def measure_slice(client: Client, pids: Sequence[int], top_pids: Sequence[int] = ()) -> float:
+    """Returns the updates per second; each makes one revision. Raises LoadError."""
+    with Meter([*pids, *top_pids]) as meter, Meter(top_pids) as top:
+        first, started = _revision(client), time.monotonic()
+        time.sleep(SLICE_S)
+        rate = (_revision(client) - first) / (time.monotonic() - started)
+    if not rate:
+        raise LoadError("the load has stopped")
     print(
         f"{'with top' if top_pids else 'without '} {rate:7.0f} updates/s, "
-        f"etcd {1e6 * meter.servers_s / updates:5.0f} us of CPU each, top {top_s / seconds:.3f} cores, "
-        f"others {meter.others:.2f} cores",
+        f"top {top.servers_s / top.seconds:.3f} cores, others {meter.others:.2f} cores",
         flush=True,
     )
     return rate
 
 
-def measure(directory: Path, pairs: int, seconds: int, pods: int) -> list[float]:
-    """For each pair, the throughput with `top` divided by that without. The order alternates."""
+def _revision(client: Client) -> int:
+    return int(client.kv.get("revision", timeout=_START_S).header.revision)
+
+
+@contextlib.contextmanager
+def running_load(program: Path, endpoints: str, rate: int) -> Iterator[int]:
+    """Yields its process ID. Each slice has about one list and two compactions."""
+    load = (str(program), f"-endpoints={endpoints}", f"-pods={PODS}", f"-size={POD_BYTES}")
+    subprocess.run([*load, "fill"], stdout=subprocess.DEVNULL, check=True)
+    schedule = (f"-rate={rate}", "-for=24h", f"-list={SLICE_S}s", f"-compact={SLICE_S / 2}s")
+    with subprocess.Popen([*load, *schedule, "run"], stdout=subprocess.DEVNULL) as process:
+        try:
+            time.sleep(_WARM_UP_S)
+            yield process.pid
+        finally:
+            process.kill()
+
+
+def measure(directory: Path, seconds: float, rate: int) -> list[float]:
+    """For each pair of slices, the throughput with `top` divided by that without."""
     program = kubeload.build(directory)
     with cluster(directory, dict.fromkeys(("m1", "m2", "m3"), newest("3.7")), *FLAGS, QUOTA_FLAG) as members:
-        pids = [member.process.pid for member in members.members.values()]
-        endpoints = ",".join(member.client_url for member in members.members.values())
-        load = (str(program), f"-endpoints={endpoints}", f"-pods={pods}", f"-size={POD_BYTES}")
-        subprocess.run([*load, "fill"], stdout=subprocess.DEVNULL, check=True)
-        ratios = []
-        for pair in range(pairs):
-            without = run_load(load, seconds, pids) if pair % 2 else None
-            with running_top(endpoints, directory) as top_pid:
-                with_top = run_load(load, seconds, pids, [top_pid])
-            ratios.append(with_top / (without or run_load(load, seconds, pids)))
-        return ratios
+        urls = [member.client_url for member in members.members.values()]
+        with running_load(program, ",".join(urls), rate) as load_pid, Client(urls) as client:
+            pids = [load_pid, *(member.process.pid for member in members.members.values())]
+            ratios: list[float] = []
+            deadline = time.monotonic() + seconds
+            while not ratios or time.monotonic() < deadline:
+                before = measure_slice(client, pids)
+                with running_top(",".join(urls), directory) as top_pid:
+                    first, second = (measure_slice(client, pids, [top_pid]) for _ in range(2))
+                ratios += [first / before, second / measure_slice(client, pids)]
+            return ratios
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python -m bench.top", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--short", action="store_true", help="take about 2 minutes")
-    pairs, seconds, pods = (5, 8, 5000) if parser.parse_args().short else (8, 20, 50_000)
+    parser.add_argument("--seconds", type=float, default=220, help="how long to measure (default: 220)")
+    parser.add_argument("--rate", type=int, default=0, help="limit the updates per second, to check the setup")
+    arguments = parser.parse_args()
     try:
         with tempfile.TemporaryDirectory(prefix="bench-") as directory:
-            ratios = measure(Path(directory), pairs, seconds, pods)
+            logs = [math.log(ratio) for ratio in measure(Path(directory), arguments.seconds, arguments.rate)]
     except (LoadError, subprocess.CalledProcessError) as error:
         print(f"bench: {error}", file=sys.stderr)
         return 1
-    ratio = statistics.median(ratios)
-    print(f"throughput with top: {ratio:.3f}x ({min(ratios):.3f} to {max(ratios):.3f}); target: {RATIO_MIN}x")
-    return 0 if ratio >= RATIO_MIN else 1
+    mean, margin = statistics.mean(logs), 2 * statistics.stdev(logs) / math.sqrt(len(logs))
+    low, ratio, high = map(math.exp, (mean - margin, mean, mean + margin))
+    verdict = "met" if low >= RATIO_MIN else "missed"
+    if low < RATIO_MIN <= high or len(logs) < _PAIRS_MIN or arguments.rate:
+        verdict = "undecided"
+    print(f"with top: {ratio:.3f}x ({low:.3f} to {high:.3f}, {len(logs)} pairs); target of {RATIO_MIN}x: {verdict}")
+    return 0 if verdict == "met" else 1
 
 
 if __name__ == "__main__":
