@@ -13,7 +13,7 @@ from balsad.balsadm.guard.action_log import ActionLog
 from balsad.balsadm.guard.alerts import Alert, AlertTracker, CheckResult
 from balsad.balsadm.guard.claims import Claim, ClaimStore
 from balsad.balsadm.guard.formats import body_of, object_of
-from balsad.balsadm.guard.state import AlertState, QueueState
+from balsad.balsadm.guard.state import ActionState, AlertState, QueueState
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 SAMPLES = Path(__file__).with_name("samples")
@@ -38,6 +38,19 @@ def test_an_incident_that_the_release_opened_is_resolved_and_not_repeated():
     assert tracker.look(CheckResult(now=alert.seen + 120, found=[alert])) == []
     (resolution,) = tracker.look(CheckResult(now=alert.seen + 1000, found=[]))
     assert body_of("pagerduty", object_of("prod", resolution, "text"))["dedup_key"] == RELEASED_DEDUP_KEY
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("ce9d24df/state/guard/actions/prod.json", ({}, 0, 0)),
+        ("format_1/slow-leader.json", ({"m2": 1766500000}, 1766500120, 1766499880)),
+    ],
+)
+def test_the_stored_history_of_the_leaders_disk_opens(name, expected):
+    history = state.read(ActionState, str(SAMPLES / name)).history
+    assert history.looked == 1766500120
+    assert (history.slow_leader, history.fast_since, history.fast_at) == expected
 
 
 def test_the_stored_queue_claims_and_window_open():
