@@ -148,3 +148,7 @@ def test_the_stored_observation_period_applies_unless_another_is_given(name, fla
     runner = Runner(session=None, output=None, command=[], confirm=None, make_claim=None, observe_s=flag_s)
 
     assert runner.observation_s(load(FIELD_SAMPLES / f"{name}.jsonl", tmp_path).journal) == expected_s
+
+
+def test_a_leadership_transfer_has_its_member(tmp_path: Path) -> None:
+    assert load(RESUMED.with_stem("leader"), tmp_path).plan.member == "n2"
