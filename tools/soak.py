@@ -156,7 +156,7 @@ PARTS: Final = (
     Part("operator", "random commands and faults: 1,000 seeds on thread hosts, 10 on real ones, planted faults", 120, (
         "tests/operator/test_operator_random.py",
     ), workers=8),
-    Part("pods", "repairs, refusals and random faults in StatefulSets; needs the Kubernetes node of .ci/run", 60, (
+    Part("pods", "repairs, refusals and random faults in StatefulSets; needs the Kubernetes node of .ci/run", 100, (
         "tests/operator/test_operator_pods.py",
     ), workers=1),
     Part("bench", "the Kubernetes benchmark, at a small size", 5, (
