@@ -6,7 +6,7 @@ compared with the others, medians are preferred to tails, and what another cause
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from statistics import median_low
 from typing import Final
 
@@ -168,21 +168,14 @@ def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
     members = {member.name: member for member in sample.measured if member.read_s is not None}
     if not all(member.round_trips_s for member in members.values()):
         return  # with some links unknown, the wrong end could be blamed
-    links = {
-        name: {
-            peer: min(seconds, members[peer].round_trips_s.get(name, seconds))
-            for peer, seconds in member.round_trips_s.items()
-            if peer in members and max(_wait_s(member), _wait_s(members[peer])) > limit_s / 2
-        }
-        for name, member in members.items()
-    }
+    links = {name: _awaited_links(member, members, limit_s / 2) for name, member in members.items()}
     # Hosts that are short of CPU delay all links alike, and erratically. A link must stand out, or exceed that noise.
     best_s = min((seconds for member in members.values() for seconds in member.round_trips_s.values()), default=0)
     noise_s = _OUTLIER_FACTOR * median_low([member.jitter_s for member in members.values()] or [0.0])
     notable_s = min(max(limit_s, noise_s), max(limit_s / 2, _OUTLIER_FACTOR * best_s))
     slow = [name for name in links if max(links[name].values(), default=0) > notable_s]
     if slow:
-        name = max(slow, key=lambda name: (sum(links[name].values()), _wait_s(members[name])))
+        name = max(slow, key=lambda name: _suspicion(members[name], links[name], notable_s))
         peer, seconds = max(links[name].items(), key=lambda link: link[1])
         yield Finding(
             id="peer-slow",
@@ -191,6 +184,25 @@ def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
             remedy=command_line("ping", "-c", "20", "--", members[peer].host or peer),
             facts={"peer": peer, "ms": round(1000 * seconds)},
         )
+
+
+def _awaited_links(member: MemberSample, members: Mapping[str, MemberSample], wait_s_min: float) -> dict[str, float]:
+    """By peer, the lower of the round trips that the two ends report, if reads wait at either end."""
+    links = {}
+    for name, peer in members.items():
+        reported = list(filter(None, (member.round_trips_s.get(name), peer.round_trips_s.get(member.name))))
+        if reported and peer is not member and max(_wait_s(member), _wait_s(peer)) > wait_s_min:
+            links[name] = min(reported)
+    return links
+
+
+def _suspicion(member: MemberSample, links: Mapping[str, float], notable_s: float) -> tuple[int, bool, float]:
+    """Each link is reported at its own time, so at first only one is slow. The reads then show which end is at fault.
+
+    A leader's reads wait only if most of its links are slow; a follower's wait for its link to the leader.
+    """
+    is_waiting_leader = member.is_leader and _wait_s(member) > max(links.values()) / 2
+    return sum(seconds > notable_s for seconds in links.values()), is_waiting_leader, _wait_s(member)
 
 
 def _wait_s(member: MemberSample) -> float:

@@ -13,12 +13,12 @@ from balsad.balsadm.performance.samples import merge
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.base.load import Load
 from balsad.server import observe
-from tests.kit.balsadm.sample_builder import FAR, SLOW, latency, sample
+from tests.kit.balsadm.sample_builder import FAR, NAMES, SLOW, latency, sample
 
 ETCD = {"has_counters": False}
 BIG_WRITES = Load(writes=200, write_bytes=20e6)
 SCANS = Load(reads=20, read_bytes=2000, read_s=8)
-ALL_FAR = {"round_trips_s": {"etcd02": 0.2}, "quorum_s": 0.2}
+ALL_FAR = {"round_trips_s": dict.fromkeys(NAMES, 0.2), "quorum_s": 0.2}
 CASES = {
     "busy": (sample(), []),
     "busy etcd": (sample(every=ETCD), []),
@@ -52,6 +52,20 @@ def test_a_sample_and_its_repetition_have_exactly_these_causes(case):
     assert [finding.key for finding in find_causes(merge([given, given]))] == expected
     for finding in find_causes(given):
         assert all(finding.about in Texts(code).finding(*finding.key, finding.facts) for code in LANGUAGES)
+
+
+@pytest.mark.parametrize(
+    ("leader", "waits_s"), [("etcd01", (0, 0, 0.2)), ("etcd02", (0.06, 0, 0.2)), ("etcd03", (0.4, 0.4, 0.2))]
+)
+@pytest.mark.parametrize("of_third", [{"etcd01": 0.2}, {"etcd02": 0.001}])
+def test_a_distant_member_is_named_when_only_one_of_its_links_is_reported_as_slow(leader, waits_s, of_third):
+    reported = ({"etcd02": 0.002, "etcd03": 0.2}, {"etcd01": 0.002}, of_third)
+    members = tuple(
+        replace(member, round_trips_s=links, quorum_s=wait_s, is_leader=member.name == leader)
+        for member, links, wait_s in zip(sample().members, reported, waits_s, strict=True)
+    )
+
+    assert [finding.key for finding in find_causes(replace(sample(), members=members))] == [("peer-slow", "etcd03")]
 
 
 def test_a_load_that_delays_nothing_is_only_information():
