@@ -38,6 +38,8 @@ SLICE_S: Final = 4.0
 """Two refreshes of `top`."""
 _PAIRS_MIN: Final = 10
 _WARM_UP_S: Final = 15.0
+_SETTLE_S: Final = 6.0
+"""`top` inspects the hosts once, when it first needs a log. That must not be counted again in each pair."""
 _START_S: Final = 120.0
 
 
@@ -60,6 +62,7 @@ def running_top(endpoints: str, directory: Path) -> Iterator[int]:
         try:
             if not started.wait(_START_S):
                 raise LoadError("top did not start")
+            time.sleep(_SETTLE_S)
             yield process.pid
             if process.poll() is not None:
                 raise LoadError("top exited during the measurement")
