@@ -95,7 +95,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.followed-another": "Only members of another cluster (ID {found}) respond. Check the endpoints.",
     "problem.no-voting-member": "No voting member with a leader responds. Next: balsadm status",
     "problem.watch-silent": "The watch that reads the cluster's changes has stopped delivering events.",
-    "problem.no-chain": "Revision {revision} is not in the backups. To see the restorable revisions: balsadm backup list{advice}",
+    "problem.no-chain": "Revision {revision} is not in the backups. `balsadm backup list` shows the restorable revisions.{advice}",
     "problem.moment-before": "No backup is as old as {time}. To see the restorable times: balsadm backup list",
     "problem.no-such-timeline": "{cluster} has no timeline {timeline}. Its timelines are: {known}",
     "problem.backup-not-in-timeline": "The backup {name} does not belong to timeline {timeline}. Omit --timeline, or see `balsadm backup list`.",

@@ -95,7 +95,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.followed-another": "只有另一个集群（ID {found}）的成员响应。请检查端点。",
     "problem.no-voting-member": "没有拥有 leader 的投票成员响应。下一步：balsadm status",
     "problem.watch-silent": "用于读取集群变更的 watch 已不再收到事件。",
-    "problem.no-chain": "备份中没有修订版本 {revision}。查看可恢复的修订版本：balsadm backup list{advice}",
+    "problem.no-chain": "备份中没有修订版本 {revision}。`balsadm backup list` 可列出可恢复的修订版本。{advice}",
     "problem.moment-before": "没有早至 {time} 的备份。查看可恢复的时间：balsadm backup list",
     "problem.no-such-timeline": "{cluster} 没有时间线 {timeline}。它的时间线有：{known}",
     "problem.backup-not-in-timeline": "备份 {name} 不属于时间线 {timeline}。请去掉 --timeline，或查看 `balsadm backup list`。",
