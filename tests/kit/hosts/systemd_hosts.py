@@ -13,6 +13,7 @@ import contextlib
 import os
 import shlex
 import subprocess
+import uuid
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -78,7 +79,8 @@ class SystemdHost:
         self.name, self.address, self._folder = name, address, folder / name
         binds = "\n".join(f"mkdir -p .{path} && mount --bind {path} .{path}" for path in mounts)
         script = self.BOOT.format(folder=self._folder, mounts=binds)
-        self._group = f"balsad-{os.getpid()}-{folder.name}-{name}"
+        # Control groups outlive a killed sandbox, and the PID is 1 in every sandbox.
+        self._group = f"balsad-{uuid.uuid4().hex}-{name}"
         groups = self.GROUPS.format(name=name, group=self._group, boot=shlex.quote(script))
         with (folder / f"{name}.log").open("wb") as log:
             self._process = subprocess.Popen(["sh", "-c", groups], stdout=log, stderr=log)
