@@ -16,7 +16,7 @@ from bench.figures import Sample, Samples
 from bench.load import Target
 from bench.settings import Cell, Settings
 from bench.single import describe_clients, measure, warm_up
-from bench.workloads import PUT_ONE, RANGE_LINEARIZABLE, Workload, fill
+from bench.workloads import PUT_ONE, RANGE_LINEARIZABLE, TXN_ONE, Workload, fill
 from tests.kit.clusters.clusters import Cluster, cluster
 
 GROUP: Final = "cluster"
@@ -73,7 +73,7 @@ def _load_cell(workload: Workload, route: str, connections: int, streams: int) -
 
     recipient = route if route == ROUTES[0] else "the " + route
     name = f"{workload.name} through {recipient}, {describe_clients(connections, streams)}"
-    return Cell(GROUP, name, thresholds.cluster(route, connections * streams), run)
+    return Cell(GROUP, name, thresholds.cluster(workload.kind, route, connections * streams), run)
 
 
 def _failover_cell() -> Cell:
@@ -86,7 +86,7 @@ def _failover_cell() -> Cell:
 def cells(is_quick: bool) -> list[Cell]:
     loads = [
         _load_cell(workload, route, connections, streams)
-        for workload in (PUT_ONE, RANGE_LINEARIZABLE)
+        for workload in (PUT_ONE, RANGE_LINEARIZABLE, TXN_ONE)
         for connections, streams in ((1, 1), (10, 10), (100, 10))
         for route in (ROUTES[1:] if connections == 1 else ROUTES)
     ]

@@ -38,7 +38,8 @@ def etcd(command: str = "") -> Contender:
 
 def balsad(build: str) -> Contender:
     """A build of balsad. Raises LoadError if it is not available."""
-    python: tuple[str, ...] = (sys.executable,)
+    # Without `env`, the test kit would fork a process that has already imported balsad, which shortens its start.
+    python: tuple[str, ...] = ("env", sys.executable)
     if build == COMPILED:
         python = ("env", f"PYTHONPATH={_compiled_directory()}", sys.executable)
     _compile_to_bytecode(python, _package_directory(build, python))

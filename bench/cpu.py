@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import resource
+import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from types import TracebackType
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
+_MEMORY_INTERVAL_S = 0.1
 
 
 def _stat(pid: int) -> list[str]:
@@ -49,17 +52,40 @@ def cpu_seconds(pids: Sequence[int]) -> float:
 
 def memory_mib(pids: Sequence[int]) -> tuple[float, float]:
     """Memory of the processes and their descendants in MiB: total (RSS) and anonymous."""
+    return _summed_memory_mib([process_id for pid in pids for process_id in process_tree(pid)])
+
+
+def _summed_memory_mib(pids: Sequence[int]) -> tuple[float, float]:
     rss = anonymous = 0
     for pid in pids:
-        for process_id in process_tree(pid):
-            try:
-                lines = Path(f"/proc/{process_id}/status").read_text().splitlines()
-            except OSError:
-                continue
-            fields = dict(line.split(":", 1) for line in lines)
-            rss += int(fields.get("VmRSS", "0").split()[0])
-            anonymous += int(fields.get("RssAnon", "0").split()[0])
+        try:
+            lines = Path(f"/proc/{pid}/status").read_text().splitlines()
+        except OSError:
+            continue
+        fields = dict(line.split(":", 1) for line in lines)
+        rss += int(fields.get("VmRSS", "0").split()[0])
+        anonymous += int(fields.get("RssAnon", "0").split()[0])
     return rss / 1024, anonymous / 1024
+
+
+@contextlib.contextmanager
+def peak_memory(pids: Sequence[int]) -> Iterator[list[float]]:
+    """Sample the anonymous memory of the largest member, in MiB; the list holds the maximum."""
+    peak = [0.0]
+    trees = [process_tree(pid) for pid in pids]  # listed once: reading all of /proc would disturb the measurement
+    finished = threading.Event()
+
+    def sample() -> None:
+        while not finished.wait(_MEMORY_INTERVAL_S):
+            peak[0] = max(peak[0], *(_summed_memory_mib(tree)[1] for tree in trees))
+
+    thread = threading.Thread(target=sample)
+    thread.start()
+    try:
+        yield peak
+    finally:
+        finished.set()
+        thread.join()
 
 
 def machine_busy_seconds() -> float:

@@ -42,9 +42,18 @@ FIGURES: Final[dict[str, tuple[str, str, int]]] = {
     "failed": ("failed requests", "", 0),
     "peak_anon_mib": ("peak anonymous memory", "MiB", 0),
     "restart_s": ("restart after kill -9", "s", 2),
+    "cold_restart_s": ("restart, cold cache", "s", 2),
+    "writes_per_s": ("highest write rate", "/s", 0),
+    "write_p50_ms": ("write, p50", "ms", 2),
+    "write_p99_ms": ("write, p99", "ms", 1),
+    "get_p99_ms": ("get, p99", "ms", 1),
+    "progress_p99_ms": ("progress, p99", "ms", 1),
+    "paged_list_s": ("first list, paged", "s", 2),
+    "streamed_list_s": ("first list, streamed", "s", 2),
+    "generator_cpu_s": ("generator CPU", "s", 2),
     "file_mib": ("database size", "MiB", 0),
 }
-"""By JSON name: label, unit, digits. Lower is better, except for `per_s` and `puts_per_s`."""
+"""By JSON name: label, unit, digits. Lower is better, except for the rates, whose names end in `per_s`."""
 
 OTHERS: Final = "others"
 """In every sample: cores that neither the servers under load nor the generators used, on average."""
@@ -109,8 +118,11 @@ class Row:
         return max((sample.get(OTHERS, 0.0) for sample in (*self.ours, *self.theirs)), default=0.0)
 
     def check_thresholds(self) -> list[ThresholdResult]:
+        """The results for the figures that were measured; a short form of a cell omits some."""
         checks = []
         for threshold in self.thresholds:
+            if threshold.figure not in self.figures():
+                continue
             value = self.ratio(threshold.figure) if threshold.of == "ratio" else self.our_median(threshold.figure)
             # NaN meets no threshold.
             is_met = (threshold.at_least is None or value >= threshold.at_least) and (

@@ -1,149 +1,192 @@
-"""The load of a large Kubernetes cluster, modelled on etcd's own scale test, through the real Go client.
+"""A Kubernetes control plane: three members with mutual TLS, and a model of one kube-apiserver on each.
 
-150,000 pods of 6 kB, 1,000 guarded updates per second, watches with previous values, paged lists, a compaction every
-90 seconds, and one defragmentation of each member. `kubeload/main.go` generates it, so this group needs Go.
+`kubeload/apiserver` sends the requests. A cell creates the objects, times an API server's first list, runs at a rate
+that both servers sustain, and then searches for the highest write rate. docs/PERFORMANCE.md describes the requests.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
-import shutil
+import math
+import os
 import subprocess
-import threading
-import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from bench import store, thresholds
+from bench import go_generators, thresholds
 from bench.connection import LoadError
 from bench.contenders import FLAGS, Contender
-from bench.cpu import Meter, memory_mib
+from bench.cpu import Meter, peak_memory
 from bench.figures import OTHERS, Sample
-from bench.settings import Cell, Settings
-from tests.kit.clusters.clusters import Cluster, cluster
+from bench.settings import Cell, ControlPlane, Settings
+from tests.kit.certs.authority import Authority
+from tests.kit.clusters.clusters import Cluster, Seat
+from tests.kit.processes.servers import HeldPort
 
 GROUP: Final = "kubernetes"
-SOURCE: Final = Path(__file__).with_name("kubeload")
-POD_BYTES: Final = 6000
-PODS: Final = 150_000
-QUICK_PODS: Final = 300
-TIMEOUT_S: Final = 3600.0
-MEMORY_INTERVAL_S: Final = 0.2
-QUOTA_FLAG: Final = f"--quota-backend-bytes={32 << 30}"
-LIST_S: Final = 20.0
-COMPACT_S: Final = 90.0
-QUICK_COMPACT_S: Final = 0.7
-RATE: Final = 1000
-QUICK_RATE: Final = 50
+PROFILES: Final = ("1.34", "1.38")
+SIZES: Final = {
+    "full": ControlPlane(),
+    "medium": ControlPlane(pods=12_000, interval_s=20, intervals=2, bisections=2),
+    "short": ControlPlane(pods=2000, kinds=30, interval_s=5, intervals=2, bisections=None),
+    "quick": ControlPlane(pods=100, nodes=50, kinds=5, rate=50, interval_s=1, intervals=2, bisections=0),
+}
+P99_MAX_MS: Final = 100.0
+MEMBER_FLAGS: Final = (*FLAGS, f"--quota-backend-bytes={32 << 30}", "--snapshot-count=10000")
+"""The snapshot count is kubeadm's."""
 
 
-def _load_flags(settings: Settings) -> list[str]:
-    """The schedule, in compaction intervals. The first tick only records a revision; the second one compacts."""
-    interval_s = settings.compact_s
-    return [
-        f"-rate={QUICK_RATE if settings.is_quick else RATE}",
-        f"-for={interval_s * 2.4:g}s",
-        f"-after-defrag={interval_s * 0.5:g}s",
-        f"-compact={interval_s:g}s",
-        f"-list={min(LIST_S, interval_s):g}s",
-    ]
+@dataclass
+class _TlsSeat(Seat):
+    """Peers and API servers use TLS. The plain client port serves only the health check."""
 
+    tls_client: HeldPort = field(default_factory=HeldPort)
 
-@contextlib.contextmanager
-def _build(settings: Settings) -> Iterator[Path]:
-    """Build the load generator. Raises LoadError."""
-    go = shutil.which("go")
-    if go is None:
-        raise LoadError("the kubernetes group needs Go to build its load generator: install Go, or omit the group")
-    with settings.temporary_directory() as directory:
-        _run(go, "build", "-C", str(SOURCE), "-buildvcs=false", "-o", str(directory.resolve() / "kubeload"))
-        yield directory / "kubeload"
+    @property
+    def peer_url(self) -> str:
+        return f"https://127.0.0.1:{self.peer.number}"
 
+    @property
+    def tls_client_url(self) -> str:
+        return f"https://127.0.0.1:{self.tls_client.number}"
 
-def _run(*command: str) -> str:
-    completed = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-    if completed.returncode != 0:
-        raise LoadError(f"{Path(command[0]).name} failed: {completed.stderr.strip()[-500:]}")
-    return completed.stdout
+    def flags(self, authority: Authority) -> Iterator[str]:
+        certificate, key = authority.issue(self.name)
+        yield f"--listen-client-urls={self.client_url},{self.tls_client_url}"
+        yield f"--listen-peer-urls={self.peer_url}"
+        yield f"--initial-advertise-peer-urls={self.peer_url}"
+        for prefix in ("--", "--peer-"):
+            yield f"{prefix}cert-file={certificate}"
+            yield f"{prefix}key-file={key}"
+            yield f"{prefix}trusted-ca-file={authority.file}"
+            yield f"{prefix}client-cert-auth"
 
 
 @contextlib.contextmanager
-def _peak_memory(pids: Sequence[int]) -> Iterator[list[float]]:
-    """Sample the anonymous memory of the largest member, in MiB; the list holds the maximum."""
-    peak = [0.0]
-    finished = threading.Event()
-
-    def sample() -> None:
-        while not finished.wait(MEMORY_INTERVAL_S):
-            peak[0] = max(peak[0], *(memory_mib([pid])[1] for pid in pids))
-
-    thread = threading.Thread(target=sample)
-    thread.start()
+def _start_members(directory: Path, contender: Contender) -> Iterator[tuple[list[int], list[str]]]:
+    """Start three members. Yields their process IDs and the generator's flags for connecting to them."""
+    authority = Authority(directory)
+    seats = [_TlsSeat(f"m{number}") for number in range(3)]
+    cluster = Cluster(directory, list(seats), (*MEMBER_FLAGS, "--watch-progress-notify-interval=5s"))
     try:
-        yield peak
+        pids = [cluster.start(seat.name, contender.program, *seat.flags(authority)).process.pid for seat in seats]
+        cluster.wait_healthy()
+        certificate, key = authority.issue("kube-apiserver")
+        endpoints = ",".join(seat.tls_client_url for seat in seats)
+        yield pids, [f"-endpoints={endpoints}", f"-cacert={authority.file}", f"-cert={certificate}", f"-key={key}"]
     finally:
-        finished.set()
-        thread.join()
+        cluster.stop()
 
 
-def _restart_s(members: Cluster, contender: Contender) -> float:
-    """Seconds from the start after kill -9 until the member is healthy."""
-    name = members.seats[0].name
-    members.members[name].kill()
-    start_time = time.perf_counter()
-    store.wait_healthy(members.start(name, contender.program))
-    return time.perf_counter() - start_time
+class _Generator:
+    """The running generator; `kubeload/apiserver/main.go` lists its commands. Its errors go to standard error."""
+
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        """Wait until the objects are created. Raises LoadError."""
+        self.process = process
+        self._read_response()
+
+    def execute(self, command: str, **arguments: float) -> Sample:
+        """Raises LoadError."""
+        print(json.dumps({"do": command, **arguments}), file=self.process.stdin, flush=True)
+        return self._read_response()
+
+    def _read_response(self) -> Sample:
+        assert self.process.stdout is not None
+        line = self.process.stdout.readline()
+        if not line:
+            raise LoadError(f"the load generator exited with status {self.process.wait()}")
+        response: Sample = json.loads(line)
+        return response
 
 
-def measure(settings: Settings, contender: Contender, member_count: int) -> Sample:
-    kubeload = settings.shared_resource("kubeload", lambda: _build(settings))
-    programs = {f"m{number}": contender.program for number in range(member_count)}
-    with settings.temporary_directory() as directory, cluster(directory, programs, *FLAGS, QUOTA_FLAG) as members:
-        pids = [member.process.pid for member in members.members.values()]
-        endpoints = ",".join(member.client_url for member in members.members.values())
-        command = (str(kubeload), f"-endpoints={endpoints}", f"-pods={settings.pods}", f"-size={POD_BYTES}")
-        with _peak_memory(pids) as peak:
-            _run(*command, "fill")
-            with Meter(pids) as meter:
-                output = _run(*command, *_load_flags(settings), "run")
-        figures = _figures(json.loads(output.splitlines()[-1]))
+@contextlib.contextmanager
+def _start_generator(settings: Settings, *flags: str) -> Iterator[_Generator]:
+    size = settings.control_plane
+    command = [
+        go_generators.program(settings, "apiserver"),
+        f"-pods={size.pods}",
+        f"-nodes={size.nodes}",
+        f"-kinds={size.kinds}",
+        f"-interval={size.interval_s:g}s",
+        *flags,
+    ]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield _Generator(process)
+        finally:
+            process.kill()
+
+
+def highest_rate(is_sustained: Callable[[float], bool], sustained: float, bisections: int) -> float:
+    """Double a sustained rate until it fails, then bisect on a logarithmic scale. Returns a rate that was sustained."""
+    while is_sustained(2 * sustained):
+        sustained *= 2
+    failed = 2 * sustained
+    for _ in range(bisections):
+        rate = math.sqrt(sustained * failed)
+        if is_sustained(rate):
+            sustained = rate
+        else:
+            failed = rate
+    return sustained
+
+
+def _meets_limit(result: Sample) -> bool:
+    return not result["failed"] and result["write_p99_ms"] < P99_MAX_MS
+
+
+def _search(settings: Settings, generator: _Generator, steady: Sample) -> Sample:
+    """The highest write rate, which is 0 if even the steady rate missed the limit."""
+
+    def is_sustained(rate: float) -> bool:
+        settings.progress.update(f"{rate:.0f} writes per second")
+        return _meets_limit(generator.execute("run", rate=rate, intervals=1, p99_max_ms=P99_MAX_MS))
+
+    size = settings.control_plane
+    if size.bisections is None:
+        return {}
+    if not _meets_limit(steady):
+        return {"writes_per_s": 0.0}
+    return {"writes_per_s": highest_rate(is_sustained, size.rate, size.bisections)}
+
+
+def measure(settings: Settings, contender: Contender, profile: str) -> Sample:
+    size = settings.control_plane
+    with (
+        settings.temporary_directory() as directory,
+        _start_members(directory, contender) as (pids, connection_flags),
+        _start_generator(settings, f"-profile={profile}", *connection_flags) as generator,
+    ):
+        os.sync()
+        with peak_memory(pids) as peak:
+            paged = generator.execute("list", stream=False)
+            streamed = generator.execute("list", stream=True)
+            generator.execute("watch")
+            with Meter(pids) as members, Meter([*pids, generator.process.pid]) as total:
+                steady = generator.execute("run", rate=size.rate, intervals=size.intervals)
         return {
-            **figures,
-            "cpu_s": meter.servers_s,
+            **steady,
+            **_search(settings, generator, steady),
+            "cpu_s": members.servers_s,
+            "generator_cpu_s": total.servers_s - members.servers_s,
+            "paged_list_s": paged["seconds"],
+            "streamed_list_s": streamed["seconds"],
             "peak_anon_mib": peak[0],
-            "restart_s": _restart_s(members, contender),
-            OTHERS: meter.others,
+            OTHERS: total.others,
         }
 
 
-def _figures(result: dict[str, Any]) -> dict[str, float]:
-    if not result["events"] or not result["update_ms"]:
-        raise LoadError(f"the load produced no updates or no watch events: {result}")
-    figures = {"failed": result["failed"] + result["lists_expired"], "took_s": result["defrag_s"]}
-    for figure, name in (
-        ("p99_before_ms", "update_ms"),
-        ("p99_during_ms", "update_during_ms"),
-        ("p99_after_ms", "update_after_ms"),
-        ("probe_p99_ms", "read_ms"),
-        ("list_p99_ms", "list_ms"),
-    ):
-        if result[name]:  # a very short phase may contain no request
-            figures[figure] = result[name]["p99"]
-    return figures
-
-
 def cells(is_quick: bool) -> list[Cell]:
-    def cell(name: str, member_count: int) -> Cell:
+    def cell(profile: str) -> Cell:
         return Cell(
             GROUP,
-            name,
+            f"kube-apiserver {profile}, three members",
             thresholds.KUBERNETES,
-            lambda settings: settings.run_rounds(lambda contender: measure(settings, contender, member_count), 1),
+            lambda settings: settings.run_rounds(lambda contender: measure(settings, contender, profile), 1),
         )
 
-    return [
-        cell("updates, lists, compactions and a defragmentation, one member", 1),
-        cell("updates, lists, compactions and a defragmentation, three members", 3),
-    ]
+    return [cell(profile) for profile in PROFILES]

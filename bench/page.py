@@ -17,8 +17,8 @@ from bench import published
 from bench.chart import bar_chart
 from bench.contenders import COMPILED, ETCD, ROOT, UNCOMPILED
 from bench.figures import OTHERS
-from bench.kubernetes import POD_BYTES
 from bench.published import Line
+from bench.stress import POD_BYTES
 
 BUILDS: Final = (UNCOMPILED, COMPILED)
 OTHERS_MAX: Final = 0.2

@@ -15,7 +15,7 @@ _100: Final = "100 clients on 10 connections"
 _1000: Final = "1000 clients on 100 connections"
 _GET: Final = "linearizable range of one key"
 _PROBE: Final = "large: one-key range every 5 ms under puts"
-_KUBERNETES: Final = "kubernetes: updates, lists, compactions and a defragmentation"
+_KUBERNETES: Final = "stress: updates, lists, compactions and a defragmentation"
 
 PUT: Final = Line("put, 100 clients", f"single: put, {_100}")
 GET: Final = Line("range of one key, 100 clients", f"single: {_GET}, {_100}")

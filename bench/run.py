@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import dataclasses
 import datetime
 import resource
 import signal
@@ -21,7 +22,21 @@ from pathlib import Path
 
 import pytest
 
-from bench import cluster, h2load, kubernetes, large, listing_load, load, published, scale, secure, single, watch_load
+from bench import (
+    cluster,
+    h2load,
+    kubernetes,
+    large,
+    listing_load,
+    load,
+    published,
+    restart,
+    scale,
+    secure,
+    single,
+    stress,
+    watch_load,
+)
 from bench.connection import LoadError
 from bench.contenders import COMPILED, ROOT, UNCOMPILED, Contender, balsad, custom_server, etcd
 from bench.figures import Row, rows
@@ -30,7 +45,7 @@ from bench.settings import Cell, Settings
 
 GROUPS = {
     module.GROUP: module.cells
-    for module in (single, secure, scale, watch_load, listing_load, cluster, large, kubernetes)
+    for module in (single, secure, scale, watch_load, listing_load, cluster, large, kubernetes, restart, stress)
 }
 
 
@@ -55,13 +70,19 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--seconds", type=float, help="duration of each load (default: 4)")
     parser.add_argument("--keys", type=int, help="number of keys in the large store (default: 1000000)")
     parser.add_argument(
-        "--pods", type=int, help="number of pods in the kubernetes group (default: 150000; 1400000 are about 8 GiB)"
+        "--pods", type=int, help="pods in the groups restart and stress (default: 150000; 1400000 are about 8 GiB)"
     )
     parser.add_argument(
         "--compact-seconds",
         type=float,
-        help="compaction interval in the kubernetes group, which runs for three intervals (default: 90)",
+        help="compaction interval in the stress group, which runs for three intervals (default: 90)",
     )
+    parser.add_argument(
+        "--control-plane",
+        choices=tuple(kubernetes.SIZES),
+        help="size of the kubernetes group: full has the real intervals, short is for tuning (default: medium)",
+    )
+    parser.add_argument("--rate", type=float, help="steady writes per second in the kubernetes group (default: 300)")
     parser.add_argument("--check", action="store_true", help="exit with status 3 if a threshold is not met")
     parser.add_argument("--json", action="store_true", help="print one JSON object per line")
     parser.add_argument(
@@ -84,8 +105,10 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     options.pairs = options.pairs or (1 if quick else 5)
     options.seconds = options.seconds or (0.5 if quick else 4.0)
     options.keys = options.keys or (20_000 if quick else 1_000_000)
-    options.pods = options.pods or (kubernetes.QUICK_PODS if quick else kubernetes.PODS)
-    options.compact_seconds = options.compact_seconds or (kubernetes.QUICK_COMPACT_S if quick else kubernetes.COMPACT_S)
+    options.pods = options.pods or (stress.QUICK_PODS if quick else stress.PODS)
+    options.compact_seconds = options.compact_seconds or (stress.QUICK_COMPACT_S if quick else stress.COMPACT_S)
+    size = kubernetes.SIZES[options.control_plane or ("quick" if quick else "medium")]
+    options.control_plane = dataclasses.replace(size, rate=options.rate or size.rate)
     options.form = options.form or (UNCOMPILED if quick else "both")
     return options
 
@@ -113,6 +136,7 @@ def describe_conditions(options: argparse.Namespace) -> dict[str, object]:
         "seconds": options.seconds,
         "keys": options.keys,
         "pods": options.pods,
+        "control_plane": dataclasses.asdict(options.control_plane),
         "compact_s": options.compact_seconds,
     }
 
@@ -152,6 +176,7 @@ def run(options: argparse.Namespace) -> list[Row]:
             progress=progress,
             shared=stack.enter_context(contextlib.ExitStack()),
             is_concurrent=options.at_once,
+            control_plane=options.control_plane,
             pods=options.pods,
             compact_s=options.compact_seconds,
         )

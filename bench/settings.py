@@ -25,6 +25,23 @@ T = TypeVar("T")
 Generate = Callable[[Request, Sequence[Target], float, Meter], Load]
 
 
+@dataclass(frozen=True, slots=True)
+class ControlPlane:
+    """The size and schedule of the kubernetes group. The default interval is that of Kubernetes."""
+
+    pods: int = 30_000
+    nodes: int = 1000
+    kinds: int = 150
+    rate: float = 300
+    """Writes per second in the steady phase."""
+    interval_s: float = 300
+    """Between compactions, and between an API server's lists of a kind."""
+    intervals: int = 3
+    """The length of the steady phase."""
+    bisections: int | None = 3
+    """The precision of the search for the highest write rate; None omits the search."""
+
+
 @dataclass(slots=True)
 class Settings:
     """The options and shared resources of a run.
@@ -47,6 +64,7 @@ class Settings:
     is_concurrent: bool = False
     pods: int = 0
     compact_s: float = 0.0
+    control_plane: ControlPlane = field(default_factory=ControlPlane)
     _resources_lock: threading.RLock = field(default_factory=threading.RLock)
 
     def run_rounds(self, measure: Callable[[Contender], Sample], rounds_max: int = 1 << 30) -> Samples:

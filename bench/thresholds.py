@@ -35,8 +35,10 @@ def single(kind: str, clients: int) -> Thresholds:
     }
 
 
-def cluster(route: str, clients: int) -> Thresholds:
+def cluster(kind: str, route: str, clients: int) -> Thresholds:
     """The thresholds of a load on three members; `route` selects the members that receive the requests."""
+    if kind == "txn":
+        return {UNCOMPILED: (NOT_SLOWER,), COMPILED: (Threshold("per_s", at_least=1.6 if clients == 1 else 3.0),)}
     if clients == 1:
         return both_builds(Threshold("p50_ms", at_most=1.2))
     return both_builds(Threshold("per_s", at_least=1.0 if route == "follower" else 1.5))
@@ -63,6 +65,18 @@ EXPIRY = both_builds(
 )
 
 KUBERNETES = both_builds(
+    Threshold("writes_per_s", at_least=3.0),
+    Threshold("cpu_s", at_most=0.33),
+    Threshold("write_p99_ms", at_most=0.33),
+    Threshold("progress_p99_ms", at_most=0.5),
+    Threshold("paged_list_s", at_most=0.5),
+    Threshold("streamed_list_s", at_most=0.5),
+    Threshold("peak_anon_mib", at_most=0.5),
+    Threshold("failed", at_most=0, of="ours"),
+)
+RESTART = both_builds(Threshold("restart_s", at_most=0.5), Threshold("cold_restart_s", at_most=0.5))
+
+STRESS = both_builds(
     Threshold("p99_before_ms", at_most=0.1),
     Threshold("restart_s", at_most=0.5),
     Threshold("failed", at_most=0, of="ours"),

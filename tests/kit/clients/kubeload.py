@@ -13,7 +13,8 @@ from typing import Any
 
 import pytest
 
-from bench.kubernetes import POD_BYTES, SOURCE
+from bench.go_generators import SOURCE
+from bench.stress import POD_BYTES
 
 PODS_PER_GIB = 175_000
 

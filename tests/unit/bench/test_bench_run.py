@@ -43,7 +43,7 @@ def test_bench_measures_both_servers(tmp_path: Path, capsys: pytest.CaptureFixtu
 @pytest.mark.long
 @pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="builds the Go client; runs with BALSAD_SOAK=1")
 def test_kubernetes_group_measures_both_servers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    status = main(["--quick", "--json", f"--dir={tmp_path}", "--group=kubernetes"])
+    status = main(["--quick", "--json", f"--dir={tmp_path}", "--group=stress"])
 
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert (status, len(rows)) == (0, 2)
