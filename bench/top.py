@@ -27,7 +27,7 @@ from balsad.client.sync import Client
 from bench.connection import LoadError
 from bench.contenders import FLAGS
 from bench.cpu import Meter
-from bench.kubernetes import POD_BYTES, QUOTA_FLAG
+from bench.stress import POD_BYTES, QUOTA_FLAG
 from tests.kit.clients import kubeload
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import newest
