@@ -65,7 +65,8 @@ def read_uvarint(data: bytes, pos: int) -> tuple[int, int]:
             pos += 1
             value |= (byte & 127) << shift
             if byte < 128:
-                return value & UINT64_MASK, pos
+                # Compiled code needs an int object to apply the mask, which only a tenth byte can exceed.
+                return (value & UINT64_MASK if shift == 63 else value), pos
             shift += 7
             if shift > 63:
                 raise WireError("varint overflows 64 bits")

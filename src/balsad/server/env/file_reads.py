@@ -7,11 +7,14 @@ read one page at a time. pread reads ahead only where access is sequential.
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import mmap
 import os
 from typing import Final
 
 from balsad.server.env import cgroup
+from balsad.server.env.protocols import Mapping
 
 READ_BYTES_MIN: Final = 16 << 10
 """A leaf's size is known only from its first page. Reading more at once saves the second disk access for most."""
@@ -27,6 +30,17 @@ def fits_page_cache(size_bytes: int) -> bool:
 def _usable_memory() -> int:
     physical = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     return min(physical, cgroup.memory_limit() or physical)
+
+
+def prefetch(mapping: Mapping, offset: int) -> None:
+    """Begin to read a few bytes at `offset`. A later access to them then does not read a whole read-ahead window."""
+    if offset >= len(mapping):
+        return
+    if isinstance(mapping, FileReads):
+        mapping.prefetch(offset)
+    elif isinstance(mapping, mmap.mmap):
+        with contextlib.suppress(OSError):  # only a hint
+            mapping.madvise(mmap.MADV_WILLNEED, offset - offset % mmap.PAGESIZE, 2 * mmap.PAGESIZE)
 
 
 class FileReads:

@@ -1,7 +1,7 @@
 """Restore: builds the index of keys from the db file.
 
 Of each KeyValue it reads only what it needs: always the key; create_revision and
-version for the first row of a key; the lease only if there are leases.
+version for the first row of a key; the lease only if there are leases. Large values are skipped.
 
     rows --> index (live, history, dead), lease of each key --> keys in order --> keys attached to their leases
 
@@ -33,7 +33,9 @@ from balsad.server.mvcc.revision import (
     TOMBSTONE_KEY_SIZE,
     unpack_revision,
 )
+from balsad.server.mvcc.row_heads import rows_without_values
 from balsad.server.storage import StorageError
+from balsad.server.storage.bolt import LargeLeaves
 
 KEY_TAG: Final = 0x0A
 FREEZE_KEYS_MIN: Final = 100_000
@@ -265,6 +267,8 @@ class RestoreJob:
             newest = take_first_puts(live, run.data, run.starts) if run.starts else 0
             if newest:
                 self.newest = max(newest, self.newest)
+            elif isinstance(run, LargeLeaves):
+                yield rows_without_values(run)
             else:
                 yield from run.stretches()
 

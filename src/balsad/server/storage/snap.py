@@ -146,6 +146,14 @@ class Snapshotter:
                 return snapshot
         return None
 
+    def peek_newest(self) -> Snapshot | None:
+        """The snapshot in the newest file; None if there is none, or if `load_newest` would have to report it."""
+        names = self._names(".snap")
+        try:
+            return self.read(os.path.join(self.path, names[-1])) if names else None
+        except StorageError:
+            return None
+
     def read(self, path: str) -> Snapshot:
         """Read one file. Raises SnapError for a corrupt one, StorageError for an unreadable one."""
         try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import random
 from typing import Any
 
@@ -292,6 +293,56 @@ def test_an_orphaned_snapshot_is_ignored() -> None:
     Snapshotter(disk, f"{DATA}/member/snap").save(Snapshot(6, 2, ConfState((1,)), save_tree(V2Store())))
 
     assert boot_on(disk).snapshot_index == 4
+
+
+def write_segments(disk: MappingDisk) -> list[str]:
+    """A log with one entry in each segment, and snapshots at entries 3 and 6. Returns the segments' paths."""
+    booted = boot_on(disk)
+    voters = ConfState((booted.member_id,))
+    for index in range(2, 9):
+        booted.wal.save(HardState(2, 0, index), [Entry(EntryType.NORMAL, 2, index, b"\x22" * OPTIONS.segment_bytes)])
+        if index % 3 == 0:
+            booted.snapshotter.save(Snapshot(index, 2, voters, save_tree(V2Store())))
+            booted.wal.save_snapshot(WalSnapshot(index, 2, voters))
+    schema.write_consistent_index(booted.backend, 8, 2)
+    close(booted)
+    return booted.wal.segment_paths
+
+
+def overwrite(disk: MappingDisk, path: str, offset: int) -> None:
+    fd = disk.open(path, os.O_RDWR)
+    disk.pwrite(fd, b"damage", offset)
+    disk.close(fd)
+
+
+def test_only_the_segments_from_the_newest_snapshot_on_are_read() -> None:
+    disk = new_disk()
+    segments = write_segments(disk)
+    overwrite(disk, segments[0], 5000)
+
+    booted = boot_on(disk)
+    assert [entry.index for entry in entries_of(booted)] == [7, 8]
+    close(booted)
+
+    overwrite(disk, segments[-2], 5000)
+    with pytest.raises(StorageError, match="crc mismatch"):
+        boot_on(disk)
+
+
+def test_older_segments_are_read_if_the_newest_snapshot_is_damaged() -> None:
+    disk = new_disk()
+    write_segments(disk)
+    overwrite(disk, f"{DATA}/member/snap/{2:016x}-{6:016x}.snap", 30)
+
+    assert boot_on(disk).snapshot_index == 3
+
+
+def test_older_segments_are_read_if_the_newest_snapshot_is_orphaned() -> None:
+    disk = new_disk()
+    write_segments(disk)
+    Snapshotter(disk, f"{DATA}/member/snap").save(Snapshot(8, 2, ConfState((1,)), save_tree(V2Store())))
+
+    assert boot_on(disk).snapshot_index == 6
 
 
 def break_tree(disk: MappingDisk) -> str:

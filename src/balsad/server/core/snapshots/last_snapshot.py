@@ -19,7 +19,7 @@ from balsad.server.core.v2.content import check_tree, has_left_v2
 from balsad.server.observe.logs import get_logger
 from balsad.server.raft import ConfState, Snapshot
 from balsad.server.storage import SnapError, StorageError, schema, snap_name
-from balsad.server.storage.wal import valid_snapshot_entries
+from balsad.server.storage.wal import WalNotFoundError, WalSnapshot, valid_snapshot_entries
 from balsad.server.v2store import recover as recover_tree
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ def find_last_snapshot(files: Files, tree: V2Store) -> LastSnapshot:
         log.info("No snapshot found. Recovering WAL from scratch!")
         return LastSnapshot(None)
     # Only snapshots with a valid record in the log count.
-    records = valid_snapshot_entries(disk, data_dir.wal)
+    records = _snapshot_records(disk, data_dir.wal, snapshotter.peek_newest())
     newest = max((record for record in records if record.index), key=lambda record: record.index, default=None)
     if by_db and newest is not None and has_left_v2(backend):
         return _from_db(backend, disk, snapshotter, newest.index, newest.term)
@@ -72,6 +72,16 @@ def find_last_snapshot(files: Files, tree: V2Store) -> LastSnapshot:
     _bring_backend_to(backend, disk, snapshotter.db_path(snapshot.index), snapshot.index)
     log.info("recovered v2 store from snapshot", extra={"snapshot-index": snapshot.index})
     return LastSnapshot(snapshot)
+
+
+def _snapshot_records(disk: Disk, wal_dir: str, newest_file: Snapshot | None) -> list[WalSnapshot]:
+    """The log's valid snapshot records. If the newest .snap file has one, older segments are not needed or read."""
+    if newest_file is not None:
+        with contextlib.suppress(WalNotFoundError):  # the file may be older than the log
+            records = valid_snapshot_entries(disk, wal_dir, since=newest_file.index)
+            if any((record.index, record.term) == (newest_file.index, newest_file.term) for record in records):
+                return records
+    return valid_snapshot_entries(disk, wal_dir)
 
 
 def _from_db(backend: Backend, disk: Disk, snapshotter: Snapshotter, index: int, term: int) -> LastSnapshot:

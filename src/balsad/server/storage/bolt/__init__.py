@@ -6,7 +6,7 @@ from balsad.server.storage.bolt.db import Database
 from balsad.server.storage.bolt.digest import ContentHash, hash_contents
 from balsad.server.storage.bolt.errors import BucketNotFoundError, CorruptDatabaseError, DatabaseLockedError
 from balsad.server.storage.bolt.freelist import Freelist
-from balsad.server.storage.bolt.runs import LeafRun, leaf_runs
+from balsad.server.storage.bolt.runs import LargeLeaves, LeafRun, leaf_runs
 from balsad.server.storage.bolt.tree import Stretch, View
 from balsad.server.storage.bolt.tx import FILL_APPEND, FILL_DEFAULT, WriteTx
 
@@ -20,6 +20,7 @@ __all__ = [
     "Database",
     "DatabaseLockedError",
     "Freelist",
+    "LargeLeaves",
     "LeafRun",
     "Stretch",
     "View",

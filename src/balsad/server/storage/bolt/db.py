@@ -7,6 +7,7 @@ fdatasync, write the meta page, fdatasync. After a crash in between, the older m
 from __future__ import annotations
 
 import os
+from array import array
 from collections.abc import Callable
 from typing import Final
 
@@ -112,7 +113,7 @@ class Database:
             database = Database(disk, path, fd, sync=sync)
             if not read_only and not appends:
                 database._freelist = None
-                database.view.plain_leaves = bytearray(database.view.high_water)
+                database.view.plain_leaves = array("I", [0]) * database.view.high_water
                 if not free_pages_later:
                     database.find_free_pages()
         except OSError as error:

@@ -92,6 +92,9 @@ def unreachable_pages(view: View) -> list[int]:
     free: list[int] = []
     page_id = used.find(b"\0")
     while page_id >= 0:
-        free.append(page_id)
-        page_id = used.find(b"\0", page_id + 1)
+        end = used.find(b"\1", page_id)
+        if end < 0:
+            end = high_water
+        free.extend(range(page_id, end))
+        page_id = used.find(b"\0", end)
     return free

@@ -3,16 +3,20 @@
     branch -> 7 8 9 10 | 15 16 | 4      three runs: one copy out of the map and one pass over all headers for each
 
 A file that was filled at once has long runs. Otherwise a run may be a single leaf.
+
+Leaves with large values are not copied. Only their headers and element tables are read: see `LargeLeaves`.
 """
 
 from __future__ import annotations
 
 import struct
+from array import array
 from collections.abc import Callable, Iterator
-from itertools import accumulate, islice, pairwise, repeat
+from itertools import accumulate, islice, repeat
 from operator import add
 from typing import Final
 
+from balsad.server.env.file_reads import prefetch
 from balsad.server.storage.bolt.page import (
     BRANCH,
     BUCKET_FLAG,
@@ -20,13 +24,17 @@ from balsad.server.storage.bolt.page import (
     HEADER,
     HEADER_SIZE,
     LEAF,
-    may_hold_buckets,
     packed_items,
+    u32_table,
 )
 from balsad.server.storage.bolt.tree import Stretch, View
 
 RUN_PAGES_MAX: Final = 128
-_LARGE_LEAF_PAGES_MAX: Final = 16
+SPARSE_BYTES: Final = 32 << 10
+"""Skipping this many bytes on the disk takes less time than reading them with the kernel's read-ahead."""
+_LARGE_ITEMS_MAX: Final = 8
+"""A leaf with more items has small values, and is read whole."""
+_TABLE_END_MAX: Final = HEADER_SIZE + ELEMENT_SIZE * _LARGE_ITEMS_MAX
 _headers: Final[dict[int, struct.Struct]] = {}
 
 
@@ -57,6 +65,70 @@ class LeafRun:
         data = self.data
         for base in range(0, len(data), self._page_size):
             yield self._view.stretch(data[base : base + self._page_size])
+
+
+class LargeLeaves(LeafRun):
+    """Leaves with few, large items, which the caller can read in part from `mapping`. `data` is empty.
+
+    For each item, `offsets` has the position of its key in the file. The value follows the key.
+    """
+
+    __slots__ = ("key_sizes", "mapping", "offsets", "page_ids", "value_sizes")
+
+    def __init__(self, view: View) -> None:
+        super().__init__(view, b"", view.page_size, [])
+        self.mapping = view.mapping
+        self.page_ids: list[int] = []
+        self.offsets: list[int] = []
+        self.key_sizes: list[int] = []
+        self.value_sizes: list[int] = []
+
+    def stretches(self) -> Iterator[Stretch]:
+        return map(self._view.stretch, map(self._view.page, self.page_ids))
+
+    def take(self, ids: list[int]) -> None:
+        """Move leaves from the end of `ids` into this run, until a page is of another kind or damaged."""
+        plain_leaves = self._view.plain_leaves
+        end_page = min(self._view.high_water, len(self.mapping) // self._page_size)
+        is_sparse = False
+        while ids and (length := self._add(ids[-1], end_page)):
+            page_id = ids.pop()
+            self.page_ids.append(page_id)
+            if plain_leaves is not None:
+                plain_leaves[page_id] = length
+            if not is_sparse and self.value_sizes[-1] >= SPARSE_BYTES:
+                is_sparse = True
+                for following in reversed(ids):
+                    prefetch(self.mapping, following * self._page_size)
+
+    def _add(self, page_id: int, end_page: int) -> int:
+        """Add the items of a leaf; returns its length in pages, or 0 if it has to be read and checked whole."""
+        if not 2 <= page_id < end_page:
+            return 0
+        base = page_id * self._page_size
+        head = self.mapping[base : base + _TABLE_END_MAX]
+        header: tuple[int, int, int, int] = HEADER.unpack_from(head)
+        stored_id, kind, count, overflow = header
+        if stored_id != page_id or kind != LEAF or page_id + overflow >= end_page or not 0 < count <= _LARGE_ITEMS_MAX:
+            return 0
+        table: tuple[int, ...] = u32_table(4 * count).unpack_from(head, HEADER_SIZE)
+        start = end = HEADER_SIZE + ELEMENT_SIZE * count
+        for at in range(0, 4 * count, 4):
+            if table[at] or HEADER_SIZE + 4 * at + table[at + 1] != end:
+                return 0  # a bucket, or a hole between items
+            end += table[at + 2] + table[at + 3]
+        if end > (overflow + 1) * self._page_size:
+            return 0
+        offset = base + start
+        for at in range(0, 4 * count, 4):
+            key_size, value_size = table[at + 2], table[at + 3]
+            self.offsets.append(offset)
+            self.key_sizes.append(key_size)
+            self.value_sizes.append(value_size)
+            offset += key_size + value_size
+            if value_size >= SPARSE_BYTES:
+                prefetch(self.mapping, offset - ELEMENT_SIZE)  # the value's last bytes, and the next item
+        return overflow + 1
 
 
 def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int], bytes]) -> Iterator[LeafRun]:
@@ -104,50 +176,25 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
             data = data[: length * page_size]
             starts = places.find(data)
             if places.are_plain and plain_leaves is not None:
-                plain_leaves[page_id : page_id + length] = b"\1" * length
+                plain_leaves[page_id : page_id + length] = array("I", [1]) * length
             yield LeafRun(view, data, page_size, starts)
             continue
-        page = view.page(page_id)
+        ids.append(page_id)
+        large = LargeLeaves(view)
+        large.take(ids)
+        if large.page_ids:
+            are_leaves[-1] = True
+            left -= len(large.page_ids) - 1
+            yield large
+            continue
+        page = view.page(ids.pop())
         if page[8] == BRANCH:
             levels.append(view.branch(page_id).pages[::-1])
             are_leaves.append(False)
         else:
             are_leaves[-1] = True
-            following = _following_leaves(view, ids, read) if len(page) > page_size else []
-            left -= len(following)
-            for leaf in [page, *following]:
-                if plain_leaves is not None and len(leaf) < 256 * page_size and not may_hold_buckets(leaf):
-                    plain_leaves[int.from_bytes(leaf[:8], "little")] = len(leaf) // page_size
-                yield LeafRun(view, leaf, len(leaf), [])
+            yield LeafRun(view, page, len(page), [])
     view.buckets_read.add(name)
-
-
-def _following_leaves(view: View, ids: list[int], read: Callable[[int, int], bytes]) -> list[bytes]:
-    """Take from the end of `ids` the leaves of several pages that lie close together, and read them in one piece."""
-    starts = ids[-1:]
-    for page_id in ids[-2:-RUN_PAGES_MAX:-1]:
-        if not starts[-1] + 1 < page_id <= min(starts[-1] + _LARGE_LEAF_PAGES_MAX, view.high_water):
-            break
-        starts.append(page_id)
-    leaves: list[bytes] = []
-    if len(starts) < 2 or starts[0] < 2:
-        return leaves
-    page_size = view.page_size
-    size = (starts[-1] - starts[0]) * page_size
-    data = read(size, starts[0] * page_size)
-    if len(data) < size:
-        return leaves
-    for page_id, following in pairwise(starts):
-        base = (page_id - starts[0]) * page_size
-        number, kind, items, overflow = HEADER.unpack_from(data, base)
-        size = (overflow + 1) * page_size
-        if number != page_id or kind != LEAF or page_id + overflow >= following:
-            break
-        if HEADER_SIZE + ELEMENT_SIZE * items > size:
-            break
-        leaves.append(data[base : base + size])
-        ids.pop()
-    return leaves
 
 
 def read_all_leaves(view: View, read: Callable[[int, int], bytes]) -> None:

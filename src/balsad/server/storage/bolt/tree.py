@@ -6,6 +6,7 @@ because that one never changes a page of the view; `Database.pin` keeps it reada
 
 from __future__ import annotations
 
+from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import Final
@@ -83,7 +84,7 @@ class View:
         self.branches: dict[int, Branch] = {}
         self.buckets: dict[bytes, BucketRoot] = {}
         # For pages already read: the length in pages of a leaf without buckets. Kept until the free pages are known.
-        self.plain_leaves: bytearray | None = None
+        self.plain_leaves: array[int] | None = None
         self.buckets_read: set[bytes] = set()
 
     def load_buckets(self) -> None:

@@ -365,13 +365,15 @@ def read_log(disk: Disk, path: str, start: WalSnapshot) -> Replay:
         decoder.close()
 
 
-def valid_snapshot_entries(disk: Disk, path: str) -> list[WalSnapshot]:
+def valid_snapshot_entries(disk: Disk, path: str, since: int = 0) -> list[WalSnapshot]:
     """The log's snapshot records that are committed, oldest first.
 
     A .snap file only counts with such a record: after a crash the file may exist
-    without it. Raises: WalNotFoundError, WalError.
+    without it. With `since`, the segments before the one with that index are not read.
+    Raises: WalNotFoundError, WalError.
     """
-    decoder = Decoder(disk, list_segments(disk, path), stop_when_torn=True)
+    segments = segments_from(disk, path, since) if since else list_segments(disk, path)
+    decoder = Decoder(disk, segments, stop_when_torn=True)
     snapshots: list[WalSnapshot] = []
     commit = 0
     try:
