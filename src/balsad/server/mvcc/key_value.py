@@ -65,7 +65,14 @@ def value_bounds(kv: bytes) -> tuple[int, int, int]:
             return pos, start, start + size
         if tag > 0x2A:
             return pos, pos, pos
-        pos = skip_field(kv, pos + 1, tag)
+        if tag & 7:
+            pos = skip_field(kv, pos + 1, tag)
+            continue
+        pos += 2
+        while pos <= end and kv[pos - 1] > 127:
+            pos += 1
+    if pos > end:
+        raise WireError("unexpected end of message")
     return end, end, end
 
 

@@ -234,7 +234,8 @@ class RestoreJob:
                             older.append(previous)
                         live[key] = (main, sub, previous[2], previous[3] + 1)
                     if has_leases:
-                        lease = lease_of(rows[at:end])
+                        # A lease is the last field, and no varint but 0 ends with a zero byte.
+                        lease = lease_of(rows[at:end]) if rows[end - 1] else 0
                         if lease:
                             lease_by_key[key] = lease
                         else:

@@ -37,8 +37,6 @@ VERSIONS_S_MAX: Final = 1.0
 """How long a member waits, once there is a leader, for the versions of the others before it publishes."""
 UNAPPLIED_MAX: Final = 5000
 """With more committed entries still to apply, the request would time out."""
-BEHIND_S: Final = 1.0
-"""The pause between attempts while the member is too far behind to accept requests, which can last for minutes."""
 
 
 def v2_put(request_id: int, path: str, value: str) -> bytes:
@@ -100,7 +98,7 @@ class Publisher:
             return
         proposals, cluster, versions = self._proposals, self._cluster, self._versions
         if self._driver.committed_index > self._driver.applier.applied_index + UNAPPLIED_MAX:
-            self._again(BEHIND_S)
+            self._again(CHECK_INTERVAL_S)
             return
         path = attributes_path(cluster.local_id)
 
