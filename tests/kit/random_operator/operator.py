@@ -134,6 +134,8 @@ class RandomOperator:
         assert result.code in (0, KILLED) or result.output.get("next"), "the failure names no next command"
         for _ in range(ADVICE_MAX):
             defect = "an operation is unfinished" if self._is_unfinished else self._lasting_defect()
+            if result.code and any(finding["id"] == "almost-full" for finding in result.output.get("findings", ())):
+                defect = defect or "the next writes will exceed the quota"
             if not defect:
                 return
             print(f"  not healthy: {defect}")
