@@ -10,7 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from unittest.mock import Mock
 from urllib.request import ProxyHandler, build_opener
@@ -31,10 +31,12 @@ from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.create import CreateCluster, CreatePlan
 from balsad.client.sync import Client
+from balsad.errors import MemberNotFoundError, RequestError
 from balsad.server.offline.db_store import open_buckets
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, operated
 from tests.kit.processes.servers import newest
+from tests.kit.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 (RESTART_JOURNAL,) = Path(__file__).parents[1].glob("unit/balsadm/**/journals/restart.jsonl")
@@ -317,6 +319,8 @@ def test_a_sole_member_that_restarts_with_other_data_is_a_failure(single):
     ("flag", "error"),
     [
         ("--max-request-bytes=8", "member-refuses-writes"),
+        ("--max-request-bytes=40", "member-refuses-writes"),
+        ("--max-txn-ops=0", "member-refuses-writes"),
         ("--advertise-client-urls=http://127.0.0.1:1", "client-url-closed"),
     ],
 )
@@ -329,6 +333,35 @@ def test_a_member_that_clients_cannot_use_stops_the_restart(tmp_path, monkeypatc
         run("restart --timeout 1m", 1, error)
 
         assert single.config.read_text() == config
+
+
+@pytest.mark.parametrize("number", [signal.SIGHUP, signal.SIGTERM])
+def test_a_signal_names_the_next_commands(single, before, number):
+    before(verification, "verify", lambda: signal.raise_signal(number))
+    previous = signal.signal(number, signal.SIG_DFL)  # the tests may run under nohup
+    try:
+        interrupted = run("recover space", 4, "interrupted")
+    finally:
+        signal.signal(number, previous)
+
+    run(interrupted["next"][0])
+
+
+def test_a_member_that_was_removed_by_hand_is_recovered_at_its_recorded_address(cluster):
+    balsadm("status")  # records the members
+    cluster[2].kill()
+    with client_of(cluster[0]) as client:
+        members = client.cluster.members(linearizable=False).members
+        (member_id,) = (member.ID for member in members if member.name == "m3")
+
+        def is_removed():
+            with suppress(MemberNotFoundError):
+                client.cluster.remove(member_id)
+            return True
+
+        wait_until(is_removed, "m3 is removed", ignoring=(RequestError,))
+
+    run(run("recover member m3", 2, "no-such-member")["next"][0])
 
 
 def test_the_cluster_file_keeps_the_only_endpoint_that_works(single):

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 
 
-@pytest.mark.parametrize("seed", [1, 7, 8, 457, 609, 722])
+@pytest.mark.parametrize("seed", [1, 7, 8, 39, 182, 457, 609, 722])
 def test_a_seed_on_thread_hosts(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
 

@@ -11,6 +11,7 @@ from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.names import refuse_empty
@@ -32,6 +33,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
+from balsad.balsadm.operations.engine.installed_program import ProgramTooOld
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.journal import Journal, refuse_second, unfinished
 from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
@@ -42,10 +44,17 @@ from balsad.balsadm.operations.engine.member_hosts import (
     report_data_dir,
 )
 from balsad.balsadm.operations.engine.runner import run_action
+from balsad.balsadm.operations.engine.steps import plan_of
 from balsad.balsadm.operations.recover.clean import removal
 from balsad.balsadm.operations.recover.free_space import BACKUP, FreeSpace, SpacePlan, plan_space, save_history
 from balsad.balsadm.operations.recover.move_leader import MoveLeader, plan_leader_move
-from balsad.balsadm.operations.recover.replace_member import MemberPlan, ReplaceMember, find_member, old_version
+from balsad.balsadm.operations.recover.replace_member import (
+    MemberPlan,
+    ReplaceMember,
+    find_member,
+    old_version,
+    reinstall_commands,
+)
 from balsad.ctl.go_text import humanize_bytes
 
 _ALL: Final = "all"
@@ -58,7 +67,21 @@ def member(context: Context) -> None:
     context.session.check_cluster()
     cluster = connect(context.session)
     with runner.prepared() as journal:
-        runner.carry_out(cluster, journal, ReplaceMember, lambda: _plan_member(context, cluster, journal))
+        try:
+            runner.carry_out(cluster, journal, ReplaceMember, lambda: _plan_member(context, cluster, journal))
+        except ProgramTooOld as problem:
+            raise problem.suggest(*_advise_on_old_program(context, plan_of(MemberPlan, journal))) from None
+
+
+def _advise_on_old_program(context: Context, plan: MemberPlan) -> list[str]:
+    """Returns the next commands. `upgrade` is no option: it needs the member to be healthy."""
+    commands = reinstall_commands(plan)
+    if commands:
+        both = " && ".join(map(context.session.for_this_cluster, commands))
+        context.output.note("member.reinstall", name=plan.member, command=both)
+    # A member that starts again keeps the rollback of the upgrade possible.
+    is_startable = plan.old_id and plan.host.is_certain and has_data(plan.host) and not plan.host.supervisor.pid()
+    return [plan.host.start_command, *commands[:1]] if is_startable else commands[:1]
 
 
 def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> MemberPlan:
@@ -72,6 +95,8 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
         raise Problem("zombie-member", code=REFUSED, name=zombie.name, member_id=f"{zombie.member.ID:x}")
     if not named and not peer_url:
         peer_url = _peer_url_of_pod(context)
+        if not peer_url:
+            raise _unlisted(context, members)
     old, others = find_member(members, context.args[0], peer_url)
     if old.status is None and old.member.ID:
         refuse_expired_certificates(context, cluster.client, [old])
@@ -105,6 +130,17 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
     report_finalizing(context.output, cluster, old, others)
     _report_member(context, old, others, host)
     return plan
+
+
+def _unlisted(context: Context, members: Sequence[MemberStatus]) -> Problem:
+    """The member may have been removed, or be listed without a name. Its last address may still be on record."""
+    name = context.args[0]
+    context.output.note("member.unlisted", name=name)
+    problem = Problem("no-such-member", code=USAGE, name=name, known=", ".join(peer.name for peer in members))
+    recorded = [known for record in context.session.recorded for known in record.members if known.name == name]
+    if recorded and recorded[-1].peer_urls:
+        problem.suggest(f"{context.output.retry_command} --peer-url={quote(recorded[-1].peer_urls[0])}")
+    return problem
 
 
 def _peer_url_of_pod(context: Context) -> str:

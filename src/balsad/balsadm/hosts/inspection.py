@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing, confirm_directories, member_id_in_wal
 from balsad.balsadm.hosts.host import MemberHost, configured_host, hostname_of, is_loopback
@@ -261,6 +262,7 @@ class _Inspection:
             raise self._refusal("no-data-dir", source=hidden[0].source)
         if any(server.pid or server.peer_urls for server in servers):
             raise self._refusal("data-of-others", others=_format_servers(servers))
+        self._refuse_masked(NotInstalled)
         raise NotInstalled("no-data-dir", code=REFUSED, member=host.name, host=host.place, source=host.service)
 
     def _has_default_peer_url(self) -> bool:
@@ -286,6 +288,16 @@ class _Inspection:
             command = self.result.host.command_from_here(str(obstacle.facts["command"]))
             raise self._refusal(obstacle.id, **obstacle.facts | {"command": command})
 
+    def _refuse_masked(self, kind: type[Problem]) -> None:
+        """systemd shows no settings of a masked unit, so that it looks like a missing one."""
+        host, running = self.result.host, self.result.running
+        masked, service = self.survey.masked_units, host.service
+        if running is not None:
+            service = next((name for name, pid in masked.items() if pid == running.pid), "")
+        if service in masked:
+            command = host.command_from_here(command_line("systemctl", "unmask", service))
+            raise kind("unit-masked", code=REFUSED, member=host.name, host=host.place, service=service, command=command)
+
     def _select_supervisor(self) -> None:
         host, running, stored = self.result.host, self.result.running, self.result.next_start
         if (server := self.result.server) is not None:
@@ -297,6 +309,7 @@ class _Inspection:
         elif stored is not None and stored.manifest:
             host = replace(host, manifest=stored.manifest, has_openrc=self.survey.has_openrc)
         elif stored is None or not (stored.unit or stored.start) or (running is not None and stored.is_stopped):
+            self._refuse_masked(NoSupervisor)
             service = server.source if server else host.service
             raise NoSupervisor("no-service", code=REFUSED, member=host.name, host=host.place, service=service)
         else:

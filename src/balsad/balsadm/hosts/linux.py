@@ -69,6 +69,7 @@ class LinuxPlatform(Platform):
             servers=(*(_describe_process(probe, process, stored) for process in running), *stored),
             distribution=installers.Installer(probe.text("distribution") or "none"),
             has_systemd="" in probe.sections["systemd"],
+            masked_units=systemd.masked_units(probe),
             has_openrc="" in probe.sections["openrc"],
             is_root=probe.text("uid") == "0",
             sudo_user=sudo_user,

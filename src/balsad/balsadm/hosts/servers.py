@@ -93,6 +93,8 @@ class HostSurvey:
     distribution: Installer = Installer.NONE
     """k3s, RKE2 or Talos, if one of them manages an etcd on the host."""
     has_systemd: bool = False
+    masked_units: Mapping[str, str] = field(default_factory=dict)
+    """With the ID of each one's main process, which keeps running."""
     has_openrc: bool = False
     is_root: bool = True
     sudo_user: str = ""

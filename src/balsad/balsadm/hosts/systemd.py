@@ -183,6 +183,11 @@ def read_units(probe: Probe, service: str, running: Sequence[Process]) -> list[E
     return list(servers.values())
 
 
+def masked_units(probe: Probe) -> dict[str, str]:
+    reports = {name: unit.Report(text) for name, text in probe.sections["unit"].items()}
+    return {name: report["MainPID"] for name, report in reports.items() if report["LoadState"] == "masked"}
+
+
 def _starts_server(server: EtcdServer, report: unit.Report, running: Sequence[Process]) -> bool:
     """A process that was started by hand may be in the control group of sshd or cron."""
     if pids := [process.pid for process in running if process.unit == server.unit]:

@@ -238,7 +238,14 @@ def test_no_repair_is_advised_for_a_member_that_never_started() -> None:
     (finding,) = diagnose(with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=(), is_learner=True))
 
     assert (finding.id, finding.facts["reason"]) == ("member-down", "unstarted")
-    assert finding.remedy == "ETCDCTL_ENDPOINTS=https://10.0.0.31:2379,https://10.0.0.32:2379 etcdctl member remove 3"
+    assert finding.remedy == "balsadm member remove 3 --gone"
+
+
+def test_the_id_of_an_unstarted_member_is_not_taken_for_its_name() -> None:
+    unstarted = replace(member(3), name="3", health=Health.UNSTARTED, client_urls=())
+    facts = replace(with_machine(flags={"initial-cluster": INITIAL}), members=(member(1), member(2), unstarted))
+
+    assert diagnose(replace(facts, host_names=("etcd01", "etcd02", "etcd03")), ["name-mismatch"]) == []
 
 
 def test_the_remedy_for_a_restored_cluster_updates_the_recorded_id() -> None:

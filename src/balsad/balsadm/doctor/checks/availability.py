@@ -83,7 +83,7 @@ def _advice(facts: Facts, member: MemberFacts) -> tuple[str, str]:
     repair = f"balsadm recover member {quote(member.name)}" if facts.has_quorum else _repair_without_quorum(facts)
     match member.health:
         case Health.UNSTARTED:
-            return facts.etcdctl("member", "remove", member.id), ""
+            return f"balsadm member remove {member.id} --gone", ""  # --gone refuses it if it has started since
         case Health.STOPPED | Health.HUNG:
             return (_start_all([member], repair), repair) if _is_restartable(member) else (repair, "")
         case Health.TLS_REJECTED:

@@ -206,7 +206,8 @@ def client_url_shared(facts: Facts) -> Iterator[Finding]:
 
 def name_mismatch(facts: Facts) -> Iterator[Finding]:
     """The member list is authoritative: it has the names that the members were started with."""
-    names = {address(url): member.name for member in facts.members for url in member.peer_urls}
+    named = [member for member in facts.members if member.name != member.id]  # an unstarted member has only an ID
+    names = {address(url): member.name for member in named for url in member.peer_urls}
     flags = facts.flags
     for name, url in _initial(flags):
         correct = names.get(address(url), name)

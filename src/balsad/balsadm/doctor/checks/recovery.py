@@ -58,7 +58,7 @@ def backup_same_disk(facts: Facts) -> Iterator[Finding]:
 
 _RESUME: Final = "balsadm recover resume"
 _WATCH: Final = "balsadm status --watch"
-_OF_MEMBERS: Final = re.compile(r"^(balsadm (recover|restore)|id =|--initial-cluster)| etcdctl member ")
+_OF_MEMBERS: Final = re.compile(r"^(balsadm (recover|restore|member)|id =|--initial-cluster)| etcdctl member ")
 """Remedies that would interfere with an unfinished repair."""
 
 

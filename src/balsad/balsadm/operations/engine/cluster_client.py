@@ -33,12 +33,14 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.client.client import Client
+from balsad.client.kv import compare, delete_request
 from balsad.client.loops import SmallLoop, sleep
-from balsad.errors import NoSpaceError, PermissionDeniedError, RequestError
+from balsad.errors import NoSpaceError, PermissionDeniedError, RequestError, UserEmptyError
 
 T = TypeVar("T")
 _CONNECT_S: Final = 1.5
 _RESPONSE_S: Final = 3.0
+_PROBE_KEY_BYTES: Final = 256
 _PROBE_TTL_S: Final = 60
 LONG_S: Final = 1800.0
 """Defragmenting and hashing take as long as the file is large."""
@@ -173,6 +175,12 @@ class ClusterClient(BlockingClient):
         """Commit a write that leaves nothing behind."""
         lease = await client.lease.grant(_PROBE_TTL_S, timeout=self.timeout_s)
         await client.lease.revoke(lease.ID, timeout=self.timeout_s)
+
+    async def probe_request_limits(self, client: Client) -> None:
+        """Send a write of an ordinary size whose condition never holds. A lease passes limits that no put does."""
+        key = "/balsad/probe/".ljust(_PROBE_KEY_BYTES, "-")
+        with suppress(PermissionDeniedError, UserEmptyError):  # etcd checks the limits first
+            await client.kv.txn([compare(key, "version", "<", 0)], [delete_request(key)], timeout=self.timeout_s)
 
     def probe(self) -> list[MemberStatus]:
         """All members, each queried directly."""

@@ -18,6 +18,10 @@ from balsad.balsadm.hosts.release import Release, series_name, series_of
 from balsad.balsadm.output.printer import Output
 
 
+class ProgramTooOld(Problem):
+    """A member's program cannot open the data that it would get."""
+
+
 def check_installed_program(output: Output, host: MemberHost, running: str = "") -> Release | None:
     """The etcd release that the member will be after a restart; None for balsad and for an unknown program.
 
@@ -46,7 +50,7 @@ def require_can_open(member: Installation, data_version: str) -> None:
     host, installed = member.host, _installed_release(member)
     if installed is not None and not installed.balsad and installed.series < series_of(data_version):
         facts = {"member": host.name, "host": host.place, "found": installed.version}
-        raise Problem("program-too-old", code=REFUSED, version=series_name(series_of(data_version)), **facts)
+        raise ProgramTooOld("program-too-old", code=REFUSED, version=series_name(series_of(data_version)), **facts)
 
 
 def _installed_release(installation: Installation) -> Release | None:

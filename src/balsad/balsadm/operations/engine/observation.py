@@ -80,6 +80,7 @@ def require_usable(cluster: ClusterClient, host: MemberHost, old_urls: Sequence[
         try:
             with suppress(NoSpaceError, CorruptError):  # the gate and the verification report alarms
                 cluster.at(member.endpoint, cluster.probe_write)
+                cluster.at(member.endpoint, cluster.probe_request_limits)
         except RequestError as error:
             raise Problem("member-refuses-writes", member=host.name, reason=error.text) from error
 

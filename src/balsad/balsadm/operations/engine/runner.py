@@ -13,6 +13,8 @@ from __future__ import annotations
 
 import os
 import re
+import signal
+import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -273,10 +275,11 @@ class Runner:
         for sentence in outcome.sentences:
             output.say(sentence.text_id, **sentence.facts)
 
-    def _mention_removal(self, intent: Intent, name: str) -> None:
+    def _mention_removal(self, operation: Operation[Any], name: str) -> None:
         """Not a next command, because only the operator knows whether the host will return."""
-        if not intent.is_new_cluster and name in intent.started:
-            command = self.session.for_this_cluster(command_line("balsadm", "member", "remove", name, "--gone"))
+        intent, listed = operation.intent(), operation.listed_as(name)
+        if listed and not intent.is_new_cluster and name in intent.started:
+            command = self.session.for_this_cluster(command_line("balsadm", "member", "remove", listed, "--gone"))
             self.output.note("operation.host-lost", member=name, command=command)
 
     @contextmanager
@@ -285,7 +288,8 @@ class Runner:
         journal = operation.journal
         self.output.result.update(repair=journal.id, path=journal.directory)
         try:
-            yield
+            with _signals_as_interrupts():
+                yield
         except BrokenPipeError:
             raise
         except (KeyboardInterrupt, *FAILURES) as error:
@@ -301,7 +305,7 @@ class Runner:
             else:
                 self.output.note("recover.partly")
                 if isinstance(problem, HostUnreachable):
-                    self._mention_removal(operation.intent(), str(problem.facts["member"]))
+                    self._mention_removal(operation, str(problem.facts["member"]))
                 problem.code = PARTLY
                 problem.suggest("balsadm recover resume", "balsadm recover abandon")
             raise problem from problem.__cause__
@@ -377,6 +381,21 @@ def _refuse_overtaken(journal: Journal) -> None:
     """Raises Problem if another operation has run since this one was interrupted: its plan is outdated."""
     if is_overtaken([HostLock(host, Owner.of(journal)) for host in abandon.locked_hosts(journal)]):
         raise Problem("operation-overtaken", code=REFUSED, repair=journal.id)
+
+
+@contextmanager
+def _signals_as_interrupts() -> Iterator[None]:
+    """SIGHUP and SIGTERM act like Ctrl+C, unless they are handled already, or ignored as under nohup."""
+    numbers = [number for number in (signal.SIGHUP, signal.SIGTERM) if signal.getsignal(number) is signal.SIG_DFL]
+    if threading.current_thread() is not threading.main_thread():
+        numbers = []
+    try:
+        for number in numbers:
+            signal.signal(number, signal.default_int_handler)
+        yield
+    finally:
+        for number in numbers:
+            signal.signal(number, signal.SIG_DFL)
 
 
 @contextmanager

@@ -148,6 +148,10 @@ class Operation(Generic[P]):
     def check_resumable(self) -> None:
         """Raises Problem if the remaining steps have become unsafe during an interruption."""
 
+    def listed_as(self, name: str) -> str:
+        """The name or ID that selects a member at this point of the operation; empty if it is not listed."""
+        return name
+
     def way_forward(self) -> list[str]:
         """The commands that lead to a healthy cluster once it is abandoned; alternatives, best first."""
         return [self.command_line]

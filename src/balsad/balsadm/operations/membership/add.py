@@ -13,8 +13,9 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.cluster.members import log_in
+from balsad.balsadm.cluster.members import MemberStatus, log_in
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import NoSupervisor
@@ -45,6 +46,7 @@ from balsad.balsadm.operations.membership.change import (
     working_endpoints,
 )
 from balsad.balsadm.operations.membership.installation import (
+    HostOccupied,
     InstallPlan,
     NewMember,
     can_be_model,
@@ -98,7 +100,13 @@ def plan_add(
     program_dir = session.connection.host_settings(request.name).get("program-dir", "")
     new = NewMember(name=request.name, ssh=request.ssh, peer_urls=peer_urls, cluster=everyone, program_dir=program_dir)
     inventory = take_inventory(inspected, session.connection)
-    installation = plan_installation(new, model.host, inventory, request.ca_keys, journal)
+    try:
+        installation = plan_installation(new, model.host, inventory, request.ca_keys, journal)
+    except HostOccupied as problem:
+        if command := _cleanup_command(problem, members, journal.stamp):
+            output.note("membership.former-member", member=request.name, host=problem.host.place)
+            problem.suggest(command)
+        raise
     db_bytes = max(member.status.dbSize for member in members if member.status is not None)
     HostWork(installation.host, journal.stamp).require_space(db_bytes)
     report_installation(output, installation)
@@ -110,6 +118,20 @@ def plan_add(
         timeout_s=request.timeout_s,
         voters=len(members) + 1,
     )
+
+
+def _cleanup_command(occupied: HostOccupied, members: Sequence[MemberStatus], stamp: str) -> str:
+    """Clears what remains of a member that was removed while its host was unreachable. Empty for any other server."""
+    host, server = occupied.host, occupied.server
+    if server is None or (server.name, server.unit) != (host.name, host.service):
+        return ""
+    peers = {item.partition("=")[2] for item in server.flags.get("initial-cluster", "").split(",")}
+    if not any(peers.intersection(member.member.peerURLs) for member in members):
+        return ""
+    if server.pid:
+        return host.command_from_here(command_line("systemctl", "stop", host.service))
+    path = str(occupied.facts["path"])
+    return host.command_from_here(command_line("mv", path, f"{path}.{stamp}"))
 
 
 def _choose_model(output: Output, members: Sequence[Installation], request: AddRequest) -> Installation:
@@ -163,6 +185,9 @@ class AddMember(MembershipChange[AddPlan]):
 
     def assumptions(self) -> object:
         return self.plan.voters
+
+    def listed_as(self, name: str) -> str:
+        return f"{self.plan.member_id:x}" if self.plan.member_id else ""
 
     def way_forward(self) -> list[str]:
         plan = self.plan
@@ -287,9 +312,12 @@ class AddMember(MembershipChange[AddPlan]):
                 raise  # the promotion succeeded after all; resuming verifies it
             if member is not None:
                 self.remove_member(member.ID)
-            with suppress(HostUnreachable, HostFailed):  # it can no longer join, and the failure is reported
-                decommission(self.plan.installation.host, self.journal.stamp)
-            self.runtime.output.note("membership.learner-removed", member=self.plan.installation.host.name)
+            host, output = self.plan.installation.host, self.runtime.output
+            try:
+                decommission(host, self.journal.stamp)
+            except (HostUnreachable, HostFailed):
+                output.note("membership.learner-remains", member=host.name, host=host.place)
+            output.note("membership.learner-removed", member=host.name)
             raise self.fail(problem) from None
 
     def _verify(self) -> None:

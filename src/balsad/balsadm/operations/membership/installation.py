@@ -26,6 +26,7 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import Machine, on_all
+from balsad.balsadm.hosts.servers import EtcdServer
 from balsad.balsadm.hosts.settings import MemberSettings
 from balsad.balsadm.hosts.unit_settings import UnitSettings
 from balsad.balsadm.operations.certs import pem
@@ -177,6 +178,15 @@ class _Names:
         )
 
 
+class HostOccupied(Problem):
+    """A running server or its data is in the way of a new member. `server` is None for data of unknown origin."""
+
+    def __init__(self, id: str, host: MemberHost, server: EtcdServer | None, **facts: object) -> None:
+        super().__init__(id, code=REFUSED, host=host.place, **facts)
+        self.host = host
+        self.server = server
+
+
 def require_vacant(host: MemberHost) -> None:
     """Refuse a host without systemd, and one where the new member would displace another server or its data."""
     machine, survey = host.machine, host.survey()
@@ -190,11 +200,12 @@ def require_vacant(host: MemberHost) -> None:
         is_replaced = server.unit == host.service or server.data_dir.rstrip("/") == host.data_dir
         has_port = any(urlsplit(url).port in ports for url in (*server.peer_urls, *server.endpoints))
         if server.pid and (is_replaced or has_port):
-            raise Problem("host-has-server", code=REFUSED, host=host.place, name=server.name, source=server.source)
+            raise HostOccupied("host-has-server", host, server, name=server.name, source=server.source)
         if is_replaced and server.data_dir:
             paths.append(f"{server.data_dir}/member")
     if output := machine.run(_HAS_DATA.format(paths=shlex.join(paths))):
-        raise Problem("host-has-data", code=REFUSED, host=host.place, path=output.splitlines()[0])
+        owner = next((server for server in survey.servers if server.data_dir.rstrip("/") == host.data_dir), None)
+        raise HostOccupied("host-has-data", host, owner, path=output.splitlines()[0])
 
 
 def require_separate(hosts: Sequence[MemberHost]) -> None:

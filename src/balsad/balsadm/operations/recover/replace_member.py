@@ -23,7 +23,7 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
@@ -66,6 +66,16 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
         )
         raise Problem("second-member-silent", code=REFUSED, name=member.name, url=silent[0].member.peerURLs[0], **facts)
     return member, others
+
+
+def reinstall_commands(plan: MemberPlan) -> list[str]:
+    """Replace the member together with its program: `member add` installs that of the other members."""
+    host = plan.host
+    if host.pod or host.manifest or host.start:
+        return []
+    address = hostname_of(plan.peer_urls[0])
+    add = command_line("balsadm", "member", "add", plan.member, f"--host={host.ssh or address}", f"--address={address}")
+    return [command_line("balsadm", "member", "remove", plan.member), add] if plan.old_id else [add]
 
 
 def _version(seen: MemberStatus) -> str:
@@ -131,6 +141,11 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def assumptions(self) -> object:
         return self.plan.was_healthy
+
+    def listed_as(self, name: str) -> str:
+        if self.plan.new_id:
+            return f"{self.plan.new_id:x}"
+        return name if self.plan.old_id else ""
 
     def way_forward(self) -> list[str]:
         """The member may have left the member list, or be in it without a name."""

@@ -10,8 +10,9 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.files import FileChange
-from balsad.balsadm.hosts.inspection import DEFAULT_QUOTA_BYTES
+from balsad.balsadm.hosts.inspection import DEFAULT_QUOTA_BYTES, NoSupervisor
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.settings import Changes
@@ -68,6 +69,9 @@ def plan_restart(
     may_be_full = not members or cluster_health(members).has_alarm("NOSPACE")  # an alarm outlasts a stop
     cures = "NOSPACE" if _QUOTA in settings and may_be_full else ""
     down = [member.name for member in selected if _is_revived(member, members, settings, is_named=bool(names))]
+    for name in names:
+        if isinstance(inspected[name].problem, NotInstalled | NoSupervisor):
+            inspected[name].require_control(Task.RESTART)  # this may be why it is down, which the gate cannot say
     if not down:
         check_ready(cluster, cures=cures)
     versions = {member.name: member.status.version for member in members if member.status is not None}

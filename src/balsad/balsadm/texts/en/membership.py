@@ -54,6 +54,8 @@ TEXTS: Final[dict[str, str]] = {
     "membership.voters-even": "Voting members: {count}. Member failures that the cluster tolerates: {failures}, no more than with one member fewer. Use an odd number of members.",
     "membership.install-failed": "The installation failed. The cluster was not changed; correct the cause and run the command again.",
     "membership.learner-removed": "{member} could not join and is not in the member list any more. Correct the cause and run the command again.",
+    "membership.former-member": "{host} has an earlier {member} that was set up for this cluster but is not in its member list. Stop it and move its data aside, then run this command again.",
+    "membership.learner-remains": "The server of {member} on {host} could not be stopped and cleaned up. It may start again, but cannot join the cluster.",
     "create.done": "The cluster {name} is healthy: {endpoints}",
     "create.ca-key": "Keep a copy of the CA key {path}: renewals and new members need it. Next, set up backups: balsadm -C {name} backup schedule",
     "finding.kubeadm-node-remains": "Only the etcd member {about} is removed, and the kube-apiserver on {host} depends on it. Afterwards, run `kubeadm reset` there and delete the node with kubectl. `kubeadm reset` deletes the member's old data.",

@@ -10,6 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.unit-not-reloaded": "{host} 上 {service} 的文件在 systemd 加载后被修改过，无法确定 {member} 下次启动时的配置。未做任何更改。请先运行：{command}",
     "problem.unit-cannot-start": "{host} 上的 systemd 将无法重启 {member}，原因是 {service} 的以下指令：{directives}。未做任何更改。请恢复它们所需的内容，或修正单元后运行 `systemctl daemon-reload`。",
     "problem.unit-transient": "{host} 上的 {service} 是临时单元，{member} 停止后 systemd 会将其删除。未做任何更改。请改用单元文件运行该成员，或在集群文件的 [clusters.NAME.hosts] 下为它设置 `stop` 和 `start`。",
+    "problem.unit-masked": "{host} 上的 {service} 已被屏蔽（masked），systemd 无法启动 {member}。未做任何更改。请先取消屏蔽（若屏蔽时用了 --runtime，请同样加上）：{command}",
     "problem.data-unmovable": "无法移走 {member} 的数据，因为 {host} 上的 {path} 是挂载点，或还包含其他目录。未做任何更改。请停止该成员，把它的文件移入该处新建的子目录，并让链接、data-dir 或 wal-dir 指向它们。",
     "problem.listener-dropped": "{member} 目前通过 {address} 访问，但以 {name}={value} 重启后将不再监听该地址。未做任何更改。请在 {host} 上修正该配置。如需更改客户端地址，请先同时监听新旧地址，再修改 advertise-client-urls 和端点。如需更改 peer 地址，请使用 `balsadm member move NAME`。",
     "problem.manifest-duplicate": "除 {path} 外，{host} 上的 kubelet 还会读取 {paths}，并可能据此运行 {member}。未做任何更改。请确认 {path} 是当前版本，然后运行：{command}",

@@ -54,6 +54,8 @@ TEXTS: Final[dict[str, str]] = {
     "membership.voters-even": "投票成员数：{count}。集群可容忍的成员故障数：{failures}，与少一个成员时相同。请使用奇数个成员。",
     "membership.install-failed": "安装失败。集群未被更改；请排除原因后重新运行该命令。",
     "membership.learner-removed": "{member} 未能加入，已不在成员列表中。请排除原因后重新运行该命令。",
+    "membership.former-member": "{host} 上有一个先前为此集群配置、但不在成员列表中的 {member}。请停止它并移走其数据，然后重新运行此命令。",
+    "membership.learner-remains": "未能停止并清理 {host} 上 {member} 的服务。它可能再次启动，但无法加入集群。",
     "create.done": "集群 {name} 运行正常：{endpoints}",
     "create.ca-key": "请备份 CA 私钥 {path}：证书续期和添加成员都需要它。下一步请设置备份：balsadm -C {name} backup schedule",
     "finding.kubeadm-node-remains": "只会移除 etcd 成员 {about}，而 {host} 上的 kube-apiserver 依赖它。之后请在该主机上运行 `kubeadm reset`，并用 kubectl 删除该节点。`kubeadm reset` 会删除该成员的旧数据。",

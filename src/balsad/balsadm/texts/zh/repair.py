@@ -130,6 +130,8 @@ TEXTS: Final[dict[str, str]] = {
     "step.print-data": "把 {member} 主机的脚本和归档写到 {path}",
     "step.to-dir": "把 {member} 的数据目录写到 {path}",
     "member.new": "{name} 是新成员，将获得 leader 的键。",
+    "member.reinstall": "要用其他成员的版本和设置重新安装 {name}，请运行：{command}",
+    "member.unlisted": "如果 {name} 已被移除，或已添加但从未启动，请用 --peer-url 指定其地址。",
     "member.printed": "{name} 已重新加入集群。请把 {path} 中的文件复制到其主机，并以 root 身份依次运行 `sh {script} stop` 和 `sh {script} start`。旧数据只会移走，不会删除。",
     "problem.print-without-source": "--print 不连接任何主机，因此需要 --from：备份、快照文件，或已停止成员的数据目录副本。",
     "problem.no-clock": "{name} 中没有 Kubernetes 的 Lease，--keep 无法把时长换算为修订版本。请去掉该参数：完整历史会在丢弃前保存到文件。",
