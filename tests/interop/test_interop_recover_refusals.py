@@ -44,6 +44,24 @@ def test_recovery_of_a_serving_cluster_is_refused(cluster: Hosts) -> None:
     cluster.wait()
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("repair", ["quorum", "data"])
+def test_latest_is_refused_once_a_recovery_has_saved_newer_writes(cluster: Hosts, repair: str) -> None:
+    def restore_after_recovery():
+        cluster[0].stop()
+        recovered = balsadm("recover", repair, "--yes")
+        assert recovered.code == 0, recovered.error
+        return balsadm("restore", "latest", "--dry-run")
+
+    assert balsadm("backup", "run", "--no-proof").code == 0
+    assert restore_after_recovery().code == 0
+    cluster.put("newer", "value")
+    result = restore_after_recovery()
+
+    assert result.code == 3
+    assert "has no full backup" in result.error
+
+
 def test_a_responding_member_is_not_treated_as_lost(cluster: Hosts) -> None:
     """It may be the only one with the last writes."""
     assert "m1 is not gone" in refused(cluster, "recover", "reset", "--gone", "m1")
@@ -103,7 +121,7 @@ def test_a_cluster_other_than_the_selected_one_is_refused(cluster: Hosts) -> Non
     assert "abc123" in refused(cluster, "recover", "member", "m1")
     assert "abc123" in refused(cluster, "recover", "space")
     assert "abc123" in refused(cluster, "restore", snapshot)
-    cluster[0].kill()
+    cluster[0].stop()  # This commits the member's name to its db file; the recorded members have another cluster ID.
     assert "abc123" in refused(cluster, "recover", "quorum")
 
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from itertools import takewhile
 
 from balsad.balsadm.history.log_entries import store_request, written_keys
-from balsad.server.offline.db_file import compacted_revision, last_revision
+from balsad.server.offline.db_file import compacted_revision, store_revision
 from balsad.server.offline.db_salvage import readable_rows
 from balsad.server.offline.wal_scan import ScannedLog
 from balsad.server.proto.kv_pb2 import KeyValue
@@ -29,7 +29,7 @@ def fingerprint(view: View) -> object:
             keys[key] = hashlib.sha256(value).digest()
     names = [[name for name, _ in readable_rows(view, bucket, [])] for bucket in (schema.LEASE, schema.AUTH_USERS)]
     auth = [list(readable_rows(view, bucket, [])) for bucket in (schema.AUTH, schema.AUTH_ROLES)]
-    return max(last_revision(view), compacted_revision(view)), keys, names, auth
+    return store_revision(view), keys, names, auth
 
 
 def missing_revisions(view: View) -> Iterator[tuple[int, int]]:

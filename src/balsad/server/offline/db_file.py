@@ -80,6 +80,11 @@ def last_revision(view: View) -> int:
     return to_int64(max(low, 0))
 
 
+def store_revision(view: View) -> int:
+    """The newest revision; 0 for an empty store. A compaction may have removed the row of the last deletion."""
+    return max(last_revision(view), compacted_revision(view))
+
+
 def compacted_revision(view: View) -> int:
     """The oldest readable revision according to the finished or scheduled compaction; 0 before the first one."""
     raw = view.get(schema.META, schema.SCHEDULED_COMPACT) if schema.META in view.buckets else None

@@ -207,6 +207,25 @@ def test_a_timeline_without_a_backup_does_not_fall_back_to_its_parent() -> None:
     assert refusal(history(timeline(1, [backup(10, 0)]), started)) == ("timeline-without-backup", ("1", 10))
 
 
+def recovered_at(revision):
+    record = Timeline(
+        id="t2", sequence=2, cluster="prod", cluster_id="c2", directory="c2", reason=Reason.CLUSTER_ID, parent="t1"
+    )
+    record = replace(record, start_revision=10**9 + revision, is_recovered=True, restored_revision=revision)
+    first = timeline(1, [backup(10, 0)])
+    return history(first, replace(first, timeline=record, backups=()))
+
+
+@pytest.mark.parametrize("revision", [9, 10])
+def test_latest_ignores_a_recovery_of_only_stored_data(revision):
+    assert where(ask(recovered_at(revision))) == ("1", 10)
+
+
+@pytest.mark.parametrize("revision", [11, 0], ids=["newer", "unknown"])
+def test_latest_is_refused_after_a_recovery_that_may_have_more_than_is_stored(revision):
+    assert refusal(recovered_at(revision)) == ("timeline-without-backup", ("1", 10))
+
+
 def test_a_cluster_that_lost_its_data_does_not_become_latest() -> None:
     before = timeline(1, [backup(10, 0)], SEGMENTS)
 

@@ -89,7 +89,7 @@ def _named(stored: StoredTimeline, request: Request) -> RestorePoint:
 
 
 def _latest(history: ClusterHistory, request: Request) -> RestorePoint:
-    with_data = [stored for stored in history.timelines if _has_own_state(stored)]
+    with_data = [stored for stored in history.timelines if _has_own_state(history, stored)]
     selected = (with_data or history.timelines)[-1]
     point = _end(history, selected, request)
     if newer := [number for number in history.damaged_records if number > selected.timeline.sequence]:
@@ -101,10 +101,12 @@ def _latest(history: ClusterHistory, request: Request) -> RestorePoint:
     return point
 
 
-def _has_own_state(stored: StoredTimeline) -> bool:
-    """False for the empty cluster of members that lost their data, and for a recovery that stored nothing yet."""
-    if stored.timeline.is_recovered:
-        return bool(stored.backups or stored.entries or stored.segments_end)
+def _has_own_state(history: ClusterHistory, stored: StoredTimeline) -> bool:
+    """False for the empty cluster of members that lost their data, and for a recovery of only what is stored."""
+    timeline = stored.timeline
+    if timeline.is_recovered and not (stored.backups or stored.entries or stored.segments_end):
+        parents = (other for other in history.timelines if other.timeline.id == timeline.parent)
+        return not any(0 < timeline.restored_revision <= parent.reached for parent in parents)
     return stored.reached >= FIRST_REVISION
 
 

@@ -66,6 +66,7 @@ class Timeline:
     restored_backup: str = ""
     """With `restored_revision`, the point that was restored; empty if the source was no backup."""
     restored_revision: int = 0
+    """After a recovery, the revision of the member's data; 0 if unknown."""
 
     @property
     def label(self) -> str:

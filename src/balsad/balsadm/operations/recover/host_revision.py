@@ -8,7 +8,7 @@ from typing import Final
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import Machine
-from balsad.server.offline.db_file import compacted_revision, last_revision
+from balsad.server.offline.db_file import store_revision
 from balsad.server.storage import StorageError
 from balsad.server.storage.bolt import View
 from balsad.server.storage.bolt.meta import Meta, decode_meta
@@ -51,7 +51,7 @@ def read_revision(host: MemberHost) -> int:
             return 0
         view = View(path, _newest_meta(file), file)
         view.load_buckets()
-        revision = max(last_revision(view), compacted_revision(view))
+        revision = store_revision(view)
     except (StorageError, ValueError) as error:
         raise Problem("system", path=path, reason=str(error)) from error
     if revision > _REVISION_MAX:

@@ -35,7 +35,7 @@ from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
-from balsad.balsadm.operations.recover.new_data import storage_version, write_archives
+from balsad.balsadm.operations.recover.new_data import revision_of, storage_version, write_archives
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import choose, db_of, survey
 from balsad.balsadm.texts import Note
@@ -90,6 +90,8 @@ def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str) -> Cl
     # A survivor's data was within reach of the quota before; a full cluster is better than none.
     with prepared_source(snapshot, name, 0 if plan.source else quota_bytes) as source:
         plan = replace(plan, data_version=storage_version(snapshot))
+        if plan.origin.is_member:
+            plan = replace(plan, origin=replace(plan.origin, revision=revision_of(source)))
         on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
         restored = write_archives(source, hosts, directory, plan.token, plan.reached)
     return replace(plan, revision=restored.revision, made_id=f"{restored.cluster_id:x}")

@@ -24,7 +24,7 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.server.env.real import UnsyncedDisk, real_env
-from balsad.server.offline.db_file import last_revision, open_view
+from balsad.server.offline.db_file import last_revision, open_view, store_revision
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import Restored, RestoreOptions, snapshot_restore
@@ -62,6 +62,12 @@ def storage_version(path: str) -> str:
     """The oldest release that opens a verified db file. Before 3.6, it has no such version."""
     with open_buckets(path) as buckets:
         return schema.read_storage_version(buckets) or "3.0"
+
+
+def revision_of(path: str) -> int:
+    """The revision at which a member would serve a verified db file."""
+    with open_view(path) as view:
+        return max(1, store_revision(view))
 
 
 def remove_locks(path: str) -> None:
