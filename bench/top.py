@@ -1,8 +1,8 @@
 """Cost of `balsadm top`: the throughput of three etcd members under an unlimited Kubernetes load, with and without it.
 
-    python -m bench.top    takes under 5 minutes; needs Go and `make judges`
+    python -m bench.top    takes under 6 minutes; needs Go and `make judges`
 
-One load runs throughout, and is measured in short slices: without, with, with, without. This order cancels a drift.
+One load runs throughout. It is measured in pairs of short slices, in random order, with `top` suspended in one of each.
 `top` refreshes a terminal on the same machine, so its own CPU time counts against the throughput. The result is the
 geometric mean of the pairs, with two standard errors. The exit code is 0 if that whole interval loses at most 10 %.
 """
@@ -13,6 +13,8 @@ import argparse
 import contextlib
 import math
 import os
+import random
+import signal
 import statistics
 import subprocess
 import sys
@@ -23,6 +25,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.client.sync import Client
 from bench.connection import LoadError
 from bench.contenders import FLAGS
@@ -34,12 +37,10 @@ from tests.kit.processes.servers import newest
 
 RATIO_MIN: Final = 0.9
 PODS: Final = 5000
-SLICE_S: Final = 4.0
-"""Two refreshes of `top`."""
+SLICE_S: Final = 1.9
+"""One refresh of `top`. It ends just before the next, when `top` has no request in flight."""
 _PAIRS_MIN: Final = 10
 _WARM_UP_S: Final = 15.0
-_SETTLE_S: Final = 6.0
-"""`top` inspects the hosts once, when it first needs a log. That must not be counted again in each pair."""
 _START_S: Final = 120.0
 
 
@@ -56,18 +57,35 @@ def running_top(endpoints: str, directory: Path) -> Iterator[int]:
 
     command = [sys.executable, "-c", "from balsad.balsadm.cli import main; main()", "top", f"--endpoints={endpoints}"]
     environment = {**os.environ, "BALSAD_STATE_DIR": str(directory), "BALSAD_CONFIG": str(directory / "clusters.toml")}
-    with subprocess.Popen(command, stdout=terminal, env=environment) as process:
+    with subprocess.Popen(command, stdout=terminal, env=environment, process_group=0) as process:
         os.close(terminal)
         threading.Thread(target=drain, daemon=True).start()
         try:
             if not started.wait(_START_S):
                 raise LoadError("top did not start")
-            time.sleep(_SETTLE_S)
             yield process.pid
             if process.poll() is not None:
                 raise LoadError("top exited during the measurement")
         finally:
-            process.kill()
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+def count_watchers(urls: Sequence[str]) -> float:
+    pages = (fetch_metrics(f"{url}/metrics", None)[0] for url in urls)
+    return sum(page.value("etcd_debugging_mvcc_watcher_total") or 0 for page in pages)
+
+
+def suspend(top_pid: int, urls: Sequence[str], load_watchers: float) -> None:
+    """Suspend `top` while it has no watch, which would keep loading etcd. Raises LoadError."""
+    deadline = time.monotonic() + _START_S
+    while time.monotonic() < deadline:
+        os.killpg(top_pid, signal.SIGSTOP)
+        if count_watchers(urls) <= load_watchers:
+            return
+        os.killpg(top_pid, signal.SIGCONT)
+        time.sleep(SLICE_S / 2)
+    raise LoadError("top did not cancel its watch")
 
 
 def measure_slice(client: Client, pids: Sequence[int], top_pids: Sequence[int] = ()) -> float:
@@ -92,10 +110,10 @@ def _revision(client: Client) -> int:
 
 @contextlib.contextmanager
 def running_load(program: Path, endpoints: str, rate: int) -> Iterator[int]:
-    """Yields its process ID. Each slice has about one list and two compactions."""
+    """Yields its process ID."""
     load = (str(program), f"-endpoints={endpoints}", f"-pods={PODS}", f"-size={POD_BYTES}")
     subprocess.run([*load, "fill"], stdout=subprocess.DEVNULL, check=True)
-    schedule = (f"-rate={rate}", "-for=24h", f"-list={SLICE_S}s", f"-compact={SLICE_S / 2}s")
+    schedule = (f"-rate={rate}", "-for=24h", "-list=4s", "-compact=2s")
     with subprocess.Popen([*load, *schedule, "run"], stdout=subprocess.DEVNULL) as process:
         try:
             time.sleep(_WARM_UP_S)
@@ -112,12 +130,16 @@ def measure(directory: Path, seconds: float, rate: int) -> list[float]:
         with running_load(program, ",".join(urls), rate) as load_pid, Client(urls) as client:
             pids = [load_pid, *(member.process.pid for member in members.members.values())]
             ratios: list[float] = []
-            deadline = time.monotonic() + seconds
-            while not ratios or time.monotonic() < deadline:
-                before = measure_slice(client, pids)
-                with running_top(",".join(urls), directory) as top_pid:
-                    first, second = (measure_slice(client, pids, [top_pid]) for _ in range(2))
-                ratios += [first / before, second / measure_slice(client, pids)]
+            load_watchers, deadline = count_watchers(urls), time.monotonic() + seconds
+            with running_top(",".join(urls), directory) as top_pid:
+                while len(ratios) < 2 or time.monotonic() < deadline:
+                    rates = {}
+                    for has_top in random.sample((False, True), 2):
+                        suspend(top_pid, urls, load_watchers)
+                        if has_top:
+                            os.killpg(top_pid, signal.SIGCONT)
+                        rates[has_top] = measure_slice(client, pids, [top_pid] if has_top else [])
+                    ratios.append(rates[True] / rates[False])
             return ratios
 
 
@@ -125,7 +147,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog="python -m bench.top", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--seconds", type=float, default=220, help="how long to measure (default: 220)")
+    parser.add_argument("--seconds", type=float, default=320, help="how long to measure (default: 320)")
     parser.add_argument("--rate", type=int, default=0, help="limit the updates per second, to check the setup")
     arguments = parser.parse_args()
     try:

@@ -36,6 +36,8 @@ _REQUEST_S: Final = 2.0
 _SCRAPE_S: Final = 10.0
 _HOST_WAIT_S: Final = 15.0
 _LOG_PAUSE_S_MAX: Final = 30.0
+_PROBLEM_GAP_S: Final = 8.0
+"""A problem that returns within this time is the same one, such as a client that lists every few seconds."""
 _HOST_RETRY_S: Final = 300.0
 _POLL_S: Final = 0.02
 _SLOW_REQUESTS_MIN: Final = 10
@@ -71,7 +73,7 @@ class MemberReader:
         self._hung_since: float | None = None
         self._status_s: deque[float] = deque(maxlen=5)
         self._log = HostReport()
-        self._log_due_at = self._log_pause_s = 0.0
+        self._log_due_at = self._log_pause_s = self._log_wanted_at = 0.0
 
     async def read(self, peer_names: Mapping[str, str]) -> None:
         self.prefixes, self.clients, self.counters_error, self.serves_reads = {}, {}, "", False
@@ -153,7 +155,9 @@ class MemberReader:
                 report = await self._call_host(self._host.check_threads)
             elif wants_log and not self.is_blocked:
                 report = await self._read_log(self._host)
-        if not wants_log:
+        if wants_log:
+            self._log_wanted_at = time.monotonic()
+        elif time.monotonic() - self._log_wanted_at > _PROBLEM_GAP_S:
             self._log_due_at = self._log_pause_s = 0.0
         if report.hangs_in_sync:
             # The member had already missed a request's deadline.
