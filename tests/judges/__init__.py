@@ -33,7 +33,7 @@ def cache() -> Path:
 
 
 def release(line: str) -> str:
-    """The reference release of a line, such as "3.6.17" for "3.6"."""
+    """The reference release of a line, such as "3.6.18" for "3.6"."""
     match = re.search(r"go\.etcd\.io/etcd/server/v3 v(\S+)", (HERE / f"etcd-{line}" / "go.mod").read_text())
     assert match, f"etcd-{line}/go.mod requires no server"
     return match[1]

@@ -56,7 +56,7 @@ def uid(cluster, resource):
 
 def reading_commands(cluster):
     cluster.balsadm("backup", "run", f"--target={cluster.directory}/backups")
-    for command in ("ls app/", "du", "certs", "upgrade", "upgrade --check --to=3.6.17", "doctor repair-blocked"):
+    for command in ("ls app/", "du", "certs", "upgrade", "upgrade --check --to=3.6.18", "doctor repair-blocked"):
         cluster.balsadm(*command.split())
     assert not cluster.leftovers()
 

@@ -179,7 +179,7 @@ def balsad_levels(cluster: TlsCluster) -> None:
 
 def check_findings(cluster: TlsCluster) -> None:
     first, second, third = cluster.hosts
-    assert cluster.balsadm("upgrade", "--check", "--to", "3.6.17")["findings"] == []
+    assert cluster.balsadm("upgrade", "--check", "--to", "3.6.18")["findings"] == []
     reconfigure(cluster, first, "--enable-v2")
     reconfigure(cluster, second, config={"experimental-initial-corrupt-check": True})
     opener = urllib.request.build_opener(
@@ -197,9 +197,9 @@ def check_findings(cluster: TlsCluster) -> None:
 
     pids = cluster.pids()
     with cluster.changed_files() as changed:
-        output = cluster.balsadm("upgrade", "--check", "--to", "3.6.17", code=1)
+        output = cluster.balsadm("upgrade", "--check", "--to", "3.6.18", code=1)
         refusal = upgrade(cluster, "--to", release(cluster, "3.6"), code=3)
-        skipping = cluster.balsadm("upgrade", "--check", "--to", "3.7.4", code=1)
+        skipping = cluster.balsadm("upgrade", "--check", "--to", "3.7.5", code=1)
     assert (changed, cluster.pids()) == ([set()] * 3, pids)
     errors = {("upgrade-zombie", "etcd03"), ("upgrade-feature-removed", "etcd01")}
     errors |= {("upgrade-v2-content", cluster.name(host)) for host in cluster.hosts}
@@ -213,14 +213,14 @@ def check_findings(cluster: TlsCluster) -> None:
 
 def check_remedies(cluster: TlsCluster) -> None:
     """After `check_findings`: the printed commands fix the findings."""
-    output = cluster.balsadm("upgrade", "--check", "--to", "3.6.17", code=1)
+    output = cluster.balsadm("upgrade", "--check", "--to", "3.6.18", code=1)
     for remedy in dict.fromkeys(finding["remedy"] for finding in output["findings"] if finding["remedy"]):
         for command in remedy.split(" && "):
             cluster.balsadm(*command.split()[1:], "--yes")
-    assert ids(cluster.balsadm("upgrade", "--check", "--to", "3.6.17")) == {"upgrade-setting-deprecated"}
+    assert ids(cluster.balsadm("upgrade", "--check", "--to", "3.6.18")) == {"upgrade-setting-deprecated"}
     upgrade(cluster, "--to", release(cluster, "3.6"))
     upgrade(cluster, "--finalize")
-    (finding,) = cluster.balsadm("upgrade", "--check", "--to", "3.7.4", code=1)["findings"]
+    (finding,) = cluster.balsadm("upgrade", "--check", "--to", "3.7.5", code=1)["findings"]
     assert (finding["id"], finding["facts"]["state"]) == ("upgrade-setting-removed", "yaml")
 
 

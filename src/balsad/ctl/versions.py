@@ -4,5 +4,5 @@ from __future__ import annotations
 
 from typing import Final
 
-VERSION: Final = "3.5.36"
+VERSION: Final = "3.5.37"
 API_VERSION: Final = "3.5"

@@ -14,7 +14,7 @@ from balsad.ctl.printers import make_printer
 
 @pytest.mark.parametrize(
     ("version", "minor"),
-    [("3.5.36", 5), ("3.4.23", 5), ("3.6.17", 6), ("3.7.4", 7), ("3.8.0-alpha.0", 7), ("", 5), ("nonsense", 5)],
+    [("3.5.37", 5), ("3.4.23", 5), ("3.6.18", 6), ("3.7.5", 7), ("3.8.0-alpha.0", 7), ("", 5), ("nonsense", 5)],
 )
 def test_the_server_decides(version: str, minor: int) -> None:
     assert Layout("auto", lambda: version).minor == minor
@@ -31,8 +31,8 @@ def test_an_explicit_layout_queries_no_server() -> None:
 
 
 def test_of_several_servers_the_oldest_decides() -> None:
-    layout = Layout("auto", lambda: "3.7.4")
-    layout.learn(["3.7.4", "3.6.17"])
+    layout = Layout("auto", lambda: "3.7.5")
+    layout.learn(["3.7.5", "3.6.18"])
 
     assert layout.minor == 6
 
@@ -67,15 +67,15 @@ def printed(tmp_path: Path, name: str, version: str) -> str:
 
 
 def test_status_has_the_columns_of_the_servers_release(tmp_path: Path) -> None:
-    assert printed(tmp_path, "simple", "3.5.36") == "h:1, a, 3.5.36, 20 kB, true, false, 2, 8, 8, \n"
-    assert printed(tmp_path, "simple", "3.6.17") == (
-        "h:1, a, 3.6.17, 3.6.0, 20 kB, 16 kB, 20%, 2.1 GB, true, false, 2, 8, 8, , , false\n"
+    assert printed(tmp_path, "simple", "3.5.37") == "h:1, a, 3.5.37, 20 kB, true, false, 2, 8, 8, \n"
+    assert printed(tmp_path, "simple", "3.6.18") == (
+        "h:1, a, 3.6.18, 3.6.0, 20 kB, 16 kB, 20%, 2.1 GB, true, false, 2, 8, 8, , , false\n"
     )
 
 
 def test_tables_are_drawn_as_the_release_draws_them(tmp_path: Path) -> None:
-    assert printed(tmp_path, "table", "3.6.17").startswith("+----------+----+---------+")
-    assert printed(tmp_path, "table", "3.7.4").splitlines()[0].startswith("┌──────────┬────┬─────────┬")
+    assert printed(tmp_path, "table", "3.6.18").startswith("+----------+----+---------+")
+    assert printed(tmp_path, "table", "3.7.5").splitlines()[0].startswith("┌──────────┬────┬─────────┬")
 
 
 @pytest.mark.parametrize(("layout", "nothing"), [("auto", "[]\n"), ("3.5", "[]\n"), ("3.6", "null\n")])

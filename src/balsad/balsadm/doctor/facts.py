@@ -73,7 +73,7 @@ class MemberFacts:
 
     @property
     def minor_version(self) -> tuple[int, ...]:
-        """(3, 5) for 3.5.36; empty without a response."""
+        """(3, 5) for 3.5.37; empty without a response."""
         return tuple(int(part) for part in self.version.split(".")[:2] if part.isdigit())
 
 

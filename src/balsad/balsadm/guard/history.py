@@ -90,7 +90,7 @@ class Member:
 
     @property
     def minor_version(self) -> str:
-        """3.5 for 3.5.36."""
+        """3.5 for 3.5.37."""
         return ".".join(self.version.split(".")[:2])
 
 

@@ -64,9 +64,9 @@ class Level:
 
 
 AUTO: Final = "auto"
-LEVEL_3_5: Final = Level(5, "3.5.36", snapshot_count=100_000, discovery_fallback="proxy")
-LEVEL_3_6: Final = Level(6, "3.6.17")
-LEVEL_3_7: Final = Level(7, "3.7.4")
+LEVEL_3_5: Final = Level(5, "3.5.37", snapshot_count=100_000, discovery_fallback="proxy")
+LEVEL_3_6: Final = Level(6, "3.6.18")
+LEVEL_3_7: Final = Level(7, "3.7.5")
 LEVELS: Final = {level.name: level for level in (LEVEL_3_5, LEVEL_3_6, LEVEL_3_7)}
 """The levels by name, oldest first. New clusters start at the oldest."""
 

@@ -572,7 +572,7 @@ def test_status_reports_alarms_and_a_missing_leader(tmp_path: Path) -> None:
                 return rpc.StatusResponse.FromString(call.messages[0])
 
             response = await status()
-            assert (response.version, response.leader, list(response.errors)) == ("3.5.36", service.member_id, [])
+            assert (response.version, response.leader, list(response.errors)) == ("3.5.37", service.member_id, [])
             assert response.raftIndex == response.raftAppliedIndex == life.member.applier.applied_index
             assert response.dbSize == life.member.booted.backend.size
             life.member.alarms.activate(9, 1)

@@ -28,7 +28,7 @@ class Member:
         self.raised: list[tuple[int, str]] = []
         self.leader = 1
         self.is_learner = False
-        self.server_version = "3.5.36"
+        self.server_version = "3.5.37"
         self.cluster_version = "3.5.0"
         self.storage_version: str | None = None
         self.is_auth_enabled = False
@@ -272,11 +272,11 @@ def test_checks_run_sequentially(web: Handler, member: Member) -> None:
 
 
 def test_version(web: Handler, member: Member) -> None:
-    assert ask(web, "/version").text == '{"etcdserver":"3.5.36","etcdcluster":"3.5.0"}'
+    assert ask(web, "/version").text == '{"etcdserver":"3.5.37","etcdcluster":"3.5.0"}'
     member.cluster_version = ""
-    assert ask(web, "/version").text == '{"etcdserver":"3.5.36","etcdcluster":"not_decided"}'
+    assert ask(web, "/version").text == '{"etcdserver":"3.5.37","etcdcluster":"not_decided"}'
     member.storage_version = ""
-    assert ask(web, "/version").text == '{"etcdserver":"3.5.36","etcdcluster":"not_decided","storage":"unknown"}'
+    assert ask(web, "/version").text == '{"etcdserver":"3.5.37","etcdcluster":"not_decided","storage":"unknown"}'
     member.storage_version = "3.6.0"
     assert ask(web, "/version").text.endswith(',"storage":"3.6.0"}')
 

@@ -137,26 +137,26 @@ def test_a_foreign_backend_may_lack_the_bucket() -> None:
 @pytest.mark.parametrize(
     ("cluster_version", "others", "level"),
     [
-        (None, ["3.6.17"], ""),
-        ("3.5.0", ["3.5.36", "3.5.1"], ""),
-        ("3.5.0", ["3.6.17", "3.6.1"], "3.6"),
-        ("3.5.0", ["3.6.17", "3.7.4"], "3.6"),
-        ("3.5.0", ["3.6.17", "3.5.1"], "3.6"),
-        ("3.5.0", ["3.6.17", None], "3.6"),
-        ("3.4.0", ["3.6.17", "3.4.1"], ""),
+        (None, ["3.6.18"], ""),
+        ("3.5.0", ["3.5.37", "3.5.1"], ""),
+        ("3.5.0", ["3.6.18", "3.6.1"], "3.6"),
+        ("3.5.0", ["3.6.18", "3.7.5"], "3.6"),
+        ("3.5.0", ["3.6.18", "3.5.1"], "3.6"),
+        ("3.5.0", ["3.6.18", None], "3.6"),
+        ("3.4.0", ["3.6.18", "3.4.1"], ""),
     ],
 )
 def test_a_member_that_holds_back_the_cluster_version_learns_the_required_level(
     cluster_version: str | None, others: list[str | None], level: str
 ) -> None:
-    cluster = Cluster(server_version=Version.parse("3.5.36"))
+    cluster = Cluster(server_version=Version.parse("3.5.37"))
     cluster.version = None if cluster_version is None else Version.parse(cluster_version)
 
     assert held_down_by(cluster, others) == level
 
 
 def test_a_downgrade_intentionally_holds_back_the_cluster_version() -> None:
-    cluster = Cluster(server_version=Version.parse("3.5.36"))
+    cluster = Cluster(server_version=Version.parse("3.5.37"))
     cluster.version, cluster.downgrade = Version(3, 5), Downgrade(target="3.5.0", enabled=True)
 
-    assert held_down_by(cluster, ["3.6.17"]) == ""
+    assert held_down_by(cluster, ["3.6.18"]) == ""

@@ -40,7 +40,7 @@ class FakePeers:
         self._links = links
 
     def ask_versions(self, done: Callable[[list[str | None]], None]) -> None:
-        done(["3.5.36", *self._links.versions.values()])
+        done(["3.5.37", *self._links.versions.values()])
 
 
 class FakeDriver:
@@ -199,7 +199,7 @@ def test_a_bootstrapping_member_waits_for_the_versions_of_its_peers() -> None:
         publisher.start(lambda: None)
         await asyncio.sleep(0.05)
         assert service.proposed == []
-        service.driver.links.versions[OTHER] = "3.7.4"
+        service.driver.links.versions[OTHER] = "3.7.5"
         service.driver.leader = OTHER
         await until(lambda: service.proposed)
         assert service.proposed[0][0][0] == "cluster_member_attr_set"
@@ -213,7 +213,7 @@ def test_a_bootstrapping_member_waits_for_the_versions_of_its_peers() -> None:
     [
         ("3.5.0", [None], False),
         ("3.4.0", [None], True),
-        ("3.4.0", ["3.5.36"], True),  # a 3.4 that comes back learns from it that the cluster has gone on
+        ("3.4.0", ["3.5.37"], True),  # a 3.4 that comes back learns from it that the cluster has gone on
         ("3.0.0", [None], False),  # nobody could ask everybody yet
         ("", [None, "3.4.1"], True),
         ("", [None, "no version"], False),
@@ -227,7 +227,7 @@ def test_conditions_that_require_the_v2_request_format(cluster: str, others: lis
 
 @pytest.mark.parametrize(
     ("cluster", "other", "forbidden"),
-    [("3.5.0", "3.5.36", False), ("3.5.0", "3.6.17", True), ("3.5.0", "", False), ("3.6.0", "", True)],
+    [("3.5.0", "3.5.37", False), ("3.5.0", "3.6.18", True), ("3.5.0", "", False), ("3.6.0", "", True)],
 )
 def test_conditions_that_forbid_v2_requests(cluster: str, other: str, forbidden: bool) -> None:
     service = FakeMember(OTHER)

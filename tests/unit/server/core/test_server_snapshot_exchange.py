@@ -304,7 +304,7 @@ class Sent(NoPeers):
         self.messages.append(message)
 
 
-@pytest.mark.parametrize("version", ["3.5.36", "3.6.17"])
+@pytest.mark.parametrize("version", ["3.5.37", "3.6.18"])
 def test_v2_keys_are_sent_to_every_member(tmp_path: Path, version: str) -> None:
     """Without them a member of 3.6 would join, and they would be lost with the last older member."""
 
@@ -331,7 +331,7 @@ def test_the_db_is_sent_as_of_the_snapshots_index(tmp_path: Path) -> None:
             for number in range(20):
                 life.member.booted.tree.set(f"/1/{number}", value="v")
             life.member.tree_saves.at_once = 1
-            links = Sent("3.5.36")
+            links = Sent("3.5.37")
             life.member.exchange.send(Message(MessageType.SNAP, LEADER, 1, term=1), links)
             while not links.messages:
                 await ask(life, "put", rpc.PutRequest(key=b"meanwhile"))

@@ -72,7 +72,7 @@ def test_the_lowest_server_version_decides(servers: list[str | None], decided: s
 def test_leader_proposes_what_may_change(current: str | None, decided: str | None, proposed: str | None) -> None:
     """etcd monitorVersions: the minimum at first, then upwards, or one minor down."""
     actual = next_cluster_version(
-        V(current) if current else None, V(decided) if decided else None, leader=V("3.5.36"), downgrade_target=None
+        V(current) if current else None, V(decided) if decided else None, leader=V("3.5.37"), downgrade_target=None
     )
 
     assert actual == (V(proposed) if proposed else None)
@@ -81,13 +81,13 @@ def test_leader_proposes_what_may_change(current: str | None, decided: str | Non
 @pytest.mark.parametrize(
     ("current", "decided", "target", "proposed"),
     [
-        ("3.5.0", "3.6.17", None, "3.6.0"),
-        ("3.6.0", "3.5.36", None, None),
-        ("3.6.0", "3.6.17", "3.5.0", "3.5.0"),
-        ("3.6.0", "3.5.36", "3.5.0", "3.5.0"),
+        ("3.5.0", "3.6.18", None, "3.6.0"),
+        ("3.6.0", "3.5.37", None, None),
+        ("3.6.0", "3.6.18", "3.5.0", "3.5.0"),
+        ("3.6.0", "3.5.37", "3.5.0", "3.5.0"),
         ("3.6.0", None, "3.5.0", None),
-        ("3.5.0", "3.6.17", "3.5.0", None),  # the members follow one after the other
-        ("3.7.0", "3.7.4", "3.5.0", None),
+        ("3.5.0", "3.6.18", "3.5.0", None),  # the members follow one after the other
+        ("3.7.0", "3.7.5", "3.5.0", None),
     ],
 )
 def test_from_3_6_only_a_downgrade_lowers_the_cluster_version_ahead_of_its_members(
@@ -97,7 +97,7 @@ def test_from_3_6_only_a_downgrade_lowers_the_cluster_version_ahead_of_its_membe
     actual = next_cluster_version(
         V(current),
         V(decided) if decided else None,
-        leader=V("3.6.17"),
+        leader=V("3.6.18"),
         downgrade_target=V(target) if target else None,
     )
 

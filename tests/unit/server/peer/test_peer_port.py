@@ -104,10 +104,10 @@ def test_peer_endpoints_report_the_member_state(run: Run, tmp_path: Path) -> Non
             assert (status, headers["x-etcd-cluster-id"]) == (200, "c1")
             assert body == b'[{"id":1,"peerURLs":["http://a:1"],"name":"a"},{"id":2,"peerURLs":["http://b:1"]}]\n'
             assert (await ask(ours, head("GET", "/version")))[1] == (
-                b'{"etcdserver":"3.5.36","etcdcluster":"not_decided"}'
+                b'{"etcdserver":"3.5.37","etcdcluster":"not_decided"}'
             )
             pages.cluster_version = "3.5.0"
-            assert (await ask(ours, head("GET", "/version")))[1] == b'{"etcdserver":"3.5.36","etcdcluster":"3.5.0"}'
+            assert (await ask(ours, head("GET", "/version")))[1] == b'{"etcdserver":"3.5.37","etcdcluster":"3.5.0"}'
             assert (await ask(ours, head("GET", "/downgrade/enabled")))[1] == b"false"
             pages.downgrade = True
             assert (await ask(ours, head("GET", "/downgrade/enabled")))[1] == b"true"
@@ -312,7 +312,7 @@ def test_link_heartbeats_keep_a_stream_alive(run: Run, tmp_path: Path) -> None:
             one.writer.write(head("GET", "/raft/stream/message/2", {**GREETING, "X-Raft-To": "1"}))
             answer = AnswerReader()
             answer.feed(await one.reader.readuntil(b"\r\n\r\n"))
-            assert (answer.status, answer.headers["x-server-version"]) == (200, "3.5.36")
+            assert (answer.status, answer.headers["x-server-version"]) == (200, "3.5.37")
             assert answer.headers["x-etcd-cluster-id"] == "c1"
             next(iter(ours.transport.peers)).beat()
             assert answer.feed(await one.reader.read(1 << 16)) == MESSAGE_STREAM_BEAT

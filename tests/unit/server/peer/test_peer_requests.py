@@ -121,7 +121,7 @@ def test_versions_of_all_members_are_asked(run_once: Run, tmp_path: Path) -> Non
                 Member(id=4),
             ]
             versions = await client.get_versions(members)
-            assert versions == {1: Versions(server="3.5.36", cluster="3.5.0"), 2: None, 3: None, 4: None}
+            assert versions == {1: Versions(server="3.5.37", cluster="3.5.0"), 2: None, 3: None, 4: None}
             ours.pages.downgrade = True
             assert await client.is_downgrade_enabled(members)
             assert not await client.is_downgrade_enabled(members[1:])

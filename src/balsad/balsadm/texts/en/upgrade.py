@@ -6,7 +6,7 @@ from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
     "help.upgrade": "Upgrade or roll back members one at a time, or switch them between etcd and balsad",
-    "example.upgrade": "balsadm upgrade --check --to 3.6.17",
+    "example.upgrade": "balsadm upgrade --check --to 3.6.18",
     "flag.upgrade.to": "An etcd release or balsad archive on this machine, or an image for static pods; with --check also a version or `balsad`",
     "flag.upgrade.check": "Only check versions, settings and stored data; change nothing",
     "flag.upgrade.finalize": "Upgrade the last member, which raises the cluster version",
@@ -57,7 +57,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.upgrade-level": "--level applies only to balsad, and must be one of: {known}.",
     "problem.upgrade-does-not-run": "The program in {path} does not report an etcd version on this machine (`etcd --version`). Nothing was changed. Check the file, and run balsadm on a Linux machine with the members' architecture.",
     "problem.upgrade-blocked": "The check found problems that prevent the change to {release}. Nothing was changed.",
-    "problem.upgrade-needs-image": "{member} is a static pod. Pass an image to --to, such as registry.k8s.io/etcd:3.6.17-0.",
+    "problem.upgrade-needs-image": "{member} is a static pod. Pass an image to --to, such as registry.k8s.io/etcd:3.6.18-0.",
     "problem.upgrade-needs-program": "{member} is a systemd service. Pass the path of an etcd release or a balsad archive to --to, not an image.",
     "problem.upgrade-wrapped": "The unit of {member} starts {program}, which is not etcd or balsad itself. Nothing was changed. Make ExecStart= start the server directly, or change the program manually.",
     "problem.upgrade-other-settings": "Its process has settings that are not in its unit or manifest: {names}. If a script adds them, move them into the unit; if they were removed since it started, restart it.",

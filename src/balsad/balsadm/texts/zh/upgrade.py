@@ -6,7 +6,7 @@ from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
     "help.upgrade": "逐个升级或回滚成员，或在 etcd 与 balsad 之间切换",
-    "example.upgrade": "balsadm upgrade --check --to 3.6.17",
+    "example.upgrade": "balsadm upgrade --check --to 3.6.18",
     "flag.upgrade.to": "本机上的 etcd 发行包或 balsad 压缩包，或静态 Pod 的镜像；配合 --check 时也可以是版本号或 `balsad`",
     "flag.upgrade.check": "只检查版本、配置和已存储的数据，不做任何更改",
     "flag.upgrade.finalize": "升级最后一个成员，集群版本随之提升",
@@ -57,7 +57,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.upgrade-level": "--level 只适用于 balsad，且必须是以下之一：{known}。",
     "problem.upgrade-does-not-run": "{path} 中的程序在本机上无法输出 etcd 版本（`etcd --version`）。未做任何更改。请检查该文件，并在与成员架构相同的 Linux 机器上运行 balsadm。",
     "problem.upgrade-blocked": "检查发现妨碍切换到 {release} 的问题。未做任何更改。",
-    "problem.upgrade-needs-image": "{member} 是静态 Pod。请向 --to 传入镜像，例如 registry.k8s.io/etcd:3.6.17-0。",
+    "problem.upgrade-needs-image": "{member} 是静态 Pod。请向 --to 传入镜像，例如 registry.k8s.io/etcd:3.6.18-0。",
     "problem.upgrade-needs-program": "{member} 是 systemd 服务。请向 --to 传入 etcd 发行包或 balsad 压缩包的路径，而不是镜像。",
     "problem.upgrade-wrapped": "{member} 的 unit 启动的是 {program}，而不是 etcd 或 balsad 本身。未做任何更改。请让 ExecStart= 直接启动服务端，或手动更换程序。",
     "problem.upgrade-other-settings": "其进程使用了 unit 或清单中没有的配置：{names}。如果它们由脚本添加，请移入 unit；如果是在启动之后删除的，请重启该成员。",

@@ -45,7 +45,7 @@ class WebBackend(Protocol):
 
     @property
     def server_version(self) -> str:
-        """The release that the member reports, such as `3.5.36`."""
+        """The release that the member reports, such as `3.5.37`."""
 
     @property
     def cluster_version(self) -> str:
