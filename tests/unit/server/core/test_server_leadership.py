@@ -83,6 +83,20 @@ def test_leadership_is_certain_only_shortly_after_a_quorum_confirmed_it(doubt: s
     in_loop(scenario())
 
 
+def test_a_former_leader_does_not_wait_for_a_read_index() -> None:
+    """Source: etcd 3.7.5, ensureLeadership."""
+
+    async def scenario() -> None:
+        leader = Leader()
+        leader.receive(MessageType.HEARTBEAT, term=9)
+
+        leader.ask()
+
+        assert (leader.results, leader.driver.is_leader, leader.leadership.is_certain()) == ([None], False, False)
+
+    in_loop(scenario())
+
+
 def test_a_confirmation_that_took_very_long_is_repeated() -> None:
     async def scenario() -> None:
         leader = Leader()
