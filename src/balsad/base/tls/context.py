@@ -20,6 +20,7 @@ import _ssl
 import ssl
 from collections.abc import Callable
 from contextvars import ContextVar
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.tls.certificate import Certificate
@@ -83,6 +84,15 @@ class TlsObject(_CertificateCheck, ssl.SSLObject):
             raise
         self.socket = self.outgoing = None
         _require_check(self, self.context)
+        if self.version() == "TLSv1.3":
+            # OpenSSL would call `_on_message` twice for each record. Only older versions can renegotiate, and so
+            # present another certificate.
+            self.context = _established_context()
+
+    def bypass_wrappers(self) -> None:
+        """Let the event loop call the C methods directly. Those of `SSLObject` only pass their arguments on."""
+        native = vars(self)["_sslobj"]
+        vars(self).update(read=native.read, write=native.write, pending=native.pending)
 
     def _send_alert(self) -> None:
         if self.socket is None or self.outgoing is None:
@@ -173,6 +183,7 @@ class TrustContext(ssl.SSLContext):
         ssl_object = super().wrap_bio(incoming, outgoing, server_side, server_hostname, session)
         if isinstance(ssl_object, TlsObject):
             ssl_object.outgoing = outgoing
+            ssl_object.bypass_wrappers()
             dialed = DIALED.get()
             ssl_object.socket = ACCEPTED.get() if server_side else dialed.pop() if dialed else None
         return ssl_object
@@ -213,6 +224,12 @@ class TrustContext(ssl.SSLContext):
         context = self._plain()
         _add(context, leaf, mark)
         return context
+
+
+@cache
+def _established_context() -> ssl.SSLContext:
+    """The context of connections after their handshake. It has no callback, and trusts no certificate."""
+    return TrustContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
 def _add(context: ssl.SSLContext, leaf: bytes, mark: bytes) -> None:

@@ -29,6 +29,9 @@ def shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> tuple[ssl.SSL
                 continue
             waiting.remove(end)
     assert not waiting
+    for sender, receiver in (ends, ends[::-1]):
+        sender.write(b"data")
+        assert receiver.read(100) == b"data"
     return ends
 
 
