@@ -107,6 +107,9 @@ class Http2Connection(Http2Control):
             if not self.is_narrow and (self.partial_bytes or intake.delayed_bytes > delayed_before):
                 self.narrow_windows()
             intake.after_read(self, partial_before, delayed_before)
+        if self.queued_bytes:
+            # Data waits for a window, which the client enlarges only after an acknowledgement.
+            self.send_delayed_ack()
         if self.waiting:
             self._pump_waiting()
         self.flush()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from balsad.base import http2_frames as frames
 from balsad.base.http2_frames import (
@@ -27,13 +27,48 @@ from balsad.server.transport.http2_base import (
     Http2Base,
 )
 
+if TYPE_CHECKING:
+    from balsad.server.transport.protocols import Sink
+    from balsad.server.transport.rpc_server import RpcServer
+
 PING_STRIKES_MAX: Final = 2
+BANDWIDTH_PING: Final = b"\x02\x04\x10\x10\x09\x0e\x07\x07"
+"""The payload of the pings with which grpc-go sizes its windows. Source: grpc-go bdp_estimator.go."""
+BANDWIDTH_ACK_DELAY_S: Final = 0.1
+
+
+class DelayedAck:
+    """The acknowledgement of a bandwidth ping, which waits as long as the client's windows are large enough.
+
+    grpc-go sends such a ping whenever it receives data and has no ping outstanding. Prompt acknowledgements would
+    therefore add a read and a write to each response and each watch event, on both sides.
+    """
+
+    __slots__ = ("_connection", "timer_tick")
+
+    def __init__(self, connection: Http2Control) -> None:
+        self._connection = connection
+        self.timer_tick = connection.server.arm(self, BANDWIDTH_ACK_DELAY_S)
+
+    def on_timer(self) -> None:
+        self._connection.send_delayed_ack()
 
 
 class Http2Control(Http2Base):
     """The part of a connection that handles control frames."""
 
-    __slots__ = ()
+    __slots__ = ("delayed_ack",)
+
+    def __init__(self, server: RpcServer, sink: Sink, *, secure: bool, peer_name: str, peer_address: str) -> None:
+        super().__init__(server, sink, secure=secure, peer_name=peer_name, peer_address=peer_address)
+        self.delayed_ack: DelayedAck | None = None
+
+    def send_delayed_ack(self) -> None:
+        delayed, self.delayed_ack = self.delayed_ack, None
+        if delayed is not None:
+            self.server.disarm(delayed, delayed.timer_tick)
+            self.out.append(frames.PING_ACK_HEAD + BANDWIDTH_PING)
+            self.mark()
 
     def _settings(self) -> bytes:
         limits = self.limits
@@ -119,10 +154,15 @@ class Http2Control(Http2Base):
                 self.out.append(frames.goaway(self.last_stream_id, frames.NO_ERROR, b""))
             self._count_nuisance()
             return
-        self.out.append(frames.PING_ACK_HEAD + payload)
         now = self.last_read_at
         last = self.last_ping_at
         self.last_ping_at = now
+        self.send_delayed_ack()
+        # On a quiet connection a delay would save no ping, and cost a timer.
+        if payload == BANDWIDTH_PING and now - last < 2 * BANDWIDTH_ACK_DELAY_S:
+            self.delayed_ack = DelayedAck(self)
+        else:
+            self.out.append(frames.PING_ACK_HEAD + payload)
         if self.reset_ping_strikes:
             self.reset_ping_strikes = False
             self.ping_strikes = 0

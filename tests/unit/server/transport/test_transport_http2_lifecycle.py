@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from struct import pack
 
+from balsad.base.http2_frames import window_update
 from balsad.server.transport import Limits
+from balsad.server.transport.http2_control import BANDWIDTH_ACK_DELAY_S, BANDWIDTH_PING
 from tests.kit.fakes.wire import (
     ACK,
     DATA,
@@ -51,6 +53,45 @@ def test_settings_are_acknowledged() -> None:
 def test_a_ping_is_acknowledged() -> None:
     client = RawClient().open().send(ping(b"abcdefgh"))
     assert [got.payload for got in client.frames if got.kind == PING and got.flags & ACK] == [b"abcdefgh"]
+
+
+def acknowledged_pings(client: RawClient) -> list[bytes]:
+    return [got.payload for got in client.frames if got.kind == PING and got.flags & ACK]
+
+
+def client_with_delayed_ack() -> RawClient:
+    client = RawClient().open()
+    client.call("/toy.Toy/Talk", b"x", end=False)
+    client.send(ping(BANDWIDTH_PING)).send(ping(BANDWIDTH_PING))
+    assert acknowledged_pings(client) == [BANDWIDTH_PING]
+    return client
+
+
+def test_a_frequent_bandwidth_ping_is_acknowledged_after_a_delay() -> None:
+    client = client_with_delayed_ack()
+    client.toy.loop.advance(2 * BANDWIDTH_ACK_DELAY_S)
+    assert acknowledged_pings(client) == [BANDWIDTH_PING] * 2
+
+
+def test_another_ping_ends_the_delay_and_each_is_acknowledged_once() -> None:
+    client = client_with_delayed_ack().send(ping(b"abcdefgh"))
+    assert acknowledged_pings(client) == [BANDWIDTH_PING, BANDWIDTH_PING, b"abcdefgh"]
+    client.toy.loop.advance(1)
+    assert len(acknowledged_pings(client)) == 3
+
+
+def test_an_exhausted_window_ends_the_delay() -> None:
+    client = client_with_delayed_ack()
+    client.toy.talks[0].call.send(bytes(1 << 20))
+    client.send(window_update(0, 16384))
+    assert acknowledged_pings(client) == [BANDWIDTH_PING] * 2
+
+
+def test_a_delayed_ack_is_not_written_to_a_closed_connection() -> None:
+    client = client_with_delayed_ack()
+    client.toy.server.abort()
+    client.toy.loop.advance(1)
+    assert acknowledged_pings(client) == [BANDWIDTH_PING]
 
 
 def test_pings_without_calls_are_too_many_after_a_few() -> None:
