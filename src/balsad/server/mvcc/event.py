@@ -47,7 +47,7 @@ class Event:
             encoded = self.encoded
             previous = store.get_at(self.key, self.mod_revision - 1)
             if previous is not None:
-                encoded = encoded + b"\x1a" + uvarint(len(previous)) + previous
+                encoded = b"".join([encoded, b"\x1a", uvarint(len(previous)), previous])
             self._encoded_with_prev = encoded
         return encoded
 

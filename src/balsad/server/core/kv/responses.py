@@ -122,6 +122,15 @@ def range_rows(kvs: Sequence[bytes]) -> bytes:
     return b"".join(parts)
 
 
+def range_rows_size(kvs: list[bytes]) -> int:
+    """The length of `range_rows(kvs)`, without copying them."""
+    size = 0
+    for kv in kvs:
+        length = len(kv)
+        size += length + (len(KV_HEADS[length]) if length < KV_HEADS_MAX else 1 + len(uvarint(length)))
+    return size
+
+
 def range_response(header: bytes, kvs: Sequence[bytes], *, more: bool, count: int) -> bytes:
     tail = b"\x18\x01" if more else b""
     if count:

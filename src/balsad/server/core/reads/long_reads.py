@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.errors import RequestError
 from balsad.server.config.budgets import budgets_of
-from balsad.server.core.reads.response_plan import SLICE_BYTES, Allowance, ResponsePlan
+from balsad.server.core.reads.response_plan import WHOLE_BYTES_MAX, Allowance, ResponsePlan
 from balsad.server.observe.limit_log import Limit
 from balsad.server.transport.call import Call  # a compiled dataclass needs the classes of its fields at run time
 
@@ -31,7 +31,8 @@ ROW_BYTES: Final = 32
 """Memory of a plan for each of its keys."""
 FEW_ROWS: Final = 64
 """Reads of up to this many keys are never queued."""
-WHOLE_BYTES_MAX: Final = 8 << 20
+SEND_SLICE_BYTES: Final = 512 << 10
+"""Bytes that are sent in one event-loop iteration. With TLS that takes about as long as a slice of a plan."""
 CROWDED_WHOLE_BYTES_MAX: Final = 16 << 10
 STALL_S: Final = 60.0
 CHECK_S: Final = 1.0
@@ -170,7 +171,7 @@ class LongReads:
         if self._planning:
             self._plan(self._planning.popleft())
         work_bytes = 0
-        while self._sending and work_bytes < SLICE_BYTES:
+        while self._sending and work_bytes < SEND_SLICE_BYTES:
             work_bytes += self._send(next(iter(self._sending)))
         self._driver.flush()
 

@@ -52,6 +52,9 @@ def range_messages(
     while True:
         kvs, metas, start, is_last = _read(store, start, end, revision, min(keys_max, left))
         left -= len(kvs)
+        if sum(map(len, kvs)) >= CHUNK_BYTES:
+            # Selecting many more keys than fit into a chunk would cost more than reading their values.
+            keys_max = len(kvs)
         # A sort target without an order sorts each chunk by itself, as in etcd.
         kvs = in_order(request, kvs, metas)
         if request.keys_only:

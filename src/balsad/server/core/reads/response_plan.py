@@ -4,8 +4,9 @@
 
     | header | rows, encoded | rows, encoded | rows by key | rows by key | ... | more, count |
 
-gRPC needs the length first, so all values are read once to measure them. As many as a shared allowance permits stay
-encoded; the others are read again when they are sent. The generators here yield after each slice of work.
+gRPC needs the length first, so all values are read once to measure them. The first ones and the small ones stay
+encoded, as far as a shared allowance permits; the others are read again when they are sent. The generators here yield
+after each slice of work.
 """
 
 from __future__ import annotations
@@ -16,7 +17,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.server.core.kv.ranges import BY_KEY, DESCEND, fetched, order_of, pass_filters, sort_keys_of
-from balsad.server.core.kv.responses import RANGE_TAG, inner_header, range_response, range_rows, response_head
+from balsad.server.core.kv.responses import (
+    RANGE_TAG,
+    inner_header,
+    range_response,
+    range_rows,
+    range_rows_size,
+    response_head,
+)
 from balsad.server.mvcc import RangeJob, value_of, without_value
 from balsad.server.proto import rpc_pb2
 
@@ -25,7 +33,12 @@ if TYPE_CHECKING:
     from balsad.server.mvcc import KeyMeta, Store
 
 PIECE_BYTES: Final = 128 << 10
-SLICE_BYTES: Final = 4 << 20
+SLICE_BYTES: Final = 1 << 20
+"""Bytes that are measured in one event-loop iteration. A write takes several iterations, and waits in each."""
+WHOLE_BYTES_MAX: Final = 8 << 20
+"""The size of the largest response that is sent in one piece."""
+_LARGE_ROW_BYTES: Final = 4 << 10
+"""Reading a row of this size again costs no more than the page faults for keeping it."""
 _SCANNED_PER_READ: Final = 4
 """Number of keys that are scanned in the time of reading one."""
 _MERGED_RUNS: Final = 8
@@ -198,14 +211,16 @@ class ResponsePlan:
             if loaded_bytes >= PIECE_BYTES:
                 break
         self._slice_bytes += loaded_bytes
-        data = range_rows(kvs)
-        self._add(data)
-        if len(data) <= self._allowance.bytes_left:
-            self._allowance.bytes_left -= len(data)
-            self._kept_bytes += len(data)
+        size = range_rows_size(kvs)
+        self.size += size
+        is_worth_keeping = self.size <= WHOLE_BYTES_MAX or size < len(kvs) * _LARGE_ROW_BYTES
+        if is_worth_keeping and size <= self._allowance.bytes_left:
+            self._allowance.bytes_left -= size
+            self._kept_bytes += size
+            self.pieces.append(range_rows(kvs))
         else:
             stop = start + len(kvs)
-            self.pieces[-1] = Rows(rows.keys[start:stop], rows.metas[start:stop], rows.keys_only)
+            self.pieces.append(Rows(rows.keys[start:stop], rows.metas[start:stop], rows.keys_only))
         return len(kvs)
 
 
