@@ -10,8 +10,9 @@
 #include <sys/auxv.h>
 #include <unistd.h>
 
-/* Beside the command, as unpacked; or in a sibling directory, as in /usr/bin and /usr/lib. */
-static const char *const HOMES[] = {"/lib/balsad", "/../lib/balsad"};
+/* Beside the command, as unpacked; or in a sibling directory, as in /usr/bin and /usr/lib.
+   The build defines PACKAGE as "balsad" or "balsadm". */
+static const char *const HOMES[] = {"/lib/" PACKAGE, "/../lib/" PACKAGE};
 
 int main(int argc, char **argv) {
     char self[PATH_MAX];
@@ -45,7 +46,7 @@ int main(int argc, char **argv) {
         fprintf(stderr, "%s: cannot run %s: %s\n", program, python, strerror(errno));
         return 126;
     }
-    fprintf(stderr, "%s: the archive's lib/balsad directory is not next to %s: link to this command instead of copying it\n",
+    fprintf(stderr, "%s: the archive's lib/" PACKAGE " directory is not next to %s: link to this command instead of copying it\n",
             program, self);
     return 127;
 }

@@ -4,20 +4,12 @@ Version: @VERSION@
 Release: 1
 Summary: @SUMMARY@
 License: Apache-2.0
-URL: https://etcd.io
 AutoReqProv: no
-Requires: glibc >= 2.17
+Requires: glibc >= @GLIBC@
 Requires(post): shadow-utils
 Provides: etcd = @ETCD@
 Conflicts: etcd
-
-%global debug_package %{nil}
-%global __os_install_post %{nil}
-%global _build_id_links none
-%global _binary_payload w3.xzdio
-%global _buildhost balsad
-%global use_source_date_epoch_as_buildtime 1
-%global clamp_mtime_to_source_date_epoch 1
+Provides: balsadm = @VERSION@
 
 %description
 @DESCRIPTION@
@@ -46,3 +38,7 @@ fi
 /usr/lib/balsad
 /usr/lib/systemd/system/*
 /usr/share/doc/balsad
+/usr/share/man/man1/*
+/usr/share/bash-completion/completions/*
+/usr/share/fish/vendor_completions.d/*
+/usr/share/zsh/*/*

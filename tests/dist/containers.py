@@ -13,9 +13,6 @@ import pytest
 
 from tools.release import conda
 
-GLIBC_2_17: Final = ("sysroot_{conda}=2.17",)
-"""That of CentOS 7."""
-
 PODMAN: Final = ("podman", "--cgroup-manager=cgroupfs", "--storage-driver=vfs")
 """As it works inside another container, too."""
 LIMITS: Final = ("--ulimit=nofile=4096:4096", "--ulimit=nproc=4096:4096")
@@ -41,7 +38,7 @@ def podman(*arguments: str) -> tuple[str, ...]:
 
 def old_system(root: Path) -> Path:
     """Make `root` a system that has glibc 2.17 and nothing else: no shell, no Python, no /etc."""
-    libraries = conda.environment("glibc-2.17", GLIBC_2_17) / f"{conda.machine().kernel}-conda-linux-gnu/sysroot/lib64"
+    libraries = conda.sysroot(conda.machine(), "2.17") / "lib64"  # that of CentOS 7
     (root / "lib64").mkdir(parents=True)
     for path in libraries.glob("*.so*"):
         shutil.copy(path, root / "lib64" / path.name)

@@ -84,7 +84,7 @@ exec(marshal.loads(open(sys.prefix + "/start.pyc", "rb").read()[16:]))
 
 @pytest.fixture(scope="module")
 def unpacked(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    archive = files.find("balsad-*-linux-*.tar.gz")
+    archive = files.find("balsad-*-linux-amd64.tar.gz")
     directory = tmp_path_factory.mktemp("a folder with blanks")
     with tarfile.open(archive) as tar:
         tar.extractall(directory, filter="tar")
@@ -112,7 +112,7 @@ def run(*command: str | Path, **variables: str) -> str:
 
 
 def test_archives_match_their_checksums_and_size_limits() -> None:
-    packed = [files.find("balsad-*-linux-*.tar.gz"), files.find("balsad-*-linux-*.tar.zst")]
+    packed = [files.find("balsad-*-linux-amd64.tar.gz"), files.find("balsad-*-linux-amd64.tar.zst")]
     subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=files.folder(), check=True)
     assert max(path.stat().st_size for path in packed) < 60e6
 
@@ -220,7 +220,7 @@ def test_time_from_the_archive_to_the_first_put(tmp_path: Path, record_property:
     """On a system with glibc 2.17 and nothing else."""
     if os.geteuid() != 0:
         pytest.skip("only root can enter another root file system")
-    archive = files.find("balsad-*-linux-*.tar.gz")
+    archive = files.find("balsad-*-linux-amd64.tar.gz")
     root = containers.old_system(tmp_path / "root")
     enter = ("unshare", "--mount", "sh", "-c", ENTER, str(root))
     if subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False).returncode != 0:

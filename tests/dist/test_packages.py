@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from tests.dist import files
-from tools.release import packages, source
+from tools.release import packages, shell_files, source
 from tools.release.archive import COMMANDS
 from tools.release.image import LIBRARIES
 
@@ -79,7 +79,13 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     kinds = ("deb", "rpm") if shutil.which("rpmbuild") else ("deb",)
     directory = tmp_path_factory.mktemp("packages")
     top = directory / "archive"
-    for name in (*COMMANDS, "LICENSE", "lib/balsad/start.pyc", "licenses/README.md"):
+    for name in (
+        *COMMANDS,
+        "LICENSE",
+        "lib/balsad/start.pyc",
+        "licenses/README.md",
+        *shell_files.contents(source.read()),
+    ):
         (top / name).parent.mkdir(parents=True, exist_ok=True)
         (top / name).write_text(f"#!/bin/sh\necho {name} of a test\n")
         (top / name).chmod(0o775 if name in COMMANDS else 0o664)
@@ -134,7 +140,7 @@ def test_the_same_files_give_the_same_packages(made: Path, tmp_path: Path) -> No
 
 
 def test_both_packages_of_the_release_hold_the_same_files() -> None:
-    deb, rpm = files.find("balsad_*.deb"), files.find("balsad-*.rpm")
+    deb, rpm = files.find("balsad_*_amd64.deb"), files.find("balsad-*.x86_64.rpm")
     if shutil.which("dpkg-deb") is None or shutil.which("rpm") is None:
         pytest.skip("dpkg-deb and rpm are needed")
     assert "/usr/lib/balsad/bin/python3" in same_files(deb, rpm)
@@ -151,7 +157,7 @@ def test_an_upgrade_restarts_nothing_and_removal_leaves_data(kind: str, which: s
         pytest.skip("no copy of this system can be made: unshare is refused")
     for name in ("root", "packages"):
         (tmp_path / name).mkdir()
-    newer = made / f"new.{kind}" if which == "made here" else files.find(f"balsad[-_]*.{kind}")
+    newer = made / f"new.{kind}" if which == "made here" else files.find(f"balsad[-_]*[d_]64.{kind}")
     shutil.copy(newer, tmp_path / "packages" / f"new.{kind}")
     shutil.copy(made / f"old.{kind}", tmp_path / "packages")
     steps = STEPS.format(kind=kind, install=INSTALL[kind], remove=REMOVE[kind])
@@ -198,7 +204,7 @@ def test_rpm_in_an_empty_root(which: str, made: Path, tmp_path: Path) -> None:
     if os.geteuid() != 0:
         pytest.skip("only root can install packages")
     need_rpm()
-    newer = made / "new.rpm" if which == "made here" else files.find("balsad-*.rpm")
+    newer = made / "new.rpm" if which == "made here" else files.find("balsad-*.x86_64.rpm")
     root = tmp_path / "root"
     few_programs(root)
     (tmp_path / "system.spec").write_text(SYSTEM)
@@ -230,3 +236,23 @@ def test_rpm_in_an_empty_root(which: str, made: Path, tmp_path: Path) -> None:
 
     assert (settings.with_name("etcd.rpmsave").read_text(), (data / "default").is_dir()) == ("# mine\n", True)
     assert not [*root.glob("usr/bin/etcd*"), *root.glob("usr/lib/balsad")]
+
+
+@pytest.mark.parametrize("order", [("balsad", "balsadm"), ("balsadm", "balsad")], ids="-".join)
+def test_the_balsadm_package_never_displaces_the_server(order: tuple[str, str], made: Path, tmp_path: Path) -> None:
+    if os.geteuid() != 0:
+        pytest.skip("only root can install packages")
+    top = shutil.copytree(made / "archive", tmp_path / "archive", ignore=shutil.ignore_patterns("etcd*"))
+    (top / "lib" / "balsad").rename(top / "lib" / "balsadm")
+    (top / "balsadm").write_text("of the other package")
+    (alone,) = packages.build(top, tmp_path, source.read(), ["deb"], packages.BALSADM)
+    root = tmp_path / "root"
+    (root / "var/lib/dpkg").mkdir(parents=True)
+    dpkg = ("dpkg", f"--root={root}", f"--log={tmp_path}/log", "--force-bad-path")
+
+    for name in order:
+        said(*dpkg, "--unpack", alone if name == "balsadm" else made / "new.deb")
+    said(*dpkg, "--remove", "balsadm")
+
+    assert all((root / "usr/bin" / name).read_text() == (made / "archive" / name).read_text() for name in COMMANDS)
+    assert (root / "usr/lib/balsad/start.pyc").exists()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -19,17 +20,8 @@ ROOT = Path(__file__).resolve().parents[2]
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Built from a copy: a build leaves its traces beside its source."""
     scratch = tmp_path_factory.mktemp("package")
-    listing = subprocess.run(
-        ["git", "ls-files", "tools/balsadm_package", "src/balsad/__init__.py"], cwd=ROOT, capture_output=True, text=True
-    )
-    if listing.returncode:
-        pytest.skip("not a git checkout")
-    for name in listing.stdout.split():
-        (scratch / name).parent.mkdir(parents=True, exist_ok=True)
-        (scratch / name).write_bytes((ROOT / name).read_bytes())
-    pip(sys.executable, "wheel", "--no-deps", "--no-build-isolation", "-w", scratch, scratch / "tools/balsadm_package")
+    pip(sys.executable, "wheel", "--no-deps", "--no-index", "-w", scratch, ROOT / "tools/balsadm_package")
     (built,) = scratch.glob("balsadm-*.whl")
     return built
 
@@ -46,42 +38,43 @@ def pip(python: str | Path, *args: object, **environ: str) -> str:
     return done.stdout
 
 
-def test_package_has_one_command_and_requires_the_same_balsad_version(wheel: Path) -> None:
+def test_package_requires_no_distribution_that_has_etcds_commands(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
-        names = archive.namelist()
-        (metadata,) = [archive.read(name).decode() for name in names if name.endswith("METADATA")]
-        (commands,) = [archive.read(name).decode() for name in names if name.endswith("entry_points.txt")]
+        metadata = message_from_string(archive.read(f"balsadm-{__version__}.dist-info/METADATA").decode())
 
-    assert all(".dist-info/" in name for name in names)
-    assert message_from_string(metadata).get_all("Requires-Dist") == [f"balsad[ops]=={__version__}"]
-    assert commands.split() == ["[console_scripts]", "balsadm", "=", "balsad.balsadm.cli:main"]
+    requirements = metadata.get_all("Requires-Dist")
+    assert any(name.startswith("zstandard") for name in requirements)
+    assert not any(name.startswith("balsad") for name in requirements)
 
 
 def test_installed_package_runs_and_adds_no_other_program(wheel: Path, tmp_path: Path) -> None:
-    pip(
-        sys.executable,
-        "install",
-        "--no-deps",
-        "--no-warn-script-location",
-        "--ignore-installed",
-        "--prefix",
-        tmp_path,
-        wheel,
-    )
-    assert [path.name for path in (tmp_path / "bin").iterdir()] == ["balsadm"]
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path], check=True)
+    before = set((tmp_path / "bin").iterdir())
 
-    environ = {**clean_environment(), "BALSAD_LANG": "en", "PYTHONPATH": str(ROOT / "src")}
-    done = subprocess.run([tmp_path / "bin" / "balsadm", "help"], env=environ, capture_output=True, text=True)
-    assert done.returncode == 0, done.stderr
-    assert "backup run" in done.stdout
+    pip(sys.executable, "--python", tmp_path / "bin/python", "install", "--no-deps", "--no-compile", wheel)
+
+    (command,) = set((tmp_path / "bin").iterdir()) - before
+    assert "backup run" in subprocess.check_output([command, "help"], env=clean_environment(), text=True)
+    completion = tmp_path / "share/bash-completion/completions/balsadm"
+    subprocess.run(["bash", "-c", 'source "$0" && complete -p balsadm', completion], check=True)
+
+
+@pytest.mark.skipif(not shutil.which("groff"), reason="groff is not installed")
+def test_the_man_page_renders_without_warnings(wheel: Path) -> None:
+    with zipfile.ZipFile(wheel) as archive:
+        page = archive.read(f"balsadm-{__version__}.data/data/share/man/man1/balsadm.1")
+
+    done = subprocess.run(["groff", "-man", "-ww", "-Tutf8", "-P-cbou"], input=page, capture_output=True, check=True)
+
+    assert done.stderr == b""
+    assert b"balsadm recover space --dry-run" in done.stdout
 
 
 @pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="asks pip's index for all that it needs: BALSAD_SOAK=1")
 def test_a_fresh_environment_gets_all_dependencies(wheel: Path, tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     python = tmp_path / "venv" / "bin" / "python"
-    pip(python, "wheel", "--no-deps", "-w", tmp_path, ROOT, BALSAD_COMPILE="0")
-    pip(python, "install", "--find-links", tmp_path, wheel)
+    pip(python, "install", wheel)
 
     imported = subprocess.run(
         [python, "-c", "import obstore, pyrage, zstandard, asyncssh"], capture_output=True, text=True

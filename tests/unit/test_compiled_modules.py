@@ -31,7 +31,7 @@ def test_a_newer_python_finds_no_fault_in_their_types(tmp_path: Path) -> None:
     check = "from compiled_build import modules; from mypy.main import main; main(args=[*sys.argv[1:], *modules()])"
     command = [sys.executable, "-c", f"import sys; sys.path.insert(0, 'tools'); {check}", *settings]
 
-    done = subprocess.run([*command, "--python-version=3.14"], cwd=ROOT, capture_output=True, text=True, check=False)
+    done = subprocess.run([*command, "--python-version=3.15"], cwd=ROOT, capture_output=True, text=True, check=False)
 
     assert done.returncode == 0, done.stdout + done.stderr
 

@@ -1,8 +1,9 @@
-"""The archive: the commands, with a bundled Python that runs with glibc 2.17 and newer.
+"""The archive: the commands, with a bundled Python. The archive of balsadm has only that command.
 
 balsad-0.1.0-linux-amd64/
     etcd etcdctl etcdutl balsadm       packaging/archive/launcher.c
     README.md LICENSE systemd/ monitoring/ licenses/
+    share/                             balsadm's man page and shell completion
     lib/balsad/                        Python's prefix: bin, lib, and start.pyc, which the commands run
 """
 
@@ -15,7 +16,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from . import conda, licenses, packing, wheels
+from . import components, conda, licenses, packing, shell_files, wheels
+from .conda import Machine
 from .source import ROOT, CannotBuildError, Source, digest
 
 PYTHON: Final = "3.13"
@@ -46,11 +48,12 @@ EXCLUDED: Final = (
 )
 
 
-def build(source: Source) -> Path:
+def build(source: Source, machine: Machine) -> Path:
     """The unpacked archive, in the cache. Raises: CannotBuildError."""
-    wheel = wheels.compiled(source, PYTHON)
-    name = f"balsad-{source.version}-linux-{conda.machine().go}"
-    inputs_digest = digest("packaging/", "tools/release/", "README", "LICENSE", "requirements-dev.txt")
+    emulator = conda.emulator(machine)
+    wheel = wheels.compiled(source, PYTHON, machine)
+    name = f"balsad-{source.version}-linux-{machine.go}"
+    inputs_digest = digest("packaging/", "tools/release/", "tools/balsadm_package/", "LICENSE", "requirements-dev.txt")
     target = conda.cache() / "archive" / f"{wheel.parent.name}-{inputs_digest}" / name
     if target.is_dir():
         return target
@@ -59,19 +62,41 @@ def build(source: Source) -> Path:
     shutil.rmtree(staging, ignore_errors=True)
     top = staging / name
     home = top / "lib" / "balsad"
-    python = conda.environment(f"python{PYTHON}", [*conda.pinned_python(), "pip"])
+    python = conda.pinned_python(machine)
     _copy_python(python, home)
-    packages = home / "lib" / f"python{PYTHON}" / "site-packages"
-    _install(wheel, packages)
-    _copy_libraries(python, home)
-    _strip(home)
+    _install(wheel, home / "lib" / f"python{PYTHON}" / "site-packages", machine)
+    _copy_libraries(python, home, machine)
+    _strip(home, machine)
     _replace_build_prefix(home, str(python))
-    _copy_documents(top)
-    licenses.collect(python, packages, top / "licenses")
-    _make_commands(top, home)
-    _compile_modules(home, source)
+    _copy_documents(top, source)
+    licenses.collect(contained_packages(top, machine), top / "licenses")
+    _make_commands(top, "balsad", COMMANDS, machine)
+    _compile_modules(home, source, emulator)
+    _extract_balsadm(top, machine)
     staging.rename(target.parent)
     return target
+
+
+def balsadm_alone(archive: Path) -> Path:
+    """The unpacked archive of balsadm, which `build` writes beside the full one."""
+    return archive.with_name(archive.name.replace("balsad", "balsadm", 1))
+
+
+def contained_packages(archive: Path, machine: Machine) -> list[components.Package]:
+    (home,) = (archive / "lib").iterdir()
+    return components.find(conda.pinned_python(machine), home)
+
+
+def _extract_balsadm(archive: Path, machine: Machine) -> None:
+    """Its Python is in lib/balsadm, so that the two packages never mix their modules."""
+    top = balsadm_alone(archive)
+    ignored = shutil.ignore_patterns(*PRELOADED, "fast_start.pyc", "etcd.service", "etcd.default")
+    shutil.copytree(archive / "lib" / "balsad", top / "lib" / "balsadm", symlinks=True, ignore=ignored)
+    for directory in ("licenses", "monitoring", "share", "systemd"):
+        shutil.copytree(archive / directory, top / directory, ignore=ignored)
+    shutil.copyfile(ROOT / "LICENSE", top / "LICENSE")
+    shutil.copyfile(ROOT / "tools" / "balsadm_package" / "README.md", top / "README.md")
+    _make_commands(top, "balsadm", ["balsadm"], machine)
 
 
 def pack(directory: Path, dist: Path, source: Source) -> list[Path]:
@@ -98,12 +123,12 @@ def _copy_python(python: Path, home: Path) -> None:
     shutil.copy(python / "ssl" / "cert.pem", home / "ssl" / "cert.pem")
 
 
-def _install(wheel: Path, packages: Path) -> None:
+def _install(wheel: Path, packages: Path, machine: Machine) -> None:
     """Install balsad and the tested versions of its dependencies."""
-    platform = f"manylinux_{wheels.GLIBC}_{conda.machine().kernel}"
+    tags = ("manylinux2014", f"manylinux_{wheels.GLIBC}", f"manylinux_{machine.glibc.replace('.', '_')}")
     options = f"-q --only-binary=:all: --implementation cp --python-version {PYTHON} --no-compile".split()
     wheels.run(
-        [*wheels.pip(), "install", *options, "--platform", platform, "--platform", platform.replace("_2_17", "2014")]
+        [*wheels.pip(), "install", *options, *(f"--platform={tag}_{machine.kernel}" for tag in tags)]
         + ["--target", str(packages), "-c", str(ROOT / "requirements-dev.txt"), f"balsad[{EXTRAS}] @ {wheel.as_uri()}"]
     )
     shutil.rmtree(packages / "bin", ignore_errors=True)  # programs for another Python
@@ -120,25 +145,27 @@ def _elf_files(home: Path) -> list[Path]:
     return [path for path in files if path.stat().st_size > 4 and path.open("rb").read(4) == b"\x7fELF"]
 
 
-def _needed_libraries(paths: Iterable[Path]) -> set[str]:
-    result = subprocess.run([conda.tool("readelf"), "-d", *map(str, paths)], capture_output=True, text=True, check=True)
+def _needed_libraries(paths: Iterable[Path], machine: Machine) -> set[str]:
+    result = subprocess.run(
+        [conda.tool("readelf", machine), "-d", *map(str, paths)], capture_output=True, text=True, check=True
+    )
     return set(re.findall(r"\(NEEDED\).*\[(.+)\]", result.stdout))
 
 
-def _copy_libraries(python: Path, home: Path) -> None:
+def _copy_libraries(python: Path, home: Path, machine: Machine) -> None:
     """Copy the required shared libraries from the environment. Those that it lacks belong to glibc."""
     seen: set[str] = set()
-    while missing := _needed_libraries(_elf_files(home)) - seen:
+    while missing := _needed_libraries(_elf_files(home), machine) - seen:
         seen |= missing
         for name in sorted(missing):
             if (python / "lib" / name).exists():
                 shutil.copyfile(python / "lib" / name, home / "lib" / name)
 
 
-def _strip(home: Path) -> None:
+def _strip(home: Path, machine: Machine) -> None:
     for path in _elf_files(home):
         path.chmod(0o755)
-        wheels.run([conda.tool("strip"), "--strip-unneeded", str(path)])
+        wheels.run([conda.tool("strip", machine), "--strip-unneeded", str(path)])
 
 
 def _replace_build_prefix(home: Path, old: str) -> None:
@@ -160,30 +187,31 @@ def _replace_build_prefix(home: Path, old: str) -> None:
         path.write_bytes(data)
 
 
-def _copy_documents(top: Path) -> None:
+def _copy_documents(top: Path, source: Source) -> None:
+    for name, data in shell_files.contents(source).items():
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).write_bytes(data)
     shutil.copyfile(ROOT / "LICENSE", top / "LICENSE")
     shutil.copyfile(ROOT / "packaging" / "archive" / "README.md", top / "README.md")
     for directory in ("systemd", "monitoring"):
         shutil.copytree(ROOT / "packaging" / directory, top / directory, ignore=shutil.ignore_patterns("*.test.yaml"))
 
 
-def _make_commands(top: Path, home: Path) -> None:
+def _make_commands(top: Path, package: str, commands: Iterable[str], machine: Machine) -> None:
     code = ROOT / "packaging" / "archive" / "launcher.c"
-    first = top / COMMANDS[0]
-    wheels.run([*conda.compiler(), "-O2", "-s", "-Wall", "-Werror", str(code), "-o", str(first)])
-    for name in COMMANDS[1:]:
-        shutil.copy(first, top / name)
-    for script_name in START_SCRIPTS:
-        shutil.copyfile(ROOT / "packaging" / "archive" / script_name, home / script_name)
+    options = ["-O2", "-s", "-Wall", "-Werror", f'-DPACKAGE="{package}"']
+    for name in commands:
+        wheels.run([*conda.compiler(machine), *options, str(code), "-o", str(top / name)])
 
 
-def _compile_modules(home: Path, source: Source) -> None:
+def _compile_modules(home: Path, source: Source, emulator: list[str]) -> None:
     """Write bytecode that is loaded without checking the source's modification time."""
     options = ["-q", "-s", str(home), "--invalidation-mode", "unchecked-hash"]
     variables = {**wheels.environment(source), "PYTHONNODEBUGRANGES": "1"}  # a traceback names lines, not columns
-    python = str(home / "bin" / "python3")
+    python = str(wheels.interpreter(PYTHON))  # bytecode is the same on all machines
     wheels.run([python, "-B", "-m", "compileall", *options, str(home / "lib")], env=variables)
     for script_name in START_SCRIPTS:
+        shutil.copyfile(ROOT / "packaging" / "archive" / script_name, home / script_name)
         wheels.run([python, "-B", "-m", "compileall", "-b", *options, str(home / script_name)], env=variables)
         if not (home / script_name).with_suffix(".pyc").is_file():
             raise CannotBuildError(f"{script_name} was not compiled")
@@ -194,7 +222,8 @@ def _compile_modules(home: Path, source: Source) -> None:
     for name, modules in PRELOADED.items():
         packages = home / "lib" / f"python{PYTHON}" / "site-packages"
         script = Path(__file__).with_name("modules.py")
-        wheels.run([python, "-sPSB", str(script), str(home / "modules" / name), str(packages), *modules], env=variables)
+        command = [*emulator, str(home / "bin" / "python3"), "-sPSB", str(script)]
+        wheels.run([*command, str(home / "modules" / name), str(packages), *modules], env=variables)
     for path in packing.names(home):
         if path.suffix == ".py" and "lib" in path.parts and not _bytecode_path(home / path).is_file():
             raise CannotBuildError(f"{path} was not compiled")

@@ -19,6 +19,7 @@ from .source import ROOT, CannotBuildError
 
 PROGRAMS: Final = ("micromamba", "mamba", "conda")
 COMPILERS: Final = ("gcc_{conda}=14", "sysroot_{conda}=2.17", "patchelf", "auditwheel")
+CROSS_COMPILERS: Final = ("gcc_impl_{conda}=14", "sysroot_{conda}=2.17")
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,11 +29,13 @@ class Machine:
     kernel: str
     go: str
     conda: str
+    glibc: str
+    """The oldest glibc that its archive runs with. obstore has no arm64 wheel for 2.17."""
 
 
 MACHINES: Final = {
-    "x86_64": Machine("x86_64", "amd64", "linux-64"),
-    "aarch64": Machine("aarch64", "arm64", "linux-aarch64"),
+    "x86_64": Machine("x86_64", "amd64", "linux-64", "2.17"),
+    "aarch64": Machine("aarch64", "arm64", "linux-aarch64", "2.24"),
 }
 
 
@@ -54,7 +57,7 @@ def cache() -> Path:
     )
 
 
-def environment(name: str, packages: Sequence[str]) -> Path:
+def environment(name: str, packages: Sequence[str], runs_on: Machine | None = None) -> Path:
     """An environment directory with these packages, created on first use. Raises CannotBuildError."""
     specs = sorted(package.format(conda=machine().conda) for package in packages)
     target = cache() / f"{name}-{hashlib.sha256(' '.join(specs).encode()).hexdigest()[:10]}"
@@ -68,6 +71,8 @@ def environment(name: str, packages: Sequence[str]) -> Path:
     shutil.rmtree(target, ignore_errors=True)
     command = [program, "create", "-y", "-q", "-p", str(target), "-c", "conda-forge", "--override-channels", *specs]
     variables = {**os.environ, "MAMBA_ROOT_PREFIX": str(cache() / "packages")}
+    if runs_on is not None and runs_on != machine():
+        variables |= {"CONDA_SUBDIR": runs_on.conda, "CONDA_OVERRIDE_GLIBC": runs_on.glibc}
     result = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
     if result.returncode != 0:
         raise CannotBuildError(f"{program} could not install {' '.join(specs)}:\n{result.stdout}{result.stderr}")
@@ -75,24 +80,39 @@ def environment(name: str, packages: Sequence[str]) -> Path:
     return target
 
 
-def pinned_python() -> list[str]:
-    """The pinned builds of the archive's Python and its libraries, or the newest if this architecture has no pins."""
-    pins = ROOT / "packaging" / "archive" / f"{machine().conda}.txt"
-    if pins.is_file():
-        return [line for line in pins.read_text().splitlines() if line and not line.startswith("#")]
-    return ["python=3.13"]
+def pinned_python(target: Machine) -> Path:
+    """The environment with the pinned builds of the archive's Python and its libraries."""
+    lines = (ROOT / "packaging" / "archive" / f"{target.conda}.txt").read_text().splitlines()
+    return environment("python3.13", [*(line for line in lines if line and not line.startswith("#")), "pip"], target)
 
 
-def compilers() -> Path:
-    return environment("compilers", COMPILERS)
+def compilers(target: Machine) -> Path:
+    packages = COMPILERS if target == machine() else CROSS_COMPILERS
+    return environment("compilers", [package.format(conda=target.conda) for package in packages])
 
 
-def tool(name: str) -> str:
-    """The path of a program of binutils or gcc, for this machine."""
-    (path,) = compilers().glob(f"bin/{machine().kernel}-conda-linux-gnu-{name}")
+def tool(name: str, target: Machine) -> str:
+    """The path of a program of binutils or gcc."""
+    (path,) = compilers(target).glob(f"bin/{target.kernel}-conda-linux-gnu-{name}")
     return str(path)
 
 
-def compiler() -> list[str]:
+def compiler(target: Machine) -> list[str]:
     """gcc without conda's specs, which would add the compiler's directory to each file's library search path."""
-    return [tool("gcc"), "-specs=builtin.specs"]
+    return [tool("gcc", target), "-specs=builtin.specs"]
+
+
+def sysroot(target: Machine, glibc: str) -> Path:
+    """A root directory with this version of the C library."""
+    directory = environment(f"glibc-{glibc}", [f"sysroot_{target.conda}={glibc}"])
+    return directory / f"{target.kernel}-conda-linux-gnu" / "sysroot"
+
+
+def emulator(target: Machine) -> list[str]:
+    """What to put before a program for `target` to run it here. Raises CannotBuildError."""
+    if target == machine():
+        return []
+    qemu = shutil.which(f"qemu-{target.kernel}-static") or shutil.which(f"qemu-{target.kernel}")
+    if qemu is None:
+        raise CannotBuildError(f"{target.go} needs qemu-user-static; to leave it out, pass --arch {machine().go}")
+    return [qemu, "-L", str(sysroot(target, "2.28"))]

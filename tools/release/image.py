@@ -17,9 +17,10 @@ from typing import Any, Final
 
 from . import conda, packing
 from .archive import COMMANDS
+from .components import Package
 from .source import Source
 
-GLIBC: Final = ("sysroot_{conda}=2.39",)
+GLIBC: Final = Package("generic", "glibc", "2.39", "LGPL-2.1-or-later")
 LIBRARIES: Final = (
     *("ld-linux*", "libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0", "librt.so.1", "libutil.so.1"),
     *("libresolv.so.2", "libnss_*.so.2"),
@@ -54,7 +55,7 @@ def build(archive: Path, dist: Path, source: Source) -> Path:
 
 
 def _make_base(root: Path) -> None:
-    libraries = conda.environment("glibc", GLIBC) / f"{conda.machine().kernel}-conda-linux-gnu" / "sysroot" / "lib64"
+    libraries = conda.sysroot(conda.machine(), GLIBC.version) / "lib64"
     directory = root / ("lib64" if conda.machine().kernel == "x86_64" else "lib")
     directory.mkdir(parents=True)
     for pattern in LIBRARIES:

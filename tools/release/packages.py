@@ -1,4 +1,7 @@
-"""The packages for Debian's and Red Hat's families: the archive below /usr, a unit, a user and /etc/default/etcd."""
+"""The packages for Debian's and Red Hat's families: an archive below /usr.
+
+balsad replaces etcd: it has a unit, a user and /etc/default/etcd. balsadm is installed beside etcd, and runs no script.
+"""
 
 from __future__ import annotations
 
@@ -10,20 +13,46 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Collection
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from . import conda, packing, wheels
 from .archive import COMMANDS
+from .balsadm_wheel import SUMMARY as BALSADM_SUMMARY
 from .source import ROOT, CannotBuildError, Source
 
 PACKAGING: Final = ROOT / "packaging" / "packages"
-SUMMARY: Final = "etcd in Python, with etcdctl, etcdutl and balsadm"
-DESCRIPTION: Final = """\
-A server that takes the place of etcd, its tools, and balsadm, which backs up and repairs etcd clusters.
-It brings a Python of its own.
-"""
-RPM_MACHINES: Final = {"amd64": "x86_64", "arm64": "aarch64"}
+
+
+@dataclass(frozen=True, slots=True)
+class Package:
+    name: str
+    summary: str
+    description: str
+    commands: tuple[str, ...]
+    relations: str
+    """Fields of the .deb. The two do not conflict, or apt would remove a running server to install balsadm."""
+
+
+BALSAD: Final = Package(
+    "balsad",
+    "etcd in Python, with etcdctl, etcdutl and balsadm",
+    "A server that takes the place of etcd, its tools, and balsadm, which backs up and repairs etcd clusters.",
+    COMMANDS,
+    """\
+Depends: libc6 (>= {glibc}), passwd
+Provides: etcd, etcd-server, etcd-client, balsadm
+Conflicts: etcd, etcd-server, etcd-client
+Replaces: etcd, etcd-server, etcd-client, balsadm""",
+)
+BALSADM: Final = Package(
+    "balsadm",
+    BALSADM_SUMMARY,
+    "The operations tool for etcd and balsad. It is installed beside etcd, and changes none of its files.",
+    ("balsadm",),
+    "Depends: libc6 (>= {glibc})",
+)
 
 # The packaged unit takes over the settings and data of Debian's or Fedora's etcd unit.
 UNIT_CHANGES: Final = {
@@ -40,21 +69,35 @@ RELOAD: Final = "[ ! -d /run/systemd/system ] || systemctl daemon-reload || true
 """Runs after the package's files have been removed."""
 
 
-def build(archive: Path, dist: Path, source: Source, kinds: Collection[str] = ("deb", "rpm")) -> list[Path]:
+def build(
+    archive: Path,
+    dist: Path,
+    source: Source,
+    kinds: Collection[str] = ("deb", "rpm"),
+    package: Package = BALSAD,
+    machine: conda.Machine | None = None,
+) -> list[Path]:
     """Write the .deb and the .rpm of an unpacked archive, or one of them. Raises: CannotBuildError."""
+    machine, written = machine or conda.machine(), []
     with tempfile.TemporaryDirectory(prefix="balsad-packages-") as scratch:
         tree = Path(scratch, "tree")
-        _lay_out(archive, tree)
-        written = [_write_deb(tree, dist, source)] if "deb" in kinds else []
-        return written + ([_write_rpm(tree, dist, source, Path(scratch, "rpm"))] if "rpm" in kinds else [])
+        _lay_out(archive, tree, package)
+        if "rpm" in kinds:
+            written.append(_write_rpm(tree, dist, source, package, machine))
+        if "deb" in kinds:
+            written.append(_write_deb(tree, dist, source, package, machine))
+    return written
 
 
-def _lay_out(archive: Path, tree: Path) -> None:
+def _lay_out(archive: Path, tree: Path, package: Package) -> None:
     (tree / "usr" / "bin").mkdir(parents=True)
-    for name in COMMANDS:
+    for name in package.commands:
         shutil.copy(archive / name, tree / "usr" / "bin" / name)
     shutil.copytree(archive / "lib", tree / "usr" / "lib", symlinks=True)
-    doc_dir = tree / "usr" / "share" / "doc" / "balsad"
+    share = tree / "usr" / "share"
+    shutil.copytree(archive / "share", share)
+    shutil.copytree(share / "zsh" / "site-functions", share / "zsh" / "vendor-completions")  # Debian's directory
+    doc_dir = share / "doc" / package.name
     shutil.copytree(archive / "licenses", doc_dir / "licenses")
     shutil.copytree(archive / "monitoring", doc_dir / "monitoring")
     shutil.copyfile(archive / "LICENSE", doc_dir / "copyright")
@@ -65,38 +108,39 @@ def _lay_out(archive: Path, tree: Path) -> None:
         for old, new in UNIT_CHANGES.items():
             text = text.replace(old, new)
         (units / path.name).write_text(text)
-    (tree / "etc" / "default").mkdir(parents=True)
-    shutil.copyfile(archive / "systemd" / "etcd.default", tree / "etc" / "default" / "etcd")
+    if package is BALSAD:
+        (tree / "etc" / "default").mkdir(parents=True)
+        shutil.copyfile(archive / "systemd" / "etcd.default", tree / "etc" / "default" / "etcd")
     for path in (tree, *tree.rglob("*")):  # rpmbuild keeps the permissions
         if not path.is_symlink():
             path.chmod(packing.mode(path.stat().st_mode))
 
 
-def _write_deb(tree: Path, dist: Path, source: Source) -> Path:
-    machine = conda.machine().go
+def _write_deb(tree: Path, dist: Path, source: Source, package: Package, machine: conda.Machine) -> Path:
     files = [path for path in packing.names(tree) if (tree / path).is_file() and not (tree / path).is_symlink()]
     size = sum((tree / path).stat().st_size for path in files) // 1024
     control = {
         "control": f"""\
-Package: balsad
+Package: {package.name}
 Version: {source.version}
-Architecture: {machine}
+Architecture: {machine.go}
 Maintainer: balsad <root@localhost>
 Installed-Size: {size}
-Depends: libc6 (>= 2.17), passwd
-Provides: etcd, etcd-server, etcd-client
-Conflicts: etcd, etcd-server, etcd-client
-Replaces: etcd, etcd-server, etcd-client
+{package.relations.format(glibc=machine.glibc)}
 Section: database
 Priority: optional
-Description: {SUMMARY}
-{"".join(f" {line}{chr(10)}" for line in DESCRIPTION.splitlines())}""",
-        "conffiles": "/etc/default/etcd\n",
+Description: {package.summary}
+ {package.description}
+""",
         "md5sums": "".join(f"{hashlib.md5((tree / path).read_bytes()).hexdigest()}  {path}\n" for path in files),
-        "postinst": f'#!/bin/sh\nset -e\n[ "$1" = configure ] || exit 0\n{(PACKAGING / "install.sh").read_text()}',
-        "prerm": f'#!/bin/sh\nset -e\n[ "$1" = remove ] || exit 0\n{(PACKAGING / "remove.sh").read_text()}',
-        "postrm": f"#!/bin/sh\n{RELOAD}\n",
     }
+    if package is BALSAD:
+        control |= {
+            "conffiles": "/etc/default/etcd\n",
+            "postinst": f'#!/bin/sh\nset -e\n[ "$1" = configure ] || exit 0\n{(PACKAGING / "install.sh").read_text()}',
+            "prerm": f'#!/bin/sh\nset -e\n[ "$1" = remove ] || exit 0\n{(PACKAGING / "remove.sh").read_text()}',
+            "postrm": f"#!/bin/sh\n{RELOAD}\n",
+        }
     with tempfile.TemporaryDirectory() as directory:
         for name, text in control.items():
             Path(directory, name).write_text(text)
@@ -108,7 +152,7 @@ Description: {SUMMARY}
         # A fast compression preset; the archive is the option for a small download.
         "data.tar.xz": lzma.compress(preset=3, data=packing.tar_bytes(tree, epoch=source.epoch, prefix="./")),
     }
-    path = dist / f"balsad_{source.version}_{machine}.deb"
+    path = dist / f"{package.name}_{source.version}_{machine.go}.deb"
     path.write_bytes(b"!<arch>\n" + b"".join(_ar_entry(name, data, source.epoch) for name, data in parts.items()))
     return path
 
@@ -118,28 +162,38 @@ def _ar_entry(name: str, data: bytes, epoch: int) -> bytes:
     return header.encode() + data + b"\n" * (len(data) % 2)
 
 
-def _write_rpm(tree: Path, dist: Path, source: Source, work: Path) -> Path:
-    machine = RPM_MACHINES[conda.machine().go]
+def _write_rpm(tree: Path, dist: Path, source: Source, package: Package, machine: conda.Machine) -> Path:
+    work = tree.with_name("rpm")
     for entry in (tree, *tree.rglob("*")):  # rpmbuild only clamps times later than the release's
         os.utime(entry, (source.epoch, source.epoch), follow_symlinks=False)
     values = {
         "VERSION": source.version,
         "ETCD": _etcd_version(),
-        "SUMMARY": SUMMARY,
-        "DESCRIPTION": DESCRIPTION.rstrip(),
+        "GLIBC": machine.glibc,
+        "SUMMARY": package.summary,
+        "DESCRIPTION": package.description,
         "TREE": str(tree),
         "INSTALL": (PACKAGING / "install.sh").read_text().rstrip(),
         "ADOPT": (PACKAGING / "adopt.sh").read_text().rstrip().replace("%", "%%").replace("${ROOT:-}", ""),
         "REMOVE": (PACKAGING / "remove.sh").read_text().rstrip(),
         "RELOAD": RELOAD,
     }
-    spec = (PACKAGING / "balsad.spec").read_text()
+    spec = (PACKAGING / "macros.spec").read_text() + (PACKAGING / f"{package.name}.spec").read_text()
     for name, value in values.items():
         spec = spec.replace(f"@{name}@", value)
     work.mkdir()
     (work / "balsad.spec").write_text(spec)
     program = shutil.which("rpmbuild") or str(conda.environment("rpm", ["rpm-tools"]) / "bin" / "rpmbuild")
-    command = [program, "-bb", "--quiet", "--target", machine, "--define", f"_topdir {work}", str(work / "balsad.spec")]
+    command = [
+        program,
+        "-bb",
+        "--quiet",
+        "--target",
+        machine.kernel,
+        "--define",
+        f"_topdir {work}",
+        str(work / "balsad.spec"),
+    ]
     wheels.run(command, env=wheels.environment(source))
     (rpm,) = work.glob("RPMS/*/*.rpm")
     path = dist / rpm.name

@@ -17,14 +17,14 @@ from typing import Final
 from . import conda, packing
 from .source import ROOT, CannotBuildError, Source, copy_to, digest
 
-PYTHONS: Final = ("3.11", "3.12", "3.13", "3.14")
+PYTHONS: Final = ("3.11", "3.12", "3.13", "3.14", "3.15")
 GLIBC: Final = "2_17"
-"""The oldest glibc that wheels and archive run with, as manylinux writes it."""
+"""The oldest glibc that the wheels run with, as manylinux writes it."""
 
 
 def build(source: Source, dist: Path) -> list[Path]:
     """Write all wheels and the sdist."""
-    written = [_copy(compiled(source, python), dist) for python in PYTHONS]
+    written = [_copy(compiled(source, python, conda.machine()), dist) for python in PYTHONS]
     return [*written, *pure(source, dist)]
 
 
@@ -54,9 +54,9 @@ def _sorted_sdist(path: Path, dist: Path, source: Source) -> Path:
         return packed
 
 
-def compiled(source: Source, python: str) -> Path:
+def compiled(source: Source, python: str, target: conda.Machine) -> Path:
     """The wheel for one version of Python, rebuilt when the source has changed."""
-    tag = f"cp{python.replace('.', '')}"
+    tag = f"cp{python.replace('.', '')}-{target.go}"
     sources = digest(
         "src/",
         "setup.py",
@@ -73,15 +73,16 @@ def compiled(source: Source, python: str) -> Path:
             program = interpreter(python)
             if not any(program.parent.glob("mypy")):
                 run([str(program), "-m", "pip", "install", "-q", *_build_requirements()])
-            _build(source, program, tag, cached)
+            _build(source, program, tag, cached, target)
     (wheel,) = cached.glob("*.whl")
     return wheel
 
 
 def interpreter(python: str) -> Path:
     """A Python of this version, from conda-forge."""
-    packages = conda.pinned_python() if python == "3.13" else [f"python={python}"]
-    return conda.environment(f"python{python}", [*packages, "pip"]) / "bin" / "python"
+    if python == "3.13":
+        return conda.pinned_python(conda.machine()) / "bin" / "python"
+    return conda.environment(f"python{python}", [f"python={python}", "pip"]) / "bin" / "python"
 
 
 @contextmanager
@@ -98,13 +99,17 @@ def _build_requirements() -> list[str]:
     return ["setuptools>=77", "mypy", "-c", str(ROOT / "requirements-dev.txt")]
 
 
-def _build(source: Source, interpreter: Path, tag: str, cached: Path) -> None:
+def _build(source: Source, interpreter: Path, tag: str, cached: Path, target: conda.Machine) -> None:
     """Compile in a persistent directory, so that the next build compiles only what has changed."""
     work = conda.cache() / "build" / tag
     work.mkdir(parents=True, exist_ok=True)
     copy_to(work)
-    compiler = " ".join(conda.compiler())
+    compiler = " ".join(conda.compiler(target))
     compiler_variables = {"CC": compiler, "LDSHARED": f"{compiler} -pthread -shared"}
+    if target != conda.machine():  # only for the archive: this machine's Python, with the other one's headers
+        compiler_variables["CC"] += f" -I{conda.pinned_python(target)}/include/python3.13"
+        compiler_variables["SETUPTOOLS_EXT_SUFFIX"] = f".cpython-313-{target.kernel}-linux-gnu.so"
+        compiler_variables["_PYTHON_HOST_PLATFORM"] = f"linux-{target.kernel}"
     variables = {**environment(source), **compiler_variables, "BALSAD_COMPILE": "1"}
     setup = [str(interpreter), "setup.py", "-q"]
     print(f"wheel {tag}: compiling", flush=True)
@@ -115,9 +120,9 @@ def _build(source: Source, interpreter: Path, tag: str, cached: Path) -> None:
     (wheel,) = raw.glob("*.whl")
     staging = cached.with_name(f"{cached.name}.new")
     shutil.rmtree(staging, ignore_errors=True)
-    tools = conda.compilers() / "bin"
+    tools = conda.compilers(conda.machine()) / "bin"
     variables["PATH"] = f"{tools}{os.pathsep}{variables['PATH']}"
-    platform = f"manylinux_{GLIBC}_{conda.machine().kernel}"
+    platform = f"manylinux_{GLIBC}_{target.kernel}" if target == conda.machine() else "auto"
     run([str(tools / "auditwheel"), "repair", "--plat", platform, "-w", str(staging), str(wheel)], env=variables)
     staging.rename(cached)
 

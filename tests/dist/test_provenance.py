@@ -1,0 +1,54 @@
+"""The bills of materials are true, and another build of the same commit gives the same archive."""
+
+import hashlib
+import json
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.dist import files
+from tests.dist.containers import output
+
+VERSIONS = """
+import importlib.metadata, json, platform, sqlite3, ssl
+versions = {item.name: item.version for item in importlib.metadata.distributions()}
+versions.update(python=platform.python_version(), openssl=ssl.OPENSSL_VERSION.split()[1])
+print(json.dumps({**versions, "libsqlite": sqlite3.sqlite_version}))
+"""
+
+
+def listed_versions(path):
+    return {component["name"]: component["version"] for component in json.loads(path.read_text())["components"]}
+
+
+@pytest.mark.parametrize("name", ["balsad", "balsadm"])
+def test_the_sbom_has_the_versions_that_the_archive_runs(name, tmp_path):
+    output("tar", "-xf", str(files.find(f"{name}-*-linux-amd64.tar.gz")), "--strip-components=1", "-C", str(tmp_path))
+
+    running = json.loads(output(str(tmp_path / "lib" / name / "bin/python3"), "-I", "-c", VERSIONS))
+
+    assert running.items() <= listed_versions(files.find(f"{name}-*-linux-amd64.cdx.json")).items()
+
+
+def test_the_sbom_of_the_image_adds_the_c_library():
+    image, archive = (listed_versions(files.find(f"balsad-*-{kind}-amd64.cdx.json")) for kind in ("image", "linux"))
+
+    assert image.keys() ^ archive.keys() == {"glibc"}
+
+
+@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="compiles for minutes: BALSAD_SOAK=1")
+@pytest.mark.timeout(3600)
+def test_a_build_in_other_directories_gives_the_same_bytes(tmp_path):
+    files.find("balsad-*-linux-amd64.tar.gz")
+    output("git", "clone", "--quiet", str(files.ROOT), str(tmp_path / "clone"))
+
+    command = [sys.executable, "-m", "tools.release", "archive"]
+    environ = {**os.environ, "BALSAD_DIST_CACHE": str(tmp_path / "cache")}
+    subprocess.run(command, cwd=tmp_path / "clone", env=environ, check=True)
+
+    for suffix in ("tar.gz", "tar.zst", "cdx.json"):
+        first = files.find(f"balsad-*-linux-amd64.{suffix}")
+        both = (first, tmp_path / "clone/dist" / first.name)
+        assert len({hashlib.sha256(path.read_bytes()).digest() for path in both}) == 1, both
