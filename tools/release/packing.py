@@ -53,13 +53,13 @@ def tar_bytes(directory: Path, *, epoch: int, prefix: str = "", world_writable: 
 
 
 def compress_gzip(data: bytes) -> bytes:
-    return gzip.compress(data, 9, mtime=0)
+    return gzip.compress(data, 6, mtime=0)
 
 
 def compress_zstd(data: bytes) -> bytes:
     """Compress with the largest window that `zstd -d` accepts by default, because Python's modules occur twice."""
     import zstandard
 
-    parameters = zstandard.ZstdCompressionParameters.from_level(15, window_log=27, enable_ldm=True)
+    parameters = zstandard.ZstdCompressionParameters.from_level(9, window_log=27, enable_ldm=True)
     compressed: bytes = zstandard.ZstdCompressor(compression_params=parameters).compress(data)
     return compressed
