@@ -1,7 +1,8 @@
 # The .rpm; tools/release/packages.py fills in the @...@ placeholders.
 Name: balsad
 Version: @VERSION@
-Release: 1
+# rpm upgrades only to a higher version or release: raise this for new packages of the same version.
+Release: 2
 Summary: @SUMMARY@
 License: Apache-2.0
 AutoReqProv: no

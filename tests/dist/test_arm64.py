@@ -3,7 +3,6 @@
 import json
 import shutil
 import subprocess
-import tarfile
 
 import pytest
 
@@ -33,8 +32,7 @@ def emulated(program):
 
 def unpack(pattern, directory):
     archive = files.find(pattern)
-    with tarfile.open(archive) as tar:
-        tar.extractall(directory, filter="tar")
+    output("tar", "-xf", str(archive), "-C", str(directory))
     return directory / archive.name.removesuffix(".tar.gz")
 
 

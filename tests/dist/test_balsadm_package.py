@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.dist import files
+from tests.dist.containers import output
 from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.installations.cluster import run_in_sandbox
 from tests.kit.installations.machine import Machine
@@ -17,6 +18,19 @@ ETCDCTL = "etcdctl --endpoints=127.0.0.1:2379"
 @pytest.mark.timeout(1500)
 def test_it_backs_up_and_restores_and_its_installation_and_removal_leave_etcd_alone(tmp_path):
     run_in_sandbox(__name__, "debian", files.find(PACKAGE), tmp_path)
+
+
+def test_the_rpm_has_the_files_of_the_deb_and_nothing_of_etcd(tmp_path):
+    deb, rpm = files.find(PACKAGE), files.find("balsadm-*.x86_64.rpm")
+    output("dpkg-deb", "--extract", str(deb), str(tmp_path / "deb"))
+    output("rpm", f"--root={tmp_path}/rpm", "--install", "--nodeps", str(rpm))
+    usr = tmp_path / "rpm/usr"
+
+    output("diff", "--recursive", str(tmp_path / "deb/usr"), str(usr))
+    assert [path.name for path in usr.glob("bin/*")] == ["balsadm"]
+    assert not list(usr.glob("lib/systemd/system/etcd*"))
+    assert (usr / "share/man/man1/balsadm.1").is_file()
+    assert "backup run" in output(str(usr / "bin/balsadm"), "help")
 
 
 def etcd_state(host):
