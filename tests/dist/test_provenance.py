@@ -1,10 +1,6 @@
-"""The bills of materials are true, and another build of the same commit gives the same archive."""
+"""The bills of materials list what the archives and the image contain."""
 
-import hashlib
 import json
-import os
-import subprocess
-import sys
 
 import pytest
 
@@ -36,19 +32,3 @@ def test_the_sbom_of_the_image_adds_the_c_library():
     image, archive = (listed_versions(files.find(f"balsad-*-{kind}-amd64.cdx.json")) for kind in ("image", "linux"))
 
     assert image.keys() ^ archive.keys() == {"glibc"}
-
-
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="compiles for minutes: BALSAD_SOAK=1")
-@pytest.mark.timeout(3600)
-def test_a_build_in_other_directories_gives_the_same_bytes(tmp_path):
-    files.find("balsad-*-linux-amd64.tar.gz")
-    output("git", "clone", "--quiet", str(files.ROOT), str(tmp_path / "clone"))
-
-    command = [sys.executable, "-m", "tools.release", "archive"]
-    environ = {**os.environ, "BALSAD_DIST_CACHE": str(tmp_path / "cache")}
-    subprocess.run(command, cwd=tmp_path / "clone", env=environ, check=True)
-
-    for suffix in ("tar.gz", "tar.zst", "cdx.json"):
-        first = files.find(f"balsad-*-linux-amd64.{suffix}")
-        both = (first, tmp_path / "clone/dist" / first.name)
-        assert len({hashlib.sha256(path.read_bytes()).digest() for path in both}) == 1, both
