@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 
 from balsad.errors import RequestTimedOutError, UnknownError
 from balsad.server.auth import Identity
-from balsad.server.core.apply.put_entry import PutReader
-from balsad.server.core.kv.requests import put_of
+from balsad.server.core.apply.put_entry import PUT_TAG, TXN_TAG, WriteReader
+from balsad.server.core.kv.requests import put_of, txn_of
 from balsad.server.core.log.propose import Pending
 from balsad.server.core.maintenance.publish import v2_put
 from balsad.server.core.member import Member
@@ -644,9 +644,10 @@ def test_every_raft_request_type_has_a_handler(tmp_path: Path) -> None:
     in_loop(scenario())
 
 
-def test_puts_of_other_members_are_parsed_as_by_protobuf() -> None:
+@pytest.mark.parametrize(("name", "tag", "convert"), [("put", PUT_TAG, put_of), ("txn", TXN_TAG, txn_of)])
+def test_writes_of_other_members_are_parsed_as_by_protobuf(name: str, tag: int, convert: Any) -> None:
     chance = random.Random(7)
-    reader = PutReader()
+    reader = WriteReader()
     taken = 0
     for number in range(4000):
         message = raft_internal_pb2.InternalRaftRequest()
@@ -654,6 +655,11 @@ def test_puts_of_other_members_are_parsed_as_by_protobuf() -> None:
         size = chance.choice((0, 1, 127, 128, 16383, 16384)) if number % 20 == 0 else chance.randrange(200)
         message.put.value = chance.randbytes(size)
         message.put.lease = chance.choice((0, 0, chance.getrandbits(63)))
+        if name == "txn":
+            message.txn.compare.add(key=message.put.key, target=rpc.Compare.MOD, mod_revision=number)
+            message.txn.success.add(request_put=message.put)
+            message.txn.failure.add(request_range=rpc.RangeRequest(key=message.put.key))
+            message.ClearField("put")
         message.header.ID = chance.getrandbits(chance.randrange(1, 65))
         if number % 3 == 0:
             message.header.username = chance.choice(("", "user", "ユーザー", "u" * 100, "u" * 130))
@@ -663,15 +669,15 @@ def test_puts_of_other_members_are_parsed_as_by_protobuf() -> None:
             data[chance.randrange(len(data))] = chance.randrange(256)
         if number % 8 == 3:
             del data[chance.randrange(len(data)) :]
-        parsed = reader.read(bytes(data))
+        parsed = reader.read(bytes(data), tag)
         if parsed is None:
             continue
         taken += 1
-        request_id, put, who = parsed
+        request_id, request, who = parsed
         read = raft_internal_pb2.InternalRaftRequest.FromString(bytes(data))
-        assert [field.name for field, _ in read.ListFields()] == ["put", "header"]
+        assert [field.name for field, _ in read.ListFields()] == [name, "header"]
         assert who == Identity(read.header.username, read.header.auth_revision)
-        assert (read.header.ID, put_of(read.put)) == (request_id, put)
+        assert (read.header.ID, convert(getattr(read, name))) == (request_id, request)
     assert taken > 1000
 
 

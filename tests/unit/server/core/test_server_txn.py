@@ -417,15 +417,16 @@ def test_revisions_are_validated_only_in_the_branches_taken() -> None:
     assert not names_revision(txn_of(txn(put(b"b"), get(b"a"), get(b"a", range_end=b"z"))))
 
 
-def test_txn_without_a_waiting_client_writes_but_reads_no_values() -> None:
+@pytest.mark.parametrize(("keys", "responses"), [([b"b"], []), ([b"b", b"c"], ["response_put"] * 2)])
+def test_txn_without_a_waiting_client_writes_but_reads_no_values(keys: list[bytes], responses: list[str]) -> None:
     world = World()
     world.put(b"a", b"1")
-    request = txn_of(txn(get(b"a"), put(b"b", b"2"), get(b"a", range_end=b"z")))
+    request = txn_of(txn(get(b"a"), *(put(key, b"2") for key in keys), get(b"a", range_end=b"z")))
 
     response = execute.apply(world.store, world.lessor, request, inner_header, Tally(), is_awaited=False)
 
-    assert [item.WhichOneof("response") for item in rpc.TxnResponse.FromString(response).responses] == ["response_put"]
-    assert world.all() == {b"a": b"1", b"b": b"2"}
+    assert [item.WhichOneof("response") for item in rpc.TxnResponse.FromString(response).responses] == responses
+    assert world.all() == {b"a": b"1"} | dict.fromkeys(keys, b"2")
 
 
 def test_txn_without_a_waiting_client_fails_like_on_the_member_that_has_one() -> None:

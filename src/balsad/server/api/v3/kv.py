@@ -12,7 +12,7 @@ from balsad.server.api.v3.range_stream import RangeStreamCall
 from balsad.server.core.kv import execute
 from balsad.server.core.kv.checks import check_key, check_operation, check_sorting, check_txn
 from balsad.server.core.kv.ranges import LargeResponseCache
-from balsad.server.core.kv.read import LARGE_BYTES, known_bytes, read_get, read_put, read_txn
+from balsad.server.core.kv.read import LARGE_BYTES, is_serializable_get, known_bytes, read_get, read_put, read_txn
 from balsad.server.core.kv.requests import PUT, Txn, put_of, txn_of
 from balsad.server.core.kv.responses import get_response
 from balsad.server.core.reads.long_ranges import LongRanges
@@ -123,7 +123,7 @@ class KvApi:
         key = read_get(raw)
         if key:
             read: _Read = key
-            is_serializable = len(raw) > len(key) + 2
+            is_serializable = is_serializable_get(raw, key)
             self._interceptor.admit(call.headers, is_serializable)
         else:
             read = request = decode(rpc_pb2.RangeRequest, raw)

@@ -29,14 +29,14 @@ from balsad.server.core.apply import alarm
 from balsad.server.core.apply.auth import AuthApplier
 from balsad.server.core.apply.cluster import ClusterApplier
 from balsad.server.core.apply.long_writes import LongWrite, LongWrites, Work
-from balsad.server.core.apply.put_entry import PutReader
+from balsad.server.core.apply.put_entry import PUT_TAG, TXN_TAG, WriteReader
 from balsad.server.core.apply.tally import Tally, go_name
 from balsad.server.core.kv import execute
 from balsad.server.core.kv.deep_txns import read_deep_entry
 from balsad.server.core.kv.read import LARGE_BYTES, read_txn, txn_in
 from balsad.server.core.kv.requests import COST_MAX, Operation, Txn, delete_of, put_cost, put_of, txn_of
 from balsad.server.core.kv.responses import delete_response
-from balsad.server.core.log.propose import LARGE_TXN, PLAIN, PLAIN_PUT, ResolveLater
+from balsad.server.core.log.propose import LARGE_TXN, PLAIN, PLAIN_PUT, PLAIN_TXN, ResolveLater
 from balsad.server.core.maintenance.quota import LEASE_COST, Quota
 from balsad.server.proto import raft_internal_pb2, rpc_pb2
 from balsad.server.raft import ConfChange, ConfChangeV2, ConfState, Entry, Snapshot, codec
@@ -104,7 +104,7 @@ class Applier:
         self._on_slow = on_slow
         self._slow_s = slow_s
         self._clock = clock.monotonic
-        self._put_reader = PutReader()
+        self._reader = WriteReader()
 
     def resume_after_snapshot(self, snapshot: Snapshot) -> None:
         """Continue after a snapshot: the backend was replaced, and entries after it are applied next."""
@@ -202,12 +202,12 @@ class Applier:
         return bool(self.alarms.corrupt or self.alarms.nospace)
 
     def _apply_run(self, entries: list[Entry], at: int, waiting: dict[int, Pending]) -> int:
-        """Apply the run of puts, or of txns proposed here, that starts at `at`; returns the position after it.
+        """Apply the run of puts, or of txns, that starts at `at`; returns the position after it.
 
-        The hot loop of the member. Puts of other members, and those that the leader sent back, are read from the
+        The hot loop of the member. Requests of other members, and those that the leader sent back, are read from the
         entry's bytes.
         """
-        read = self._put_reader.read
+        read = self._reader.read
         store = self.store
         lessor = self.lessor
         header = self.header
@@ -216,8 +216,9 @@ class Applier:
         auth = self.auth
         headroom = self.quota.bytes_left
         first: Pending | None = entries[at].context
-        field = PLAIN_PUT if first is None else first.field
-        is_put = field == PLAIN_PUT
+        data = entries[at].data
+        is_put = (len(data) > 0 and data[0] == PUT_TAG) if first is None else first.field == PLAIN_PUT
+        field, tag = (PLAIN_PUT, PUT_TAG) if is_put else (PLAIN_TXN, TXN_TAG)
         users = auth.store
         count = len(entries)
         start = at
@@ -235,9 +236,9 @@ class Applier:
                     break
                 request_id, request, who = proposed.id, proposed.request, proposed.identity
             if request is None:
-                if not is_put or entry.type != ENTRY_NORMAL or (put := read(entry.data)) is None:
+                if entry.type != ENTRY_NORMAL or (parsed := read(entry.data, tag)) is None:
                     break
-                request_id, request, who = put
+                request_id, request, who = parsed
             # The log keeps the entry for a long time, but the request is no longer needed.
             entry.context = None
             at += 1
@@ -253,7 +254,7 @@ class Applier:
                 else:
                     if users.enabled:
                         auth.check_txn(who or ANONYMOUS, request)
-                    response = execute.apply(store, lessor, request, header_at, counts)
+                    response = execute.apply(store, lessor, request, header_at, counts, None, pending is not None)
             except RequestError as refusal:
                 refused += 1
                 response = refusal

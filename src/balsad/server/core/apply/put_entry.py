@@ -1,29 +1,32 @@
-"""Reader of put entries that another member proposed, without decoding a message.
+"""Reader of put and txn entries that another member proposed, without decoding a message.
 
     22 size PutRequest   a2 06 size 08 id [12 size username] [18 auth_revision]
     put = 4              header = 100
+    32 size TxnRequest
+    txn = 6
 
 This is an InternalRaftRequest in the field order in which every etcd writes it. Of three members, two or three read a
-put this way: all that did not propose it, or had to forward it to the leader.
+write this way: all that did not propose it, or had to forward it to the leader.
 """
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
 from balsad.base.wire import WireError, read_uvarint
 from balsad.server.auth import ANONYMOUS, Identity
-from balsad.server.core.kv.read import read_put
-from balsad.server.core.kv.requests import Operation
+from balsad.server.core.kv.read import read_put, read_txn
 from balsad.server.proto import raft_internal_pb2
 
+PUT_TAG: Final = 0x22
+TXN_TAG: Final = 0x32
 _RESTS_MAX: Final = 1000
 
 
-class PutReader:
-    """Reads put entries and remembers what repeats in their headers."""
+class WriteReader:
+    """Reads put and txn entries and remembers what repeats in their headers."""
 
     __slots__ = ("_rests",)
 
@@ -32,12 +35,12 @@ class PutReader:
         # everything that a user writes through one member within seconds.
         self._rests: dict[bytes, tuple[int, Identity]] = {}
 
-    def read(self, data: bytes) -> tuple[int, Operation, Identity] | None:
-        """The request's id, the put, and the user; None for any other entry.
+    def read(self, data: bytes, tag: int) -> tuple[int, Any, Identity] | None:
+        """The request's id, its Operation or Txn, and the user; None for an entry with another tag or form.
 
         Decoding an accepted entry would give the same and nothing more.
         """
-        if len(data) < 16 or data[0] != 0x22:
+        if len(data) < 16 or data[0] != tag:
             return None
         size = data[1]
         start = 2
@@ -53,13 +56,13 @@ class PutReader:
                 start = 4
         end = start + size
         id_at = end + 4
-        if data[end:id_at] != b"\xa2\x06%c\x08" % ((len(data) - end - 3) & 127):
-            return None
         # The id has more than two bytes, and the header's size takes one.
         if not 3 <= len(data) - id_at <= 126 or data[id_at] < 128 or data[id_at + 1] < 128:
             return None
-        put = read_put(data[start:end])
-        if put is None:
+        if data[end] != 0xA2 or data[end + 1] != 6 or data[end + 2] != len(data) - end - 3 or data[end + 3] != 8:
+            return None
+        request: Any = read_put(data[start:end]) if tag == PUT_TAG else read_txn(data[start:end])
+        if request is None:
             return None
         rest = data[id_at + 2 :]
         parsed = self._rests.get(rest)
@@ -71,7 +74,7 @@ class PutReader:
                 self._rests.clear()
             self._rests[rest] = parsed
         request_id = parsed[0] << 14 | (data[id_at + 1] & 127) << 7 | data[id_at] & 127
-        return request_id, put, parsed[1]
+        return request_id, request, parsed[1]
 
 
 def _read_rest(rest: bytes) -> tuple[int, Identity] | None:

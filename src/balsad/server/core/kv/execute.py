@@ -93,7 +93,8 @@ def apply(
 ) -> bytes:
     """Run a txn with writes; returns the TxnResponse. If `write` is given, it gets the changes and stays open.
 
-    Unless a client of this member awaits the response, the txn's own ranges are checked but not read.
+    Unless a client of this member awaits the response, the txn's own ranges are checked but not read, and the
+    response may be empty.
     Raises: KeyNotFoundError, LeaseNotFoundError, CompactedError, FutureRevError; then nothing was changed.
     """
     compared = _hold(store, txn.compares)
@@ -153,6 +154,10 @@ def apply(
         parts[0] = txn_head(header(write.revision), succeeded)
         return b"".join(parts)
     if txn.is_flat and not deletes and puts <= 1:
+        if not is_awaited:
+            for _, key, key_field, value_field, lease, _, _ in operations:
+                store.put(key, key_field, value_field, lease)
+            return b""
         if puts:
             _put_one(store, operations, parts)
         else:

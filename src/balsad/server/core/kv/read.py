@@ -45,6 +45,7 @@ LARGE_BYTES: Final = 16 << 10
 FIELDS_MAX: Final = 2048
 """A txn above LARGE_BYTES is read in slices if it is nested or has more than FIELDS_MAX compares and operations."""
 
+_GET_OPTIONS: Final = frozenset((b"\x18\x01", b"\x38\x01", b"\x18\x01\x38\x01"))
 _KEEPS: Final = {b"\x28\x01": KEEPS_VALUE, b"\x30\x01": KEEPS_LEASE, b"\x28\x01\x30\x01": KEEPS_VALUE | KEEPS_LEASE}
 
 
@@ -113,13 +114,21 @@ def read_put(raw: bytes) -> Operation | None:
 
 
 def read_get(raw: bytes) -> bytes:
-    """The key of a RangeRequest that has a short key and at most `serializable` (38 01); empty for any other form."""
+    """The key of a RangeRequest for one short key; empty for any other form.
+
+    It may have a limit of 1 (18 01), which Kubernetes sends and which has no effect, and `serializable` (38 01).
+    """
     size = len(raw)
     if size > 2 and raw[0] == 0x0A:
         end = raw[1] + 2
-        if end < 130 and (end == size or (end + 2 == size and raw[end] == 0x38 and raw[end + 1] == 1)):
+        if end < 130 and (end == size or (size - end <= 4 and raw[end:] in _GET_OPTIONS)):
             return raw[2:end]
     return b""
+
+
+def is_serializable_get(raw: bytes, key: bytes) -> bool:
+    """Whether the request in which `read_get` found `key` is serializable."""
+    return len(raw) > len(key) + 2 and raw[-2] == 0x38
 
 
 def known_bytes(request: Message) -> bytes:
