@@ -62,6 +62,11 @@ def pages_for(size: int, page_size: int) -> int:
     return (size + page_size - 1) // page_size
 
 
+def page_span(page: bytes) -> int:
+    """The number of pages, with the overflow, that a page's header declares."""
+    return 1 + (page[12] | page[13] << 8 | page[14] << 16 | page[15] << 24)
+
+
 def leaf_size(keys: list[bytes], values: list[bytes]) -> int:
     """Bytes of a leaf with these items, header included."""
     return HEADER_SIZE + ELEMENT_SIZE * len(keys) + sum(map(len, keys)) + sum(map(len, values))

@@ -27,14 +27,12 @@ from balsad.server.storage.bolt.page import (
     packed_items,
     u32_table,
 )
-from balsad.server.storage.bolt.tree import Stretch, View
+from balsad.server.storage.bolt.tree import LARGE_ITEMS_MAX, Stretch, View
 
 RUN_PAGES_MAX: Final = 128
 SPARSE_BYTES: Final = 32 << 10
 """Skipping this many bytes on the disk takes less time than reading them with the kernel's read-ahead."""
-_LARGE_ITEMS_MAX: Final = 8
-"""A leaf with more items has small values, and is read whole."""
-_TABLE_END_MAX: Final = HEADER_SIZE + ELEMENT_SIZE * _LARGE_ITEMS_MAX
+_TABLE_END_MAX: Final = HEADER_SIZE + ELEMENT_SIZE * LARGE_ITEMS_MAX
 _headers: Final[dict[int, struct.Struct]] = {}
 
 
@@ -109,7 +107,7 @@ class LargeLeaves(LeafRun):
         head = self.mapping[base : base + _TABLE_END_MAX]
         header: tuple[int, int, int, int] = HEADER.unpack_from(head)
         stored_id, kind, count, overflow = header
-        if stored_id != page_id or kind != LEAF or page_id + overflow >= end_page or not 0 < count <= _LARGE_ITEMS_MAX:
+        if stored_id != page_id or kind != LEAF or page_id + overflow >= end_page or not 0 < count <= LARGE_ITEMS_MAX:
             return 0
         table: tuple[int, ...] = u32_table(4 * count).unpack_from(head, HEADER_SIZE)
         start = end = HEADER_SIZE + ELEMENT_SIZE * count

@@ -31,12 +31,15 @@ from balsad.server.storage.bolt.page import (
     key_at,
     leaf_flags,
     packed_items,
+    page_span,
     type_name,
 )
 
 Stretch = tuple[bytes, int, tuple[int, ...], tuple[int, ...]]
 """Items in order: bytes, the offset of their data (key, value, key, value, ...), sizes of keys, sizes of values."""
 
+LARGE_ITEMS_MAX: Final = 8
+"""A leaf with more items has small values, and is always read whole."""
 DEPTH_MAX: Final = 64
 """Maximum depth of a tree. Even the largest tree needs only a fraction; a deeper one has a loop."""
 
@@ -116,21 +119,28 @@ class View:
 
         Raises: CorruptDatabaseError if it is outside the file, has another id or another type.
         """
+        return self._with_overflow(page_id, self.first_page(page_id))
+
+    def first_page(self, page_id: int) -> bytes:
+        """Like `page`, with the same checks, but without copying the overflow."""
         size = self.page_size
         offset = page_id * size
         page = self.mapping[offset : offset + size]
         if page_id < 2 or page_id >= self.high_water or len(page) < size:
             raise self.broken(page_id, f"a page from 2 to {self.high_water - 1}", f"a reference to page {page_id}")
-        stored_id, flags, count, overflow = HEADER.unpack_from(page)
+        header: tuple[int, int, int, int] = HEADER.unpack_from(page)
+        stored_id, flags, count, overflow = header
         if stored_id != page_id or (flags != LEAF and flags != BRANCH):
             raise self.broken(page_id, f"branch or leaf page {page_id}", f"{type_name(flags)} page {stored_id}")
-        if overflow:
-            if page_id + overflow >= self.high_water:
-                raise self.broken(page_id, f"an end before page {self.high_water}", f"{overflow} overflow pages")
-            page = self.mapping[offset : offset + (overflow + 1) * size]
-        if HEADER_SIZE + ELEMENT_SIZE * count > len(page):
-            raise self.broken(page_id, f"elements on {len(page)} bytes", f"a count of {count}")
+        if page_id + overflow >= self.high_water:
+            raise self.broken(page_id, f"an end before page {self.high_water}", f"{overflow} overflow pages")
+        if HEADER_SIZE + ELEMENT_SIZE * count > (overflow + 1) * size:
+            raise self.broken(page_id, f"elements on {(overflow + 1) * size} bytes", f"a count of {count}")
         return page
+
+    def _with_overflow(self, page_id: int, first: bytes) -> bytes:
+        length = page_span(first)
+        return first if length == 1 else self.mapping[page_id * self.page_size : (page_id + length) * self.page_size]
 
     def branch(self, page_id: int) -> Branch:
         """A decoded branch page; it is cached."""
@@ -180,13 +190,31 @@ class View:
         for _ in range(DEPTH_MAX):
             branch = branches.get(page_id)
             if branch is None:
-                page = self.page(page_id)
+                page = self.first_page(page_id)
                 if page[8] == LEAF:
-                    return find_in_leaf(page, key)
+                    return find_in_leaf(page, key) if page_span(page) == 1 else self._find_large(page_id, page, key)
                 branch = self.branch(page_id)
             at = bisect_right(branch.keys, key) - 1
             page_id = branch.pages[at if at > 0 else 0]
         raise self._too_deep(page_id)
+
+    def _find_large(self, page_id: int, first: bytes, key: bytes) -> bytes | None:
+        """`find_in_leaf` for a leaf with overflow, without copying its other values."""
+        count = first[10] | first[11] << 8
+        if count > LARGE_ITEMS_MAX or isinstance(self.mapping, FileReads):  # one read takes less time than several
+            return find_in_leaf(self._with_overflow(page_id, first), key)
+        base = page_id * self.page_size
+        size = page_span(first) * self.page_size
+        for index in range(count):
+            element = HEADER_SIZE + ELEMENT_SIZE * index
+            fields: tuple[int, int, int, int] = LEAF_ELEMENT.unpack_from(first, element)
+            _, position, key_size, value_size = fields
+            value_at = base + element + position + key_size
+            if value_at + value_size > base + size:
+                raise self.broken(page_id, f"items on {size} bytes", "some beyond them")
+            if self.mapping[value_at - key_size : value_at] == key:
+                return self.mapping[value_at : value_at + value_size]
+        return None
 
     def prefetch(self, name: bytes, keys: list[bytes]) -> None:
         """In a file too large for the page cache, begin to read the leaves of these keys, all at the same time."""

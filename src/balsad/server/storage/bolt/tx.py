@@ -36,6 +36,7 @@ from balsad.server.storage.bolt.page import (
     key_at,
     leaf_flags,
     leaf_size,
+    page_span,
     pages_for,
     used_size,
 )
@@ -118,7 +119,7 @@ class WriteTx:
         if branch is not None:
             self._freelist.add(page_id, pages_for(branch_size(branch.keys), self.page_size))
             return
-        self.freed.append((page_id, len(self.view.page(page_id)) // self.page_size))
+        self.freed.append((page_id, page_span(self.view.first_page(page_id))))
 
     def _page(self, page_id: int) -> bytes:
         new = self.leaves.get(page_id)
@@ -133,7 +134,7 @@ class WriteTx:
             return True
         if page_id in self.leaves:
             return False
-        return page_id in self.view.branches or self.view.page(page_id)[8] != LEAF
+        return page_id in self.view.branches or self.view.first_page(page_id)[8] != LEAF
 
     def _level(self, page_id: int) -> int:
         level = 0
@@ -457,7 +458,7 @@ class WriteTx:
     def _freelist_pages(self, page_id: int) -> int:
         offset = page_id * self.page_size
         header = self.view.mapping[offset : offset + HEADER_SIZE]
-        return int.from_bytes(header[12:16], "little") + 1
+        return page_span(header)
 
     def writes(self) -> list[tuple[int, list[bytes]]]:
         """After `encode`: offset and consecutive pages of each write but the meta's, ascending."""

@@ -78,7 +78,7 @@ _STATE_HEADS: Final[dict[tuple[int, int], bytes]] = {}
 _HEADS_MAX: Final = 64
 
 # Payloads up to this size are joined with their record first; larger ones are copied only once, into the batch.
-JOINED_MAX: Final = 64 * 1024
+JOINED_MAX: Final = 4 * 1024
 
 
 def _state_head(term: int, vote: int) -> bytes:

@@ -148,8 +148,12 @@ class HelperProcess:
 def cpu_wait_s(pid: int) -> float:
     """Total seconds in which a process (0: this thread) waited for a CPU; 0 if the kernel does not count them."""
     try:
-        with open(f"/proc/{pid or 'thread-self'}/schedstat", "rb") as file:
-            return int(file.read().split()[1]) / 1e9
+        # This runs after each slow sync, and a file object would take several times as long.
+        fd = os.open(f"/proc/{pid or 'thread-self'}/schedstat", os.O_RDONLY)
+        try:
+            return int(os.read(fd, 128).split()[1]) / 1e9
+        finally:
+            os.close(fd)
     except (OSError, IndexError, ValueError):
         return 0.0
 
