@@ -106,6 +106,9 @@ class Store:
         self._kvs = self.cache.kvs
         self._lease_by_key = leases.lease_by_key
         self._changed = ChangedSince(self)
+        # While `put` sends its event: the key, and its cached KeyValue before the put, for watchers with prev_kv.
+        self._replaced_key = b""
+        self._replaced_kv: bytes | None = None
 
     def restore(self) -> None:
         """Read the content of the backend: index, leases of keys, an unfinished compaction.
@@ -203,7 +206,11 @@ class Store:
             self.move_lease(key, lease)
         self.current_revision = self.head = main
         if self._synced.size:
-            self.watchers.notify([Event(False, key, kv, main)], main)
+            self._replaced_key, self._replaced_kv = key, old
+            try:
+                self.watchers.notify([Event(False, key, kv, main)], main)
+            finally:
+                self._replaced_kv = None
         return main
 
     def write(self) -> WriteTxn:
@@ -350,6 +357,8 @@ class Store:
         """The KeyValue of a key at a revision; None if there is none, or the revision is compacted."""
         if revision < self.compact_revision:
             return None
+        if self._replaced_kv is not None and revision == self.current_revision - 1 and key == self._replaced_key:
+            return self._replaced_kv
         meta = self.index.at(key, revision)
         return None if meta is None else self._value(key, meta)
 

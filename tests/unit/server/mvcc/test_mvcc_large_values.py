@@ -1,4 +1,4 @@
-"""A start skips large values, and builds the same index as from whole rows."""
+"""Large values are read from the file only when they are needed, and not for the index."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from balsad.base.wire import uvarint
 from balsad.server.env.protocols import Mapping
 from balsad.server.env.real import RealDisk
-from balsad.server.mvcc import NoLeases, Store
+from balsad.server.mvcc import NoLeases, Store, WatchBatch
 from balsad.server.mvcc.revision import KEY_BUCKET
 from balsad.server.storage import Backend
 from balsad.server.storage.bolt.check import check
@@ -91,6 +92,39 @@ def test_restore_finds_keys_leases_and_free_pages_without_reading_values(tmp_pat
         assert index_of(store) == index_of(written)
         assert store.leases.lease_by_key == written.leases.lease_by_key != {}
         assert check(backend.database.view, backend.database.freelist) == []
+
+
+def test_a_get_reads_only_its_own_value(tmp_path: Path) -> None:
+    write(tmp_path / "db", 10_000)
+    disk = CountingDisk()
+
+    with closing(Backend.open(disk, str(tmp_path / "db"), sync=False)) as backend:
+        for row_key, kv in backend.scan(KEY_BUCKET, b"", None):
+            disk.read_bytes = 0
+            assert backend.get(KEY_BUCKET, row_key) == kv
+            assert disk.read_bytes < PAGE + len(kv) + 200
+            assert backend.get(KEY_BUCKET, row_key + b"x") is None
+
+
+def test_the_previous_value_for_a_watcher_comes_from_the_cache(tmp_path: Path) -> None:
+    disk = CountingDisk()
+    previous: list[bytes | None] = []
+
+    with closing(Backend.open(disk, str(tmp_path / "db"), sync=False)) as backend:
+        store = Store(backend, leases=NoLeases())
+        store.restore()
+        store.put(b"a", b"\x0a\x01a", uvarint(9000) + bytes(9000), 0)
+        backend.commit()
+        first, disk.read_bytes = store.get(b"a"), 0
+
+        def sink(watch_id: int, batch: WatchBatch) -> bool:
+            previous.extend(store.get_at(key, batch.revision - 1) for key in (b"a", b"b"))
+            return True
+
+        store.watchers.open(sink).watch(b"a", b"", 0)
+        store.put(b"a", b"\x0a\x01a", b"", 0)
+
+        assert (previous, disk.read_bytes) == ([first, None], 0)
 
 
 def test_damage_is_reported_as_when_whole_rows_are_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
