@@ -166,17 +166,17 @@ def measure(settings: Settings, contender: Contender, profile: str) -> Sample:
             paged = generator.execute("list", stream=False)
             streamed = generator.execute("list", stream=True)
             generator.execute("watch")
-            with Meter(pids) as members, Meter([*pids, generator.process.pid]) as total:
+            with Meter(pids) as members, Meter([generator.process.pid]) as clients:
                 steady = generator.execute("run", rate=size.rate, intervals=size.intervals)
         return {
             **steady,
             **_search(settings, generator, steady),
             "cpu_s": members.servers_s,
-            "generator_cpu_s": total.servers_s - members.servers_s,
+            "generator_cpu_s": clients.servers_s,
             "paged_list_s": paged["seconds"],
             "streamed_list_s": streamed["seconds"],
             "peak_anon_mib": peak[0],
-            OTHERS: total.others,
+            OTHERS: max(0.0, members.others - clients.servers_s / clients.seconds),
         }
 
 

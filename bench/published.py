@@ -15,7 +15,7 @@ _100: Final = "100 clients on 10 connections"
 _1000: Final = "1000 clients on 100 connections"
 _GET: Final = "linearizable range of one key"
 _PROBE: Final = "large: one-key range every 5 ms under puts"
-_KUBERNETES: Final = "stress: updates, lists, compactions and a defragmentation"
+_TXN: Final = "txn (compare, put, range)"
 
 PUT: Final = Line("put, 100 clients", f"single: put, {_100}")
 GET: Final = Line("range of one key, 100 clients", f"single: {_GET}, {_100}")
@@ -29,12 +29,14 @@ ONE_MEMBER: Final = (
     Line("range of one key, 1 client", f"single: {_GET}, 1 client"),
     GET,
     Line("range of 1000 keys (cached), 100 clients", f"single: range of 1000 keys, {_100}"),
-    Line("txn (compare, put, range), 100 clients", f"single: txn (compare, put, range), {_100}"),
+    Line(f"{_TXN}, 100 clients", f"single: {_TXN}, {_100}"),
     TLS_PUT,
     Line("range of one key over TLS, 100 clients", f"secure: {_GET} over TLS, {_100}"),
     Line("put with a user's token, 100 clients", f"secure: put with a token, {_100}"),
 )
 THREE_MEMBERS: Final = (
+    Line(f"{_TXN}, 1 client", f"cluster: {_TXN} through the leader, 1 client"),
+    Line(f"{_TXN}, 100 clients", f"cluster: {_TXN} through all members, {_100}"),
     Line("put, 1 client", "cluster: put through the leader, 1 client"),
     Line("put, 100 clients", f"cluster: put through all members, {_100}"),
     Line("put, 1000 clients", f"cluster: put through all members, {_1000}"),
@@ -60,11 +62,15 @@ MAINTENANCE: Final = (
     Line("defragmentation, s", "large: defragmentation"),
 )
 KUBERNETES: Final = (
-    Line("One member", f"{_KUBERNETES}, one member"),
-    Line("Three members", f"{_KUBERNETES}, three members"),
+    Line("Kubernetes 1.34", "kubernetes: kube-apiserver 1.34, three members"),
+    Line("Kubernetes 1.38", "kubernetes: kube-apiserver 1.38, three members"),
 )
+RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -9")
+STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
 README: Final = (PUT, GET, TLS_PUT)
+README_KUBERNETES: Final = ("writes_per_s", "write_p99_ms", "cpu_s")
+"""The figures of the first Kubernetes profile that the READMEs show."""
 
 CELLS: Final = frozenset(
-    line.cell for line in (*ONE_MEMBER, *THREE_MEMBERS, FAILOVER, *PAUSES, *MAINTENANCE, *KUBERNETES)
+    line.cell for line in (*ONE_MEMBER, *THREE_MEMBERS, FAILOVER, *PAUSES, *MAINTENANCE, *KUBERNETES, RESTART, STRESS)
 )

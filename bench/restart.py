@@ -35,6 +35,15 @@ def evict_from_page_cache(directory: Path) -> None:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
+def _load_into_page_cache(directory: Path) -> None:
+    """Read the files below a directory: some kernels reclaim idle pages within seconds."""
+    for path in directory.rglob("*"):
+        if path.is_file():
+            with path.open("rb") as file:
+                while file.read(1 << 20):
+                    pass
+
+
 def _fill(settings: Settings, members: Cluster) -> None:
     go_generators.run(*kubeload_command(settings, members), "fill")
     puts = [put_request(b"/registry/pods/updated/%d" % number, os.urandom(POD_BYTES)) for number in range(UPDATED_KEYS)]
@@ -48,6 +57,8 @@ def _restart(settings: Settings, members: Cluster, *, is_cold: bool) -> tuple[fl
     killed.kill()
     if is_cold:
         evict_from_page_cache(killed.data_dir)
+    else:
+        _load_into_page_cache(killed.data_dir)
     start_time = time.perf_counter()
     member = members.start(NAME, killed.program)
     with Meter([member.process.pid]) as meter:

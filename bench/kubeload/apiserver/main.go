@@ -17,6 +17,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -61,13 +62,18 @@ func check(err error) {
 	}
 }
 
-// firstList lists everything through each API server in turn, and reports the median duration.
-func firstList(plane *controlPlane, stream bool) figures {
+// firstList lists everything from each member in turn, as a new API server, and reports the median duration.
+func firstList(stream bool) figures {
 	var durations latencies
-	for _, server := range plane.servers {
+	for endpoint := range strings.SplitSeq(*endpoints, ",") {
+		server := newAPIServer(endpoint, profile{})
+		// Two collections empty gRPC's buffer pools, so that an earlier list does not affect this one.
+		runtime.GC()
+		runtime.GC()
 		started := time.Now()
 		check(server.listAll(context.Background(), stream))
 		durations.add(time.Since(started))
+		server.close()
 	}
 	return figures{"seconds": durations.quantileMs(0.5) / 1000}
 }
@@ -75,7 +81,7 @@ func firstList(plane *controlPlane, stream bool) figures {
 func execute(plane *controlPlane, request command) figures {
 	switch request.Do {
 	case "list":
-		return firstList(plane, request.Stream)
+		return firstList(request.Stream)
 	case "watch":
 		for _, server := range plane.servers {
 			server.startWatches()

@@ -73,6 +73,13 @@ func newAPIServer(endpoint string, version profile) *apiServer {
 	return server
 }
 
+func (s *apiServer) close() {
+	check(s.eventClient.Close())
+	for _, cache := range s.caches {
+		check(cache.client.Close())
+	}
+}
+
 func (s *apiServer) startWatches() {
 	for _, cache := range s.caches {
 		cache.startWatch(s.watchesPreviousValues)

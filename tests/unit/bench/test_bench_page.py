@@ -36,19 +36,38 @@ def test_page_chart_and_readmes_show_the_run() -> None:
     files = page.render(page.Run(complete_run()), ROOT)
 
     assert files[page.PAGE].count("| put, 100 clients | 7.7x, 7.70x | 8.8x, 8.80x |") == 2
-    assert files[page.PAGE].count("| restart after kill -9, s | 770 | 880 | 100 |") == 2
+    assert files[page.PAGE].count("| p99 of writes, ms | 770 | 880 | 100 |") == 2
     assert [files[name].count("| 7.7x | 8.8x |") for name in page.READMES] == [len(published.README)] * 2
     texts = [element.text for element in ElementTree.fromstring(files[page.CHART])]
     assert texts.count("8.8x") == len(published.ONE_MEMBER + published.THREE_MEMBERS)
 
 
-def test_another_database_size_gets_its_own_table() -> None:
-    large = result(published.KUBERNETES[0].cell, "compiled", 5.0, pods=1_400_000)
+def test_another_database_size_gets_its_own_rows() -> None:
+    large = result(published.RESTART.cell, "compiled", 5.0, pods=1_400_000)
 
-    text = page.render(page.Run([*complete_run(), large]), ROOT)[page.PAGE]
+    text = page.render_parts(page.Run([*complete_run(), large]))["restart"]
 
-    assert "| restart after kill -9, s | 5 | 100 |" in text
-    assert text.count("| restart after kill -9, s | 770 | 880 | 100 |") == 2
+    assert "| 1,400,000 pods (7.8 GiB), cold page cache, s | 5 | 100 | 0.05x |" in text
+    assert "| 150,000 pods (0.8 GiB), cold page cache, s | 880 | 100 | 8.80x |" in text
+
+
+def test_page_lists_lower_rates_and_higher_costs_as_leads_of_etcd() -> None:
+    lower = result(published.KUBERNETES[0].cell, "compiled", 50.0)
+
+    lines = page.render_parts(page.Run([*complete_run(), lower]))["etcd-ahead"].splitlines()
+
+    assert [line for line in lines if line.endswith("| compiled | 50 | 100 |")] == [
+        "| Kubernetes 1.34: highest write rate with a p99 under 100 ms, per s | compiled | 50 | 100 |"
+    ]
+    assert "| Kubernetes 1.38: p99 of writes, ms | compiled | 880 | 100 |" in lines
+
+
+def test_row_without_a_sample_is_refused() -> None:
+    row = json.loads(result(published.KUBERNETES[0].cell, "compiled", 5.0))
+    del row["figures"]["progress_p99_ms"]
+
+    with pytest.raises(page.RunError, match="progress response"):
+        page.render(page.Run([*complete_run(), json.dumps(row)]), ROOT)
 
 
 def test_incomplete_run_is_refused() -> None:

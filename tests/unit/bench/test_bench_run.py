@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from bench.kubernetes import highest_rate
+from bench.page import KUBERNETES_FIGURES
 from bench.run import GROUPS, main
 
 
@@ -42,10 +44,27 @@ def test_bench_measures_both_servers(tmp_path: Path, capsys: pytest.CaptureFixtu
 @pytest.mark.real
 @pytest.mark.long
 @pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="builds the Go client; runs with BALSAD_SOAK=1")
-def test_kubernetes_group_measures_both_servers(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    status = main(["--quick", "--json", f"--dir={tmp_path}", "--group=stress"])
+@pytest.mark.parametrize(
+    ("group", "figures"),
+    [
+        ("kubernetes", {figure for _, figure in KUBERNETES_FIGURES}),
+        ("restart", {"restart_s", "cold_restart_s"}),
+        ("stress", {"p99_before_ms", "peak_anon_mib", "restart_s"}),
+    ],
+)
+def test_go_generators_measure_both_servers(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], group: str, figures: set[str]
+) -> None:
+    status = main(["--quick", "--json", f"--dir={tmp_path}", f"--group={group}"])
 
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    assert (status, len(rows)) == (0, 2)
+    assert (status, len(rows)) == (0, len(GROUPS[group](True)))
     for row in rows:
-        assert {"p99_before_ms", "peak_anon_mib", "restart_s"} <= row["figures"].keys()
+        assert figures <= row["figures"].keys()
+
+
+@pytest.mark.parametrize("capacity", [300, 599, 600, 1000, 25_000])
+def test_search_ends_less_than_one_step_below_the_capacity(capacity: int) -> None:
+    found = highest_rate(lambda rate: rate <= capacity, 300, bisections=3)
+
+    assert found <= capacity < found * 2 ** (1 / 8)
