@@ -287,7 +287,9 @@ def _put(raw: bytes, key: bytes, key_field: bytes, pos: int, stop: int) -> Opera
     if pos + 1 < stop and raw[pos] == 0x20 and raw[pos + 1] == 1:
         wants_previous = True
         pos += 2
-    if pos != stop:
+    if pos > stop:
+        return None  # compiled, a slice that ends before its start raises SystemError
+    if pos < stop:
         keeps = _KEEPS.get(raw[pos:stop], 0)
         return (KEEP, key, key_field, value_field, lease, wants_previous, keeps) if keeps else None
     return PUT, key, key_field, value_field, lease, wants_previous, len(key) + size
