@@ -68,7 +68,7 @@ def _package_directory(build: str, python: tuple[str, ...]) -> Path:
     module_path = Path(subprocess.run([*python, "-c", code], capture_output=True, text=True, check=True).stdout.strip())
     if (module_path.suffix == ".so") != (build == COMPILED):
         raise LoadError(f"{build}: the wrong build of balsad was imported, from {module_path}")
-    return module_path.parent
+    return module_path.parents[1]
 
 
 def _compile_to_bytecode(python: tuple[str, ...], package: Path) -> None:
