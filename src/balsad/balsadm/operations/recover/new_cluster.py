@@ -90,7 +90,7 @@ def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str) -> Cl
     # A survivor's data was within reach of the quota before; a full cluster is better than none.
     with prepared_source(snapshot, name, 0 if plan.source else quota_bytes) as source:
         plan = replace(plan, data_version=storage_version(snapshot))
-        if plan.origin.is_member:
+        if plan.origin is not None and plan.origin.is_member:
             plan = replace(plan, origin=replace(plan.origin, revision=revision_of(source)))
         on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
         restored = write_archives(source, hosts, directory, plan.token, plan.reached)
