@@ -135,6 +135,30 @@ def closed_peer_port(cluster: TlsCluster) -> None:
     follow(cluster, failed["next"][0])
 
 
+def masked_unit(cluster: TlsCluster) -> None:
+    """Follows `closed_peer_port`. The unit is masked while it runs, and then while it is stopped."""
+    (host,) = cluster.spares
+    host.run(f"mv /etc/systemd/system/etcd.service {UNIT}")
+    for command in ("systemctl mask etcd", "systemctl stop etcd"):
+        host.run(command)
+        refused = cluster.balsadm("restart", "etcd02", "--yes", code=3)
+        assert "unit-masked" in finding_ids(refused)
+    host.run(refused["next"][0].removeprefix(f"ssh {host.address} "))
+    cluster.balsadm("restart", "etcd02", "--yes")
+
+
+def former_member_is_cleared(cluster: TlsCluster) -> None:
+    """Follows `closed_peer_port`. The host of a removed member still has data, as after `--gone`."""
+    (host,) = cluster.spares
+    cluster.balsadm("member", "remove", "etcd02", "--yes")
+    host.run(f"cd {DATA_DIR} && rm member && mv $(ls -d member.2* | tail -n 1) member")
+    command = ("member", "add", "etcd02", "--host", host.address, "--dry-run")
+    refused = cluster.balsadm(*command, code=3)
+    assert "host-has-data" in finding_ids(refused)
+    host.run(refused["next"][0].removeprefix(f"ssh {host.address} "))
+    cluster.balsadm(*command)
+
+
 def trial_is_not_copied(cluster: TlsCluster) -> None:
     (new,) = cluster.spares
     cluster.balsadm("upgrade", "--to", scripted_release(cluster.folder, "trial", "balsad"), "--only=etcd01", "--yes")
@@ -162,6 +186,14 @@ def releases_must_fit(cluster: TlsCluster) -> None:
     host.run("mv /etc/upgrade-drop-ins /etc/systemd/system/etcd.service.d")
     host.run("systemctl daemon-reload")
     cluster.balsadm("recover", "member", "etcd02", "--yes")
+
+
+def held_member_loses_its_data(cluster: TlsCluster) -> None:
+    held = cluster.balsadm("upgrade", "--to", scripted_release(cluster.folder, "new", "3.6"), "--yes")["result"]["held"]
+    (host,) = (host for host in cluster.hosts if cluster.name(host) == held)
+    host.run(f"systemctl stop etcd; rm -r {DATA_DIR}/member")
+    follow(cluster, cluster.balsadm("recover", "member", held, "--yes", code=3)["next"][0])
+    cluster.balsadm("member", "add", held, "--host", host.address, "--yes")
 
 
 def abandoned_upgrade_is_rolled_back(cluster: TlsCluster) -> None:

@@ -17,7 +17,8 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
     "scenarios",
     [
         "quota_is_raised_when_full+stopped_and_full+pending_ca_restart+rejected_certificates_are_undone",
-        "closed_peer_port",
+        "closed_peer_port+masked_unit+former_member_is_cleared",
+        pytest.param("held_member_loses_its_data", marks=soak),
         pytest.param("self_signed+late_crash", marks=soak),
         pytest.param("trial_is_not_copied", marks=soak),
         pytest.param("abandoned_upgrade_is_rolled_back+releases_must_fit", marks=soak),
