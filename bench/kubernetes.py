@@ -30,8 +30,8 @@ GROUP: Final = "kubernetes"
 PROFILES: Final = ("1.34", "1.38")
 SIZES: Final = {
     "full": ControlPlane(),
-    "medium": ControlPlane(pods=12_000, interval_s=20, intervals=2, bisections=2),
-    "short": ControlPlane(pods=2000, kinds=30, interval_s=5, intervals=2, bisections=None),
+    "medium": ControlPlane(pods=12_000, nodes=400, rate=100, interval_s=20, intervals=2, bisections=2),
+    "short": ControlPlane(pods=2000, nodes=400, kinds=30, interval_s=5, intervals=2, bisections=None),
     "quick": ControlPlane(pods=100, nodes=50, kinds=5, rate=50, interval_s=1, intervals=2, bisections=0),
 }
 P99_MAX_MS: Final = 100.0

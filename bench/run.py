@@ -82,7 +82,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
         choices=tuple(kubernetes.SIZES),
         help="size of the kubernetes group: full has the real intervals, short is for tuning (default: medium)",
     )
-    parser.add_argument("--rate", type=float, help="steady writes per second in the kubernetes group (default: 300)")
+    parser.add_argument("--rate", type=float, help="steady writes per second in the kubernetes group")
     parser.add_argument("--check", action="store_true", help="exit with status 3 if a threshold is not met")
     parser.add_argument("--json", action="store_true", help="print one JSON object per line")
     parser.add_argument(

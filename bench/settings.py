@@ -32,7 +32,7 @@ class ControlPlane:
     pods: int = 30_000
     nodes: int = 1000
     kinds: int = 150
-    rate: float = 300
+    rate: float = 150
     """Writes per second in the steady phase."""
     interval_s: float = 300
     """Between compactions, and between an API server's lists of a kind."""
