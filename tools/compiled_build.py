@@ -65,7 +65,6 @@ MODULES = """
     server/core/kv/*
     server/core/reads/{long_ranges,long_reads,read_views,response_plan}
     server/core/log/{busy_poll,driver,inbox,backlog,leadership,propose,proposals,request_ids,read_index,apply_steps}
-    server/core/log/acks
     server/core/apply/{auth,dispatch,tally,put_entry,long_writes}
     server/core/maintenance/{quota,unsynced_watchers}
     server/peer/{codec,exchange,remote_peer,stream_writer,transport}

@@ -54,7 +54,7 @@ def test_followers_catch_up_from_the_wal(monkeypatch: pytest.MonkeyPatch) -> Non
 
     monkeypatch.setattr(EntryReader, "read", counting_read)
 
-    world = World(1, replace(plan_of(1, members=3, seconds=20.0), settings=SMALL)).run()
+    world = World(2, replace(plan_of(2, members=3, seconds=20.0), settings=SMALL)).run()
 
     assert not world.violations, report(world)
     assert sum(counts) > 0

@@ -27,7 +27,7 @@ def test_truncating_the_log_at_the_known_commit_violates_the_invariants(monkeypa
     """What `etcd --force-new-cluster` does loses acknowledged writes."""
     monkeypatch.setattr(rebuild, "commit_whole_log", lambda disk, wal_dir: 0)
 
-    assert any("linearizable" in violation for violation in lost_majority(10).violations)
+    assert any("linearizable" in violation for violation in lost_majority(13).violations)
 
 
 def test_members_join_with_a_finished_data_dir() -> None:

@@ -928,31 +928,3 @@ def test_follower_applies_a_backlog_over_several_event_loop_iterations() -> None
         assert applied == [2, 3, 4, 5]
 
     in_loop(run())
-
-
-def test_follower_omits_the_ack_of_a_commit_but_responds_when_the_leader_retries() -> None:
-    acks: list[int] = []
-
-    class AckRecorder(NoPeers):
-        def send(self, messages: list[Message]) -> None:
-            acks.extend(message.index for message in messages if message.type == MessageType.APP_RESP)
-
-    async def run() -> None:
-        world = World(voters=(1, 2, 3), links=AckRecorder())
-
-        async def acks_of(message: Message) -> list[int]:
-            acks.clear()
-            world.driver.step([message])
-            await turns()
-            return acks
-
-        def commit(index: int, term: int = 2) -> Message:
-            return Message(MessageType.APP, 1, 2, term=term, log_term=2, index=3, commit=index)
-
-        assert await acks_of(append_of(2, 1, [b"a", b"b"], commit=1, log_term=1)) == [3]
-        assert await acks_of(commit(2)) == []
-        assert world.applier.applied_index == 2
-        assert await acks_of(commit(2)) == [3]
-        assert await acks_of(commit(3, term=3)) == [3]
-
-    in_loop(run())

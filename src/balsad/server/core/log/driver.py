@@ -27,7 +27,6 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.errors import RequestTooLargeError, StoppedError
 from balsad.server.config.budgets import budgets_of
-from balsad.server.core.log.acks import AckFilter
 from balsad.server.core.log.apply_steps import ApplySteps
 from balsad.server.core.log.backlog import Backlog
 from balsad.server.core.log.inbox import Inbox
@@ -129,7 +128,6 @@ class Driver:
         self.limit_log = LimitLog()
         self._inbox = Inbox(budgets_of(config).backend)
         self._backlog = Backlog(node, booted.log_storage, applier, config)
-        self._acks = AckFilter()
         self._is_backend_full = False
         self._changes: list[tuple[ConfChange, Pending]] = []  # changes of membership that wait for a leader
         self._scheduled = False
@@ -514,7 +512,7 @@ class Driver:
     def _send(self, messages: list[Message]) -> None:
         outgoing: list[Message] = []
         for message in messages:
-            if self._acks.omits(message, self.committed_index) or self.is_removed(message.to):
+            if self.is_removed(message.to):
                 continue
             if message.type == MSG_SNAP:
                 self._listener.on_snapshot_wanted(message)
