@@ -24,7 +24,7 @@ _IMAGE: Final = re.compile(r"([a-z0-9][\w.:/-]*):(\w[\w.-]*)(@sha256:[0-9a-f]{64
 
 
 def numbers(version: str) -> tuple[int, ...]:
-    """(3, 6, 17) for "3.6.18" and "3.6.18-rc.0"."""
+    """(3, 6, 18) for "3.6.18" and "3.6.18-rc.0"."""
     return tuple(int(part) for part in re.findall(r"\d+", version)[:3])
 
 
