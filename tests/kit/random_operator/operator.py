@@ -118,7 +118,10 @@ class RandomOperator:
             return  # the oracle's own write has ended a member on a full disk
         assert not defect, f"exit code 0, but: {defect}"
         assert self.oracle.names() == sorted(task.members), f"exit code 0, but the members are {self.oracle.names()}"
-        assert task.is_achieved(), "exit code 0 without the intended result"
+        # A member on a full disk may also exit later, when it commits that write. The others are then asked again.
+        retried = (RequestFailed,) if self.unreliable else ()
+        [is_achieved] = wait_until(lambda: [task.is_achieved()], "the members respond", timeout_s=10, ignoring=retried)
+        assert is_achieved, "exit code 0 without the intended result"
         old_pids = {(name, process.pid) for name, process in old_processes.items()}
         if any((name, process.pid) not in old_pids for name, process in self.oracle.processes().items()):
             if len(task.members) > 1:
