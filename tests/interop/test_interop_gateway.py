@@ -22,10 +22,17 @@ pytestmark = pytest.mark.real
 Answer = tuple[int, str, str | None, str | None]
 
 
+def without_random_spaces(text: str) -> str:
+    """Go's protobuf varies its spaces by a hash of the executable: after commas in JSON, and in its error prefix."""
+    if not text.startswith("{"):
+        return text
+    return re.sub(r'("(?:[^"\\]|\\.)*")|(?<=,) ', r"\1", text).replace("proto:\xa0", "proto: ")
+
+
 def ask(member: Member, path: str, body: str, method: str = "POST", **headers: str) -> Answer:
     """Status, body with its variable fields masked, and two headers."""
     status, data, fields = fetch(member.client_url + path, method, body.encode("utf-8", "surrogateescape"), headers)
-    text = data.decode("utf-8", "backslashreplace")
+    text = without_random_spaces(data.decode("utf-8", "backslashreplace"))
     text = re.sub(r'"(cluster_id|member_id|raft_term|ID|memberID|token|leader|version)":"[^"]*"', r'"\1":"X"', text)
     text = re.sub(r'"(raftIndex|raftAppliedIndex|raftTerm|dbSize|dbSizeInUse|hash)":"?\d+"?', r'"\1":X', text)
     text = re.sub(r"127\.0\.0\.1:\d+", "HOST", text)
