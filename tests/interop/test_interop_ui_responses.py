@@ -145,7 +145,7 @@ def test_ui_opens_while_no_member_answers_in_the_browser_s_language(
 
 
 def test_ui_shows_a_user_what_they_may_read(tmp_path: Path) -> None:
-    with Member() as member:
+    with Member("--bcrypt-cost=4") as member:
         member.put("/app/a", "1")
 
         async def turn_on_users(client: Client) -> None:
