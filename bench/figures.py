@@ -118,10 +118,11 @@ class Row:
         return max((sample.get(OTHERS, 0.0) for sample in (*self.ours, *self.theirs)), default=0.0)
 
     def check_thresholds(self) -> list[ThresholdResult]:
-        """The results for the figures that were measured; a short form of a cell omits some."""
+        """A figure that was not measured, as in the short form of a cell, does not meet its threshold."""
         checks = []
         for threshold in self.thresholds:
             if threshold.figure not in self.figures():
+                checks.append(ThresholdResult(threshold, float("nan"), is_met=False))
                 continue
             value = self.ratio(threshold.figure) if threshold.of == "ratio" else self.our_median(threshold.figure)
             # NaN meets no threshold.

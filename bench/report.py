@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import sys
 from collections.abc import Mapping, Sequence
 
@@ -80,7 +81,7 @@ def json_line(row: Row, conditions: Mapping[str, object] | None = None) -> str:
             "figure": threshold.figure,
             "of": threshold.of,
             **{name: bound for name, bound in bounds.items() if bound is not None},
-            "found": round(check.value, 4),
+            "found": None if math.isnan(check.value) else round(check.value, 4),
             "met": check.is_met,
         }
 

@@ -52,6 +52,12 @@ def test_bench_ratio_to_zero_meets_no_threshold() -> None:
     assert not check.is_met
 
 
+def test_bench_figure_without_a_sample_meets_no_threshold() -> None:
+    result = row([2.0], [1.0], Threshold("p99_ms", at_most=1.0))
+
+    assert [(bar["found"], bar["met"]) for bar in json.loads(report.json_line(result))["bars"]] == [(None, False)]
+
+
 def test_bench_summary_names_each_threshold_that_is_not_met() -> None:
     results = [row([1.0], [2.0], Threshold("per_s", at_least=1.0)), row([2.0], [2.0], Threshold("per_s", at_least=1.0))]
 
