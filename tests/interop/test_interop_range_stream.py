@@ -150,22 +150,19 @@ def test_large_values_with_concurrent_writes(served: tuple[Member, V3]) -> None:
     client.delete(b"large", range_end=b"largf")
 
 
-def test_a_compaction_past_its_revision_ends_a_stream(served: tuple[Member, V3]) -> None:
-    member, client = served
-    for number in range(40):
-        client.put(b"old%02d" % number, bytes(1_400_000))
-
-    with slow_channel(member) as slow:
+@pytest.mark.parametrize("name", ["balsad", "3.7"])
+def test_a_compaction_past_its_revision_ends_a_stream(name: str, tmp_path: Path) -> None:
+    program = balsad() if name == "balsad" else newest(name)
+    compacted = ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
+    with start(program, tmp_path / "data") as member, connect(member.address) as client, slow_channel(member) as slow:
+        for number in range(40):
+            client.put(b"old%02d" % number, bytes(1_400_000))
         responses = chunks(slow, key=b"old", range_end=b"ole")
         next(responses)
         client.compact(client.put(b"x", b"").header.revision)
 
-        assert refusal(responses) == ("OUT_OF_RANGE", "etcdserver: mvcc: required revision has been compacted")
-    assert refusal(chunks(client.channel, key=b"old", revision=4)) == (
-        "OUT_OF_RANGE",
-        "etcdserver: mvcc: required revision has been compacted",
-    )
-    client.delete(b"old", range_end=b"ole")
+        assert refusal(responses) == compacted
+        assert refusal(chunks(client.channel, key=b"old", revision=4)) == compacted
 
 
 def test_the_python_client_streams(served: tuple[Member, V3]) -> None:

@@ -20,12 +20,12 @@ pytestmark = pytest.mark.slow
 ODD = "/odd/<img src=x onerror=alert(1)>\u202e"
 
 
-@pytest.fixture(scope="module")
-def member(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Member, Pages, Path]]:
+@pytest.fixture
+def member(tmp_path: Path) -> Iterator[tuple[Member, Pages, Path]]:
     port = HeldPort()
     address = f"http://127.0.0.1:{port.number}"
-    log = tmp_path_factory.mktemp("audit") / "audit.log"
-    with Member(f"--listen-ui-urls={address}", f"--audit-log-path={log}", name="m1") as started:
+    log = tmp_path / "audit.log"
+    with Member(f"--listen-ui-urls={address}", f"--audit-log-path={log}", "--bcrypt-cost=4", name="m1") as started:
         for key in ("/app/1", "/app/10", ODD):
             started.put(key, "value")
         yield started, Pages(f"{address}/", ""), log
@@ -87,8 +87,8 @@ def test_ui_audit_finds_what_balsadm_audit_finds(member: tuple[Member, Pages, Pa
 
 
 def test_ui_audit_requires_root(member: tuple[Member, Pages, Path]) -> None:
-    """Runs last: from then on there are users."""
     started, site, _ = member
+    found(site, "", "/odd/")
     guest = site.ask("/").headers["set-cookie"].partition(";")[0]
     started.call(turn_on_users)
     assert "Log in" in site.ask("/audit", cookie=guest).text
