@@ -52,7 +52,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.k8s-no-definitions": "User {user} may not read the CustomResourceDefinitions. Add the API group, as in {kind}.GROUP, or grant the permission: {etcdctl_as_root} role grant-permission ROLE read {quoted} --prefix",
     "problem.k8s-kind": "Unknown kind {kind}. To list the kinds that have objects: balsadm k8s ls",
     "problem.k8s-kind-near": "Unknown kind {kind}. Did you mean {near}? To list the kinds that have objects: balsadm k8s ls",
-    "problem.k8s-no-object": "{kind} {name} does not exist at revision {revision}. To list the objects of this kind: balsadm k8s ls {quoted}",
+    "problem.k8s-no-object": "{kind} {name} does not exist at revision {revision}. If it was deleted, read or restore it with an earlier --at. To list the objects of this kind: balsadm k8s ls {quoted}",
     "problem.k8s-namespace": "{kind} {name} does not exist in namespace {namespace}. Pass -n with a namespace that has it: {others}",
     "problem.k8s-several": "{kind} {name} matches several objects: {keys}. Add the API group: KIND.GROUP",
     "problem.k8s-encrypted": "{kind} {name} is encrypted by the API server ({provider}) and cannot be shown. It can still be deleted and restored.",

@@ -52,7 +52,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.k8s-no-definitions": "用户 {user} 无权读取 CustomResourceDefinition。请加上 API 组（如 {kind}.GROUP），或授予权限：{etcdctl_as_root} role grant-permission ROLE read {quoted} --prefix",
     "problem.k8s-kind": "未知的资源类型 {kind}。列出有对象的资源类型：balsadm k8s ls",
     "problem.k8s-kind-near": "未知的资源类型 {kind}，是否想输入 {near}？列出有对象的资源类型：balsadm k8s ls",
-    "problem.k8s-no-object": "修订版本 {revision} 中不存在 {kind} {name}。列出该资源类型的对象：balsadm k8s ls {quoted}",
+    "problem.k8s-no-object": "修订版本 {revision} 中不存在 {kind} {name}。如果它已被删除，请用更早的 --at 读取或恢复。列出该资源类型的对象：balsadm k8s ls {quoted}",
     "problem.k8s-namespace": "命名空间 {namespace} 中不存在 {kind} {name}。请用 -n 指定包含它的命名空间：{others}",
     "problem.k8s-several": "{kind} {name} 匹配到多个对象：{keys}。请加上 API 组：KIND.GROUP",
     "problem.k8s-encrypted": "{kind} {name} 已被 API server 加密（{provider}），无法显示，但仍可删除和恢复。",
