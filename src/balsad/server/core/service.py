@@ -127,11 +127,14 @@ class Service:
         succeed. A compaction between this check and the apply can still cause that.
         """
 
-        def proceed() -> None:
+        def proceed(who: Identity) -> None:
+            if self._auth.enabled:
+                # A revision error shows which branch the comparisons selected, so it needs the txn's permissions.
+                self.driver.applier.auth.check_txn(who, pending.request)
             check_revisions(self.parts.store, pending.request)
             self._propose_plain(b"\x32", raw, pending)
 
-        self.proposals.linearize(unless_refused(call, proceed))
+        self.proposals.linearize(unless_refused(call, partial(self.access.identify, call, proceed)))
 
     def _propose_plain(self, tag: bytes, raw: bytes, pending: Pending, who: Identity | None = None) -> None:
         """Propose a request by its bytes, `raw`, in the name of the call's user."""
