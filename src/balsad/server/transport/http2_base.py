@@ -323,7 +323,9 @@ class Http2Base:
             # Not at once: the member also flushes in the middle of applying entries.
             assert self.server.scheduler is not None
             self.server.scheduler.call_soon(self.start_deferred)
-        if self.goaway_sent and not self.streams:
+        # After large responses, the client closes first, or the server's grace period ends. A closed socket would
+        # answer the client's next WINDOW_UPDATE with a reset, and discard what the kernel has not sent yet.
+        if self.goaway_sent and not self.streams and not (self.pumped_bytes and self.server.draining):
             self._close_sink()
 
     def forget(self, stream: Stream) -> None:

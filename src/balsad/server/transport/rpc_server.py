@@ -23,11 +23,27 @@ from balsad.server.transport.tls.server import ServerTls
 
 HEADER_CACHE_MAX: Final = 1024
 ABORT_S: Final = 1.0
+DRAIN_S_MAX: Final = 7.0
+"""The longest time that a shutdown waits for responses. Source: etcd's default request timeout."""
+FINITE_STREAMS: Final = ("RangeStream", "Snapshot")
+"""The streaming methods that end without the client's action."""
 
 
 def no_http(request: HttpRequest, responder: HttpResponder) -> None:
     """The HTTP handler of a server that has none."""
     responder.respond(404, {"Content-Type": "text/plain; charset=utf-8"}, b"404 page not found\n")
+
+
+def _is_responding(connection: Connection) -> bool:
+    """Whether a part of a response is still to be sent. Idle watches and waiting locks do not count."""
+    if not isinstance(connection, Http2Base):
+        return False
+    for call in connection.streams.values():
+        if isinstance(call, Call) and call.headers_sent:
+            method = call.headers.method
+            if method is not None and (method.factory is None or method.name in FINITE_STREAMS):
+                return True
+    return connection.paused
 
 
 class RpcServer:
@@ -162,6 +178,7 @@ class RpcServer:
     async def drain(self, grace_s: float, before_end: Callable[[], Awaitable[None]] | None = None) -> None:
         """Shut down gracefully: GOAWAY, up to `grace_s` seconds for calls in progress, then close.
 
+        While responses are being sent, the grace period is extended, up to DRAIN_S_MAX.
         Close the listeners first. Streams stay open until `before_end` has returned.
         """
         loop = asyncio.get_running_loop()
@@ -170,8 +187,11 @@ class RpcServer:
             connection.drain()
         self.flush()
         stop = loop.time() + grace_s
+        latest = loop.time() + max(grace_s, DRAIN_S_MAX)
         while self.connections and loop.time() < stop:
             await asyncio.sleep(0.01)
+            if any(map(_is_responding, self.connections)):
+                stop = min(loop.time() + grace_s, latest)
         if before_end is not None:
             await before_end()
         for connection in list(self.connections):

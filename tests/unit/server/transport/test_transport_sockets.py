@@ -199,6 +199,22 @@ def test_drain_sends_goaway_waits_and_closes(use_uvloop: bool) -> None:
             running.connect().close()
 
 
+def test_drain_finishes_a_response_that_outlasts_the_grace_period() -> None:
+    with Running() as running, running.connect() as sock:
+        sock.sendall(PREFACE + settings() + frame(HEADERS, END_HEADERS, 1, BLOCK))
+        sock.sendall(frame(DATA, END_STREAM, 1, message(b"many100000")))
+        wait_for(lambda: any(connection.held_bytes > 30_000 for connection in list(running.server.connections)))
+        more = window_update(0, 100_000) + window_update(1, 100_000)
+
+        async def drain() -> None:
+            asyncio.get_running_loop().call_later(0.4, sock.sendall, more)
+            await running.server.drain(0.2)
+
+        running.run(drain())
+
+        assert sum(len(got.payload) for got in read_frames(read_all(sock)) if got.kind == DATA) == 100_005
+
+
 def test_drain_does_not_wait_for_ever() -> None:
     with Running() as running, running.connect() as sock:
         sock.sendall(PREFACE + settings() + frame(HEADERS, END_HEADERS, 1, stateless_hold()))
