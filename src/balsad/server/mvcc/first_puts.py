@@ -3,7 +3,7 @@
     main | _ | sub          0a size key          10 V   18 V   20 01
     the row's key           the key              create_revision and mod_revision are equal, the version is 1
 
-They are parsed, compared and added by calls that loop in C. That halves the largest part of a start with many keys.
+They are parsed, compared and added by calls that loop in C. That shortens the largest part of a start with many keys.
 Other rows are left to `restore`.
 """
 
@@ -15,7 +15,8 @@ from struct import Struct
 from struct import error as StructError
 from typing import Any, Final
 
-from balsad.base.wire import uvarint
+from balsad.base.wire import WireError, uvarint
+from balsad.server.mvcc.key_value import check_fields
 from balsad.server.mvcc.revision import ROW_KEY_SIZE, KeyMeta, unpack_revision
 
 _KEY_SIZE_AT: Final = ROW_KEY_SIZE + 1
@@ -39,10 +40,11 @@ class PutTwiceError(Exception):
 Parsed = tuple[Sequence[bytes], list[KeyMeta]]
 
 
-def take_first_puts(live: dict[bytes, Any], rows: bytes, starts: list[int]) -> int:
+def take_first_puts(live: dict[bytes, Any], rows: bytes, starts: list[int], sizes: list[int]) -> int:
     """Add rows, which begin at `starts`, to the live keys; returns the main revision of the last.
 
-    Unless all are first puts it adds nothing and returns 0. Raises: PutTwiceError.
+    `sizes` are those of their KeyValues. Unless all are intact first puts, it adds nothing and returns 0.
+    Raises: PutTwiceError.
     """
     if not starts:
         return 0
@@ -62,12 +64,25 @@ def take_first_puts(live: dict[bytes, Any], rows: bytes, starts: list[int]) -> i
             if parsed is None:
                 return 0
             puts.append(parsed)
+    if not _are_intact(rows, starts, sizes, varint_size):
+        return 0
     before = len(live)
     for keys, metas in puts:
         live.update(zip(keys, metas, strict=True))
     if len(live) != before + len(starts):
         raise PutTwiceError
     return newest
+
+
+def _are_intact(rows: bytes, starts: list[int], sizes: list[int], varint_size: int) -> bool:
+    """Check the rest of each row, which `_parse` does not read."""
+    head_size = _head_struct(0, varint_size).size
+    try:
+        for at, start in enumerate(starts):
+            check_fields(rows, start + head_size + rows[start + _KEY_SIZE_AT], start + ROW_KEY_SIZE + sizes[at])
+    except WireError:
+        return False
+    return True
 
 
 def _by_key_size(rows: bytes, starts: list[int]) -> dict[int, list[int]]:

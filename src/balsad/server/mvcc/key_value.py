@@ -7,7 +7,7 @@ This is the order in which etcd writes the fields; a tombstone is only `0a key`.
 
 from __future__ import annotations
 
-from balsad.base.wire import WireError, read_uvarint, skip_field, to_int64, uvarint
+from balsad.base.wire import WireError, read_uvarint, skip_field, skip_unknown, to_int64, uvarint
 
 
 def key_of(kv: bytes) -> bytes:
@@ -87,6 +87,29 @@ def lease_of(kv: bytes) -> int:
     if pos < len(kv) and kv[pos] == 0x30:
         return to_int64(read_uvarint(kv, pos + 1)[0])
     return 0
+
+
+def check_fields(rows: bytes, pos: int, end: int) -> int:
+    """Check the fields that follow the key, from `pos` to the row's `end`, without reading the value.
+
+    Returns the lease id, 0 without a lease. Raises WireError if a client could not decode them.
+    """
+    lease = 0
+    while pos < end:
+        tag = rows[pos]
+        if tag >> 3 > 6:
+            pos = skip_unknown(rows, pos)
+            continue
+        number, pos = read_uvarint(rows, pos + 1)
+        if tag == 0x2A:
+            pos += number
+        elif tag == 0x30:
+            lease = to_int64(number)
+        elif tag not in (0x10, 0x18, 0x20):
+            raise WireError(f"unexpected tag {tag} in a stored KeyValue")
+    if pos != end:
+        raise WireError("unexpected end of message")
+    return lease
 
 
 def without_value(kv: bytes) -> bytes:

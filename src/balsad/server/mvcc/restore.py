@@ -1,7 +1,7 @@
 """Restore: builds the index of keys from the db file.
 
-Of each KeyValue it reads only what it needs: always the key; create_revision and
-version for the first row of a key; the lease only if there are leases. Large values are skipped.
+It checks that each KeyValue can be decoded, because rows are later sent to clients as they are. Large values are
+skipped.
 
     rows --> index (live, history, dead), lease of each key --> keys in order --> keys attached to their leases
 
@@ -22,7 +22,7 @@ from balsad.base.merge_sort import MergeSort
 from balsad.base.wire import WireError, read_uvarint, uvarint
 from balsad.server.mvcc.first_puts import PutTwiceError, take_first_puts
 from balsad.server.mvcc.key_index import KeyIndex
-from balsad.server.mvcc.key_value import create_and_version, lease_of
+from balsad.server.mvcc.key_value import check_fields, create_and_version
 from balsad.server.mvcc.protocols import LeaseAttacher, StoreBackend, Stretch
 from balsad.server.mvcc.revision import (
     FINISHED_COMPACT_KEY,
@@ -200,6 +200,8 @@ class RestoreJob:
                     else:
                         stop = at
                         key = b""
+                    is_first_put = rows.startswith(first_put, stop, end)
+                    lease = check_fields(rows, stop + len(first_put) if is_first_put else stop, end)
                     if key_size != ROW_KEY_SIZE:
                         if key_size != TOMBSTONE_KEY_SIZE:
                             raise WireError("not the name of a revision")
@@ -213,7 +215,7 @@ class RestoreJob:
                         if has_leases:
                             lease_by_key.pop(key, None)
                         continue
-                    if rows.startswith(first_put, stop, end):
+                    if is_first_put:
                         meta = (main, sub, main, 1)
                         # For most rows one lookup is enough: it is the first of its key.
                         previous = live.setdefault(key, meta)
@@ -234,8 +236,6 @@ class RestoreJob:
                             older.append(previous)
                         live[key] = (main, sub, previous[2], previous[3] + 1)
                     if has_leases:
-                        # A lease is the last field, and no varint but 0 ends with a zero byte.
-                        lease = lease_of(rows[at:end]) if rows[end - 1] else 0
                         if lease:
                             lease_by_key[key] = lease
                         else:
@@ -265,7 +265,7 @@ class RestoreJob:
             return
         live: dict[bytes, Any] = self.index.live
         for run in runs:
-            newest = take_first_puts(live, run.data, run.starts) if run.starts else 0
+            newest = take_first_puts(live, run.data, run.starts, run.value_sizes) if run.starts else 0
             if newest:
                 self.newest = max(newest, self.newest)
             elif isinstance(run, LargeLeaves):

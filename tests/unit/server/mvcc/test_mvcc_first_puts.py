@@ -108,7 +108,7 @@ def test_rows_of_new_keys_are_restored_in_batches(tmp_path: Path) -> None:
     assert runs is not None
 
     live: dict[bytes, Any] = {}
-    taken = [take_first_puts(live, run.data, run.starts) for run in runs]
+    taken = [take_first_puts(live, run.data, run.starts, run.value_sizes) for run in runs]
 
     # But for those in which the revisions' varints grow.
     assert sum(map(bool, taken)) > len(taken) / 2
@@ -121,7 +121,6 @@ def test_rows_of_new_keys_are_restored_in_batches(tmp_path: Path) -> None:
 def test_a_mutated_table_is_read_or_refused_alike_by_both_paths(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int
 ) -> None:
-    """The headers and tables of leaves: what is in the rows is looked at on another day."""
     rnd = random.Random(seed)
     write(tmp_path / "db", 0, 60, 0.0)
     store = opened(tmp_path / "db")
@@ -157,3 +156,32 @@ def test_a_key_that_is_put_for_the_first_time_twice_is_taken_as_it_comes(
 
     assert many == single
     assert len(many[1]) == 10
+
+
+DAMAGE = {
+    "zeros after the key": lambda kv: kv[:8].ljust(len(kv), b"\0"),
+    "zeros after the version": lambda kv: kv[:16].ljust(len(kv), b"\0"),
+    "shorter value": lambda kv: kv[:17] + bytes([kv[17] - 4]) + kv[18:],
+    "longer value": lambda kv: kv[:17] + bytes([kv[17] + 4]) + kv[18:],
+    "zeroed lease": lambda kv: kv + bytes(10),
+    "truncated lease": lambda kv: kv + b"\x30\x80",
+}
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+@pytest.mark.parametrize("version", [1, 2])
+@pytest.mark.parametrize("size", [80, 9000])
+def test_a_row_that_clients_cannot_decode_is_reported(tmp_path, monkeypatch, damage, version, size):
+    backend = Backend.open(RealDisk(), str(tmp_path / "db"), sync=False)
+    backend.create_bucket(KEY_BUCKET)
+    for main in range(200, 300):
+        kv = KeyValue(key=b"key%d" % main, create_revision=main, mod_revision=main, version=version, value=bytes(size))
+        row = kv.SerializeToString()
+        backend.put(KEY_BUCKET, revision_key(main, 0), DAMAGE[damage](row) if main == 250 else row)
+    backend.commit()
+    backend.close()
+
+    many, single = both_ways(tmp_path / "db", monkeypatch)
+
+    assert f"row {revision_key(250, 0).hex()}: expected" in many
+    assert f"row {revision_key(250, 0).hex()}: expected" in single

@@ -48,15 +48,17 @@ class LeafRun:
     """Consecutive leaves in `data`.
 
     `starts` has the offset of each item's key in `data`, if all keys have the requested size; otherwise it is empty.
+    `value_sizes` has the size of each of those items' values.
     """
 
-    __slots__ = ("_page_size", "_view", "data", "starts")
+    __slots__ = ("_page_size", "_view", "data", "starts", "value_sizes")
 
     def __init__(self, view: View, data: bytes, page_size: int, starts: list[int]) -> None:
         self._view = view
         self._page_size = page_size
         self.data = data
         self.starts = starts
+        self.value_sizes: list[int] = []
 
     def stretches(self) -> Iterator[Stretch]:
         """The items, a leaf at a time. Raises: CorruptDatabaseError."""
@@ -71,7 +73,7 @@ class LargeLeaves(LeafRun):
     For each item, `offsets` has the position of its key in the file. The value follows the key.
     """
 
-    __slots__ = ("key_sizes", "mapping", "offsets", "page_ids", "value_sizes")
+    __slots__ = ("key_sizes", "mapping", "offsets", "page_ids")
 
     def __init__(self, view: View) -> None:
         super().__init__(view, b"", view.page_size, [])
@@ -79,7 +81,6 @@ class LargeLeaves(LeafRun):
         self.page_ids: list[int] = []
         self.offsets: list[int] = []
         self.key_sizes: list[int] = []
-        self.value_sizes: list[int] = []
 
     def stretches(self) -> Iterator[Stretch]:
         return map(self._view.stretch, map(self._view.page, self.page_ids))
@@ -172,10 +173,11 @@ def leaf_runs(view: View, name: bytes, key_size: int, read: Callable[[int, int],
         if length:
             are_leaves[-1] = True
             data = data[: length * page_size]
-            starts = places.find(data)
+            run = LeafRun(view, data, page_size, [])
+            run.starts, run.value_sizes = places.find(data)
             if places.are_plain and plain_leaves is not None:
                 plain_leaves[page_id : page_id + length] = array("I", [1]) * length
-            yield LeafRun(view, data, page_size, starts)
+            yield run
             continue
         ids.append(page_id)
         large = LargeLeaves(view)
@@ -225,23 +227,25 @@ def _leading_leaves(data: bytes, page_id: int, count: int, page_size: int) -> in
 class _Offsets:
     """Places of the items of leaves. Leaves with items of the same sizes have the same table, which is cached."""
 
-    __slots__ = ("_key_size", "_page_size", "_places", "_table", "are_plain")
+    __slots__ = ("_key_size", "_page_size", "_places", "_table", "_value_sizes", "are_plain")
 
     def __init__(self, page_size: int, key_size: int) -> None:
         self._page_size = page_size
         self._key_size = key_size
         self._table = b""
         self._places: list[int] = []
+        self._value_sizes: list[int] = []
         # Whether the last leaves have no bucket.
         self.are_plain = True
 
-    def find(self, data: bytes) -> list[int]:
-        """The offset of each key; empty if one has another size, or an item is not on its page."""
+    def find(self, data: bytes) -> tuple[list[int], list[int]]:
+        """The keys' offsets and the values' sizes; empty if a key has another size, or an item is not on its page."""
         self.are_plain = True
         if not self._key_size:
             self._find_buckets(data)
-            return []
+            return [], []
         starts: list[int] = []
+        value_sizes: list[int] = []
         is_usual = True
         for base in range(0, len(data), self._page_size):
             count = data[base + 10] | data[base + 11] << 8
@@ -252,7 +256,8 @@ class _Offsets:
                 is_usual = False
             elif is_usual:
                 starts += map(add, self._places, repeat(base))
-        return starts if is_usual else []
+                value_sizes += self._value_sizes
+        return (starts, value_sizes) if is_usual else ([], [])
 
     def _find_buckets(self, data: bytes) -> None:
         for base in range(0, len(data), self._page_size):
@@ -273,3 +278,4 @@ class _Offsets:
             self._table = table
             places = accumulate(map(add, key_sizes, value_sizes), initial=start)
             self._places = list(islice(places, count))
+            self._value_sizes = list(value_sizes)
