@@ -701,7 +701,7 @@ def test_a_truncated_tail_is_repaired(path: str, lost: int, left: int) -> None:
     assert repair(DISK, path) is None
 
 
-def test_a_sector_that_was_never_written_is_repaired(path: str) -> None:
+def test_a_sector_that_was_never_written_is_repaired(path: str, caplog: pytest.LogCaptureFixture) -> None:
     wal = Wal.create(DISK, path, WHOSE, WalOptions(sync=INLINE, segment_bytes=5_000_000))
     wal.save(HardState(1, 1, 0), entries(1, 3))
     begin = wal._offset
@@ -717,6 +717,7 @@ def test_a_sector_that_was_never_written_is_repaired(path: str) -> None:
     assert replayed == entries(1, 3)
     kept = Path(f"{wal.segment_paths[0]}.broken")
     assert kept.read_bytes() == before
+    assert "truncated the WAL at an incomplete record" in caplog.text
     assert kept.stat().st_blocks * 512 < 3_000_000  # the disk may be nearly full
     wal.close()
 

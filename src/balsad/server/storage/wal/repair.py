@@ -5,6 +5,7 @@ Source: etcd server/wal/repair.go.
 
 from __future__ import annotations
 
+import logging
 import os
 from typing import Final
 
@@ -14,6 +15,8 @@ from balsad.server.storage.wal.replay import END, Decoder, WalTornError
 from balsad.server.storage.wal.segments import list_segments, open_locked, write_all
 
 _CHUNK_BYTES: Final = 1 << 20
+
+log = logging.getLogger(__name__)
 
 
 def repair(disk: Disk, path: str) -> str | None:
@@ -38,6 +41,10 @@ def repair(disk: Disk, path: str) -> str | None:
             except OSError as error:
                 raise os_error(segment.path, "truncate", error, offset=decoder.offset) from error
             disk.sync_dir(path)
+            log.warning(
+                "truncated the WAL at an incomplete record",
+                extra={"path": segment.path, "offset": decoder.offset, "copy": f"{segment.path}.broken"},
+            )
             return segment.path
         return None
     finally:
