@@ -24,6 +24,7 @@ from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.spool import DRILL
+from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import Problem
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ class Drill:
 
     def __init__(self) -> None:
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "balsad.balsadm.backup.drill"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+            python_command("-m", "balsad.balsadm.backup.drill"), stdin=subprocess.PIPE, stdout=subprocess.PIPE
         )
 
     def run(

@@ -8,13 +8,13 @@ import os
 import shutil
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from typing import IO, Final
 
+from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.demo.directory import MEMBERS, DemoDirectory
 from balsad.balsadm.demo.sample_data import REPORTS_PREFIX, write_order_count, write_sample_data
@@ -22,10 +22,10 @@ from balsad.base.ports import HeldPort
 from balsad.client.sync import Client
 from balsad.errors import RequestError
 
-BALSAD: Final = (sys.executable, "-P", "-m", "balsad")
+BALSAD: Final = python_command("-m", "balsad")
 _DIE_WITH_PARENT: Final = "import ctypes; ctypes.CDLL(None).prctl(1, 9)"
 """PR_SET_PDEATHSIG with SIGKILL. The guard of a killed demo would otherwise write into the next demo's directory."""
-_BALSADM: Final = (sys.executable, "-P", "-c", f"{_DIE_WITH_PARENT}; from balsad.balsadm.cli import main; main()")
+_BALSADM: Final = python_command("-c", f"{_DIE_WITH_PARENT}; from balsad.balsadm.cli import main; main()")
 _START_TIMEOUT_S: Final = 180.0
 _WRITE_INTERVAL_S: Final = 1.0
 _LISTS_PER_WRITE: Final = 10

@@ -13,6 +13,7 @@ import sys
 from contextlib import suppress
 from dataclasses import asdict
 
+from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.history.audit import AuditFilter, Entry, search
 
@@ -24,7 +25,7 @@ async def search_in_subprocess(path: str, wanted: AuditFilter, limit: int) -> li
     fields = asdict(wanted)
     asked = {"path": path, "limit": limit, "wanted": fields | {name: fields[name].decode("latin-1") for name in _BYTES}}
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", __name__),
+        *python_command("-m", __name__),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
     )

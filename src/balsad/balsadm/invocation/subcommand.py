@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
+from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.cluster.connection import login_of
 from balsad.balsadm.invocation.context import Context
@@ -35,7 +35,7 @@ def run_balsadm(
     password = ""
     with suppress(Problem):  # The child reports what is missing.
         password = login_of(context.session.connection, context.output.console)[1]
-    program = [sys.executable, "-P", "-c", "from balsad.balsadm.cli import main; main()"]
+    program = python_command("-c", "from balsad.balsadm.cli import main; main()")
     command = [*program, *context.given(*passed_on), "-w", "json", *args]
     try:
         done = subprocess.run(
