@@ -13,6 +13,7 @@ import pytest
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import keys_of
 from tests.kit.hosts.recover_hosts import Host, operated
+from tests.kit.processes.servers import HeldPort, balsad, start
 
 
 def carry(folder: Path, hosts: Sequence[Host]) -> None:
@@ -48,3 +49,23 @@ def test_printed_repair_scripts_work_when_run_manually(tmp_path: Path, monkeypat
         cluster.wait()
         assert len(keys_of(cluster)) == 20
         assert len(cluster.hashes()) == 1
+
+
+@pytest.mark.slow
+def test_printed_data_has_the_peer_url_that_changed_after_the_backup(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
+    port = HeldPort()
+    moved = f"http://127.0.0.1:{port.number}"
+    with start(balsad(), tmp_path / "data") as member:
+        member.etcdctl("snapshot", "save", str(tmp_path / "backup.db"))
+        member_id = member.etcdctl("member", "list").partition(",")[0]
+        member.etcdctl("member", "update", member_id, f"--peer-urls={moved}")
+        assert balsadm("cluster", "add", "prod", f"--endpoints={member.client_url}").code == 0
+
+        running = balsadm("restore", tmp_path / "backup.db", "--print", tmp_path / "running")
+    stopped = balsadm("restore", tmp_path / "backup.db", "--print", tmp_path / "stopped")
+    port.release()
+
+    assert moved in running.out, running.error
+    assert moved in stopped.out, stopped.error

@@ -28,7 +28,13 @@ from balsad.balsadm.operations.engine.journal import Journal, new_stamp
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.balsadm.operations.recover.new_data import members_and_zombies, write_archives
-from balsad.balsadm.operations.recover.rebuild import RebuildPlanner, RebuildRequest, refuse_serving, wanted_members
+from balsad.balsadm.operations.recover.rebuild import (
+    RebuildPlanner,
+    RebuildRequest,
+    current_members,
+    refuse_serving,
+    wanted_members,
+)
 from balsad.balsadm.operations.recover.succession import reached_revision
 
 
@@ -178,11 +184,26 @@ def members_flag(context: Context) -> Membership:
     return Membership(members=tuple(known), source="--members")
 
 
+def _members_to_print(context: Context, cluster: ClusterClient | None, path: str) -> Membership:
+    """The cluster's members, which may have changed since the backup; for another cluster's data, its own members."""
+    saved = _members_of_source(context, path)
+    current, _ = current_members(context.session, cluster)
+    if current is None:
+        return saved
+    shared_ids = {member.id for member in current.members if member.id} & {member.id for member in saved.members}
+    return current if shared_ids or current.places & saved.places else saved
+
+
 def print_hosts(context: Context, path: str) -> None:
     refuse_for_pods(context)
     directory = os.path.abspath(context.flags.text("print"))
     named = members_flag(context)
-    known = named if named.members else _members_of_source(context, path)
+    stamp, session = new_stamp(), context.session
+    cluster = None
+    if session.connection.cluster is not None or session.connection.is_named:
+        with suppress(Problem):  # --print is for hosts that this machine cannot reach.
+            cluster = connect(session, may_be_down=True)
+    known = named if named.members else _members_to_print(context, cluster, path)
     wanted = wanted_members(context.output, _request(context), known)
     members = [member for member in known.members if member.name in wanted]
     if os.path.exists(directory) and os.listdir(directory):
@@ -191,11 +212,6 @@ def print_hosts(context: Context, path: str) -> None:
         context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
     settings = context.session.connection.host_settings
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
-    stamp, session = new_stamp(), context.session
-    cluster = None
-    if session.connection.cluster is not None or session.connection.is_named:
-        with suppress(Problem):  # --print is for hosts that this machine cannot reach.
-            cluster = connect(session, may_be_down=True)
     reached = reached_revision(session, context.output, cluster, _origin(context))
     with prepared_source(path, str(context.output.result.get("backup", path))) as source:
         os.makedirs(directory, mode=0o700, exist_ok=True)

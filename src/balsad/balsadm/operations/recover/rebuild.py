@@ -152,11 +152,10 @@ class RebuildPlanner:
         session = self.session
         if self.request.members.members:
             return self.request.members
-        recorded = [membership for membership in session.recorded if session.recorded_id in ("", membership.cluster_id)]
-        self._responses = responses = self.cluster.memberships([*session.connection.endpoints, *session.other_urls])
-        if (known := newest([*responses, *recorded[-1:]], session.recorded_id)) is not None:
-            _refuse_gone_that_responds(self.request, known, responses)
-            return self._with_replicas(with_strays(known, responses))
+        known, self._responses = current_members(session, self.cluster)
+        if known is not None:
+            _refuse_gone_that_responds(self.request, known, self._responses)
+            return self._with_replicas(with_strays(known, self._responses))
         known = fallback or self._members_on_hosts()
         if known is None or not known.members:
             raise Problem("no-members-known", code=USAGE, name=session.connection.title)
@@ -262,6 +261,15 @@ class RebuildPlanner:
         except HostUnreachable as problem:
             # It may run anyway, and serve old data beside the new cluster.
             raise Problem("host-silent", code=REFUSED, **problem.facts) from problem
+
+
+def current_members(
+    session: ClusterSession, cluster: ClusterClient | None
+) -> tuple[Membership | None, Sequence[Membership]]:
+    """The newest membership that is reported or recorded, and what each member reported."""
+    recorded = [membership for membership in session.recorded if session.recorded_id in ("", membership.cluster_id)]
+    responses = [] if cluster is None else cluster.memberships([*session.connection.endpoints, *session.other_urls])
+    return newest([*responses, *recorded[-1:]], session.recorded_id), responses
 
 
 def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
