@@ -67,5 +67,5 @@ TEXTS: Final[dict[str, str]] = {
     "example.k8s ls": "balsadm k8s ls pods -n test",
     "example.k8s get": "balsadm k8s get pod web-0 -n test --at backup:latest",
     "example.k8s delete": "balsadm k8s delete namespace test --finalizers-only",
-    "example.k8s undo": "balsadm k8s undo namespace test --at backup:latest",
+    "example.k8s undo": "balsadm k8s undo namespace test --at 2h",
 }
