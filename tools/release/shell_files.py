@@ -21,6 +21,10 @@ COMPLETIONS: Final = {
     "zsh": "share/zsh/site-functions/_balsadm",
     "fish": "share/fish/vendor_completions.d/balsadm.fish",
 }
+_FILES: Final = {
+    "/etc/balsad/clusters.toml, ~/.config/balsad/clusters.toml": "The cluster files, unless BALSAD_CONFIG is set.",
+    "/var/lib/balsad, ~/.local/state/balsad": "The state of root and of other users, unless BALSAD_STATE_DIR is set.",
+}
 
 
 def contents(source: Source) -> dict[str, bytes]:
@@ -40,6 +44,8 @@ def _man_page(source: Source) -> Iterator[str]:
     for command in root.commands:
         yield from _sections(command, texts)
     yield from (".SH VALUES", _escape(texts("help.value-point")), ".PP", _escape(texts("help.value-time")))
+    yield ".SH FILES"
+    yield from _definitions(_FILES.items())
     yield ".SH EXIT STATUS"
     yield from _definitions((str(code), meaning) for code, meaning in EXIT_CODES.items())
     yield from (".SH SEE ALSO", ".BR etcd (1),", ".BR etcdctl (1)")

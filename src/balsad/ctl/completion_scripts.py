@@ -29,7 +29,7 @@ _TOOL_complete() {
             [[ $word == --*=* ]] || line=${line#"$cut"}
             COMPREPLY+=("$line")
         fi
-    done < <("${COMP_WORDS[0]}" __complete "${words[@]}" 2>/dev/null)
+    done < <("${COMP_WORDS[0]/#\~\//"$HOME/"}" __complete "${words[@]}" 2>/dev/null)
     if ((${#COMPREPLY[@]} == 0 && (rest & 4) == 0)); then
         compopt -o filenames 2>/dev/null
         while IFS= read -r line; do

@@ -11,6 +11,8 @@ import balsad
 def python_command(*arguments: str) -> tuple[str, ...]:
     """Like this process, the child ignores another application's PYTHONHOME, PYTHONPATH and user site directory."""
     options = ["-s"] if sys.flags.no_user_site else []
+    if sys.flags.dont_write_bytecode:  # Removing a package would leave these files behind.
+        options.append("-B")
     if sys.flags.ignore_environment and not _is_on_python_path():
         options.append("-E")
     return sys.executable, *options, "-P", *arguments
