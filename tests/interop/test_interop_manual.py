@@ -130,6 +130,7 @@ def test_the_commands_of_the_guides_work(tmp_path, monkeypatch):
             # This test's own directories, revisions and times.
             own = re.sub(r" /(mnt|tmp)", rf" {tmp_path}/\1", line).replace("48211907", "2")
             own = re.sub(r"--(from|to) 2h", r"--\1 1ms", own)
+            own = own.replace("--at 2h", "--at 5")
             for copy in sorted(tmp_path.glob("state/deleted/*")):
                 own = own.replace("20261218-153100", copy.name)
             result = balsadm(*shlex.split(own)[1:], *(["--yes"] if re.match("balsadm (rollback|restore)", own) else []))
