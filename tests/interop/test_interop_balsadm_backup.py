@@ -196,3 +196,15 @@ def test_unreachable_and_refusing_members_are_reported(tmp_path: Path) -> None:
     assert result.code == 1
     assert f"Cannot connect to http://127.0.0.1:{port.number}: connection refused" in result.error
     assert not list(tmp_path.glob("state/backups/*/2*"))
+
+
+@pytest.mark.slow
+def test_the_next_step_after_a_first_backup_names_the_selected_cluster(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
+    with start(balsad(), tmp_path / "data") as member:
+        assert balsadm("cluster", "add", "staging", "--endpoints", member.client_url).code == 0
+
+        done = balsadm("-C", "staging", "backup", "run", "--target", tmp_path / "backups")
+
+    assert "balsadm -C staging backup schedule" in done.out, done.error

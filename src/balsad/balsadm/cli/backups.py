@@ -174,7 +174,10 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
     )
     context.output.table(("step", "what", "took"), rows)
     if outcome.kept == 1 and not outcome.failures and not backup_place.is_scheduled(context):
-        context.output.say("backup.next" if context.session.connection.cluster else "backup.next-name")
+        if context.session.connection.cluster:
+            context.output.say("backup.next", command=context.output.advice("balsadm backup schedule --every 1h"))
+        else:
+            context.output.say("backup.next-name")
     context.output.find_errors(outcome.failures)
     _report_target(context, archive, outcome)
     if manifest.left_out:

@@ -45,7 +45,7 @@ TEXTS: Final[dict[str, str]] = {
     "backup.settings-not-saved": "Warning: the backup succeeded, but these backup settings of {name} were not saved, so later backups will not use them: {keys}. {cause}",
     "backup.check-works": "{url} can store backups: a test file was written, read and listed.",
     "backup.check-all": "It also supports deletes and conditional writes.",
-    "backup.next": "Next: balsadm backup schedule --every 1h",
+    "backup.next": "Next: {command}",
     "backup.next-name": "Next: balsadm cluster add NAME, then balsadm backup schedule --every 1h",
     "finding.hash-differs": "{member} and {other} have different data at revision {revision}: one of them is corrupt.",
     "finding.backup-gone": "{name} is no longer in {url}: another program removed it, or the target loses files.",

@@ -45,7 +45,7 @@ TEXTS: Final[dict[str, str]] = {
     "backup.settings-not-saved": "警告：备份已成功，但 {name} 的以下备份设置未能保存，以后的备份不会使用它们：{keys}。{cause}",
     "backup.check-works": "{url} 可以存放备份：测试文件已成功写入、读取和列出。",
     "backup.check-all": "该目标也支持删除和条件写入。",
-    "backup.next": "下一步：balsadm backup schedule --every 1h",
+    "backup.next": "下一步：{command}",
     "backup.next-name": "下一步：balsadm cluster add NAME，然后 balsadm backup schedule --every 1h",
     "finding.hash-differs": "{member} 与 {other} 在修订版本 {revision} 的数据不一致：其中一个已损坏。",
     "finding.backup-gone": "{name} 已不在 {url} 中：被其他程序删除，或目标丢失了文件。",
