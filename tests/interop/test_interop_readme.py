@@ -75,5 +75,16 @@ def test_the_figures_are_those_of_the_performance_page() -> None:
         assert re.search(rf"^\| {load} \| {uncompiled}, \S+ \| {compiled}, \S+ \|$", performance, re.MULTILINE), load
 
 
+def test_the_kubernetes_figures_are_those_of_the_performance_page() -> None:
+    english, chinese = (
+        re.findall(r"^(\| .+ )(\| [\d,.]+ \| [\d,.]+ \|)$", _text(page), re.MULTILINE) for page in PAGES
+    )
+
+    assert english
+    assert [values for _, values in english] == [values for _, values in chinese]
+    for label, values in english:
+        assert label + values in _text("docs/PERFORMANCE.md")
+
+
 def _text(page: str) -> str:
     return (ROOT / page).read_text()

@@ -38,6 +38,7 @@ def test_page_chart_and_readmes_show_the_run() -> None:
     assert files[page.PAGE].count("| put, 100 clients | 7.7x, 7.70x | 8.8x, 8.80x |") == 2
     assert files[page.PAGE].count("| p99 of writes, ms | 770 | 880 | 100 |") == 2
     assert [files[name].count("| 7.7x | 8.8x |") for name in page.READMES] == [len(published.README)] * 2
+    assert [files[name].count("| 880 | 100 |") for name in page.READMES] == [len(published.README_KUBERNETES)] * 2
     texts = [element.text for element in ElementTree.fromstring(files[page.CHART])]
     assert texts.count("8.8x") == len(published.ONE_MEMBER + published.THREE_MEMBERS)
 
