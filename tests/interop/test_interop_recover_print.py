@@ -57,15 +57,18 @@ def test_printed_data_has_the_peer_url_that_changed_after_the_backup(tmp_path, m
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     port = HeldPort()
     moved = f"http://127.0.0.1:{port.number}"
+    unstarted = f"https://127.0.0.1:{port.number}"
     with start(balsad(), tmp_path / "data") as member:
         member.etcdctl("snapshot", "save", str(tmp_path / "backup.db"))
         member_id = member.etcdctl("member", "list").partition(",")[0]
         member.etcdctl("member", "update", member_id, f"--peer-urls={moved}")
         assert balsadm("cluster", "add", "prod", f"--endpoints={member.client_url}").code == 0
+        member.etcdctl("member", "add", "new", "--learner", f"--peer-urls={unstarted}")
 
         running = balsadm("restore", tmp_path / "backup.db", "--print", tmp_path / "running")
     stopped = balsadm("restore", tmp_path / "backup.db", "--print", tmp_path / "stopped")
     port.release()
 
     assert moved in running.out, running.error
+    assert unstarted not in running.out
     assert moved in stopped.out, stopped.error

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -191,7 +192,11 @@ def _members_to_print(context: Context, cluster: ClusterClient | None, path: str
     if current is None:
         return saved
     shared_ids = {member.id for member in current.members if member.id} & {member.id for member in saved.members}
-    return current if shared_ids or current.places & saved.places else saved
+    if not (shared_ids or current.places & saved.places):
+        return saved
+    zombie_ids = {member.id for member in members_and_zombies(path)[1]}
+    started = (member for member in current.members if member.name and member.id not in zombie_ids)
+    return replace(current, members=tuple(started))
 
 
 def print_hosts(context: Context, path: str) -> None:
