@@ -31,11 +31,12 @@ def test_the_cluster_version_is_logged_when_set_and_at_startup(who: Callable[[],
     with start(who(), tmp_path / "data", *flags) as member:
         first = wait_until(lambda: len(lines := told(member)) >= len(LINES) and lines, member.logs, interval_s=0.01)
         snap_dir = tmp_path / "data" / "member" / "snap"
-        before = set(snap_dir.glob("*.snap"))
+
+        def has_snapshot_with_version() -> bool:
+            return any(b"/0/version" in path.read_bytes() for path in sorted(snap_dir.glob("*.snap"))[-1:])
+
         with connect(member.address) as v3:
-            wait_until(
-                lambda: v3.put(b"a", b"b") and set(snap_dir.glob("*.snap")) - before, member.logs, interval_s=0.01
-            )
+            wait_until(lambda: v3.put(b"a", b"b") and has_snapshot_with_version(), member.logs, interval_s=0.01)
     with start(who(), tmp_path / "data", *flags) as member:
         again = told(member)
     set_, enabled, starting = LINES
