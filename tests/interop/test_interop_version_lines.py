@@ -33,7 +33,8 @@ def test_the_cluster_version_is_logged_when_set_and_at_startup(who: Callable[[],
         snap_dir = tmp_path / "data" / "member" / "snap"
 
         def has_snapshot_with_version() -> bool:
-            return any(b"/0/version" in path.read_bytes() for path in sorted(snap_dir.glob("*.snap"))[-1:])
+            """The newest file does not count, because the WAL may not have its record yet."""
+            return any(b"/0/version" in path.read_bytes() for path in sorted(snap_dir.glob("*.snap"))[-2:-1])
 
         with connect(member.address) as v3:
             wait_until(lambda: v3.put(b"a", b"b") and has_snapshot_with_version(), member.logs, interval_s=0.01)
