@@ -80,7 +80,7 @@ PARTS: Final = (
         "tests/interop/test_interop_kubernetes_objects.py",
         "tests/interop/test_interop_kubernetes_full.py",
     ), workers=1),
-    Part("overload", "overload beside etcd, and a Kubernetes API server, under real memory limits", 20, (
+    Part("overload", "an overload and a Kubernetes API server under real memory limits", 20, (
         "tests/interop/test_interop_overload.py",
         "tests/interop/test_interop_kubernetes_memory.py",
     ), workers=1),

@@ -1,4 +1,4 @@
-"""The same seeded overload for three etcd members without a memory limit, and three balsad members with 512 MiB each.
+"""A seeded overload for three members with 512 MiB each, which must delay requests and fail none.
 
 With BALSAD_SOAK=1 there are more seeds and three times the load. With `-s`, the outcomes and peak memory are printed.
 """
@@ -25,7 +25,7 @@ from tests.kit.clients.v3 import V3, connect
 from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.fakes import wire
 from tests.kit.processes.cgroups import memory_group, peak_memory
-from tests.kit.processes.servers import Member, balsad, fetch, real
+from tests.kit.processes.servers import Member, balsad, fetch
 
 SCALE = 3 if os.environ.get("BALSAD_SOAK") else 1
 LIMIT_MIB = 512
@@ -33,8 +33,9 @@ KEYS = 60
 VALUE = bytes(700_000)
 TIMEOUT_S = 600.0
 NAMES = ("m0", "m1", "m2")
-# The members share the machine with the load, which must not cause elections.
-FLAGS = ("--heartbeat-interval=100", "--election-timeout=5000", f"--quota-backend-bytes={8 << 30}")
+# The members share the machine with the load, which must not cause elections. The election timeout also sets the
+# request timeout, to 65 s: a busy machine needs over 15 s for the admitted writes, and only a lost one may time out.
+FLAGS = ("--heartbeat-interval=100", "--election-timeout=30000", f"--quota-backend-bytes={8 << 30}")
 
 
 def listing(rnd: random.Random) -> rpc.RangeRequest:
@@ -144,23 +145,14 @@ def overload(members: Cluster, seed: int) -> Counter[tuple[str, str]]:
     return outcomes
 
 
-def failed_kinds(outcomes: Counter[tuple[str, str]]) -> set[str]:
-    return {kind for kind, outcome in outcomes if outcome != "ok"}
-
-
-@pytest.mark.real
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("seed", range(1, SCALE + 1))
-def test_balsad_completes_within_its_limit_what_etcd_completes_without_one(tmp_path: Path, seed: int) -> None:
-    for name in ("balsad", "etcd"):
-        (tmp_path / name).mkdir()
+def test_every_request_succeeds_within_the_memory_limit(tmp_path: Path, seed: int) -> None:
     with contextlib.ExitStack() as stack:
         groups = {name: stack.enter_context(memory_group(LIMIT_MIB << 20)) for name in NAMES}
         programs = {name: group.confine(balsad()) for name, group in groups.items()}
-        with cluster(tmp_path / "balsad", programs, *FLAGS) as members, peak_memory(list(groups.values())):
-            ours = overload(members, seed)
-    with cluster(tmp_path / "etcd", dict.fromkeys(NAMES, real()), *FLAGS) as members:
-        theirs = overload(members, seed)
+        with cluster(tmp_path, programs, *FLAGS) as members, peak_memory(list(groups.values())):
+            outcomes = overload(members, seed)
 
-    assert failed_kinds(ours) <= failed_kinds(theirs), ours
+    assert {outcome for _, outcome in outcomes} == {"ok"}, outcomes
