@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import json
 import re
@@ -19,7 +18,7 @@ from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.v3 import connect
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import Member, Program, balsad, fetch, finish, program, real, start, subjects
-from tests.kit.waiting import WaitTimeout, wait_until
+from tests.kit.waiting import assert_eventually_equal, wait_until
 from tests.real import etcd_351, real_etcdctl
 
 pytestmark = pytest.mark.real
@@ -141,15 +140,12 @@ def test_the_same_calls_are_counted_alike(tmp_path: Path) -> None:
                 lambda: counted(member).get("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count{}")
             )
         # Some are gauges, and some work continues after the response.
-        with contextlib.suppress(WaitTimeout):
-            wait_until(lambda: not differences(counted(ours), counted(theirs)), interval_s=0.2)
-        different = differences(counted(ours), counted(theirs))
+        assert_eventually_equal(lambda: differences(counted(ours), counted(theirs)), {}, interval_s=0.2)
         counts, times = counted(ours), scrape(ours)
         for timed in ("etcd_disk_backend_snapshot", "etcd_mvcc_hash_rev", "etcd_disk_backend_defrag"):
             assert 0 < times[f"{timed}_duration_seconds_sum{{}}"] < 60
         names, wanted_names = ({name.partition("{")[0] for name in scrape(member)} for member in (ours, theirs))
 
-    assert different == {}
     assert sorted(name for name in wanted_names - names if not NOT_OURS.match(name)) == []
     assert not any(value for name, value in counts.items() if "compaction" in name and "_count" in name and value > 1)
 

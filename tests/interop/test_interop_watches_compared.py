@@ -16,21 +16,22 @@ import pytest
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.auth_calls import AuthCalls, connect
 from tests.kit.processes.servers import balsad, newest, start
-from tests.kit.waiting import WaitTimeout, wait_until
+from tests.kit.waiting import WaitTimeout, assert_eventually_equal, wait_until
 
 STEPS = 80
 WAIT_S = 60.0
 KEYS = [b"", b"\0", b"a", b"a\0", b"b", b"c"]
 IDS = [0, 0, 0, 1, 2, 5]
 OLD = 4  # revisions before the first watch
+UNSYNCED = "etcd_debugging_mvcc_slow_watcher_total"
 
 
-class Told:
-    """What one stream has answered, by watch; events are joined, as members divide them differently."""
+class WatchStream:
+    """The responses on one stream, by watch; events are joined, as members divide them differently."""
 
     def __init__(self, calls: AuthCalls) -> None:
         self._requests: queue.Queue[rpc.WatchRequest | None] = queue.Queue()
-        self._answers: list[rpc.WatchResponse] = []
+        self._responses: list[rpc.WatchResponse] = []
         self._creates = 0
         stub = calls.channel.stream_stream(
             "/etcdserverpb.Watch/Watch",
@@ -43,7 +44,7 @@ class Told:
     def _read(self) -> None:
         with contextlib.suppress(grpc.RpcError):
             for response in self._call:
-                self._answers.append(response)
+                self._responses.append(response)
 
     def ask(self, request: rpc.WatchRequest) -> None:
         self._creates += request.HasField("create_request")
@@ -53,7 +54,7 @@ class Told:
         """Send an invalid request and wait for its response, which shows that all earlier requests were read."""
         self.ask(rpc.WatchRequest(create_request=rpc.WatchCreateRequest(start_revision=-1)))
         wait_until(
-            lambda: sum(response.created for response in list(self._answers)) >= self._creates,
+            lambda: sum(response.created for response in list(self._responses)) >= self._creates,
             "a request was not answered",
             timeout_s=WAIT_S,
             interval_s=0.002,
@@ -61,7 +62,7 @@ class Told:
 
     def so_far(self) -> dict[int, list[Any]]:
         found: dict[int, list[Any]] = {}
-        for response in list(self._answers):
+        for response in list(self._responses):
             of_watch = found.setdefault(response.watch_id, [])
             if response.created or response.canceled:
                 of_watch.append(
@@ -111,17 +112,20 @@ def test_seeded_watches_get_the_same_responses_as_from_etcd(line: str, tmp_path:
         connect(ours.address) as our_calls,
         connect(theirs.address) as their_calls,
     ):
-        actual, expected = Told(our_calls), Told(their_calls)
+        actual, expected = WatchStream(our_calls), WatchStream(their_calls)
         for method, request in steps(seed=int(line[-1])):
             if method:
                 assert our_calls.outcome(method, request) == their_calls.outcome(method, request)
             else:
                 actual.ask(request)
                 expected.ask(request)
-            # Otherwise both may match because neither has responded yet, and etcd drops the late events of a watch
-            # that the next step cancels. Twice: an unsynced watcher gets its events only after its creation.
-            for stream in (actual, expected, actual, expected):
+            # Both servers send past events from a timer. Until then the streams match although they are incomplete,
+            # and the next step may cancel the watch.
+            for stream, member in ((actual, ours), (expected, theirs)):
                 stream.settle()
+                assert_eventually_equal(lambda: member.metric(UNSYNCED), 0, timeout_s=WAIT_S, interval_s=0.01)
+                stream.settle()
+            # balsad's stream is complete now. On etcd's, a response may overtake earlier events.
             with contextlib.suppress(WaitTimeout):
                 wait_until(lambda: actual.so_far() == expected.so_far(), timeout_s=WAIT_S, interval_s=0.01)
             assert actual.so_far() == expected.so_far(), f"after {method} {request}"

@@ -8,10 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TypeVar
 
-import pytest
-
 from tests.kit.processes.fork_server import launch
-from tests.kit.processes.servers import HeldPort, Program, clean_environment, fetch, programs, run_tool
+from tests.kit.processes.servers import HeldPort, Program, clean_environment, fetch, programs, read_metric, run_tool
 from tests.kit.waiting import wait_until
 from tests.real import real_etcdctl
 
@@ -61,10 +59,7 @@ class Proxy:
 
     def metric(self, name: str) -> float:
         """One of the proxy's own metrics."""
-        for line in fetch(f"{self.url}/proxy/metrics")[1].decode().splitlines():
-            if line.startswith(f"{name} "):
-                return float(line.split()[1])
-        pytest.fail(f"the proxy has no metric {name}")
+        return read_metric(f"{self.url}/proxy/metrics", name)
 
     def close(self) -> None:
         self.process.kill()

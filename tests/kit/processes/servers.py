@@ -187,6 +187,9 @@ class Member:
         """The JSON body of an HTTP GET, also for an error status."""
         return self.http("GET", path)[1]
 
+    def metric(self, name: str) -> float:
+        return read_metric(f"{self.client_url}/metrics", name)
+
     def http(
         self, method: str, path: str, body: bytes | None = None, headers: dict[str, str] | None = None
     ) -> tuple[int, Any, dict[str, str]]:
@@ -278,6 +281,14 @@ def fetch(
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.read(), dict(error.headers)
+
+
+def read_metric(url: str, name: str) -> float:
+    """The value of a metric without labels."""
+    for line in fetch(url)[1].decode().splitlines():
+        if line.startswith(f"{name} "):
+            return float(line.split()[1])
+    pytest.fail(f"{url} has no metric {name}")
 
 
 def our_etcdutl(*arguments: str, check: bool = True) -> str:
