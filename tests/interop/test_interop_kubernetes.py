@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.judges.kubernetes import storage_tests
+from tests.judges.kubernetes import PROGRAMS, storage_tests
 from tests.kit.processes.servers import Program, balsad, clean_environment, newest, start
 
 SOAK = bool(os.environ.get("BALSAD_SOAK"))
@@ -34,11 +34,14 @@ def server() -> Program:
 
 def run(program: str, folder: Path, **environment: str) -> None:
     """Run a test program in `folder`; fails with what it says of the tests that failed."""
-    command = [storage_tests(program), "-test.v", "-test.timeout=55m"]
+    # Tests expect the name that `go test` gives the binary: it becomes the name of the field manager.
+    _, package = PROGRAMS[program]
+    command = [f"{Path(package).name}.test", "-test.v", "-test.timeout=55m"]
     if not SOAK:
         command.append(f"-test.run={FEW[program]}")
     done = subprocess.run(
         command,
+        executable=storage_tests(program),
         cwd=folder,
         env={**clean_environment(), **environment},
         stdout=subprocess.PIPE,
