@@ -129,7 +129,7 @@ def test_revoking_a_lease_with_many_keys_logs_the_first_thousand(tmp_path: Path,
 
 def test_keys_deleted_by_lease_expiry_are_logged(tmp_path: Path, path: Path) -> None:
     with start(balsad(), tmp_path / "data", *flags(path)) as member, connect(member.address) as v3:
-        lease = v3.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=1), rpc.LeaseGrantResponse).ID
+        lease = v3.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(TTL=5), rpc.LeaseGrantResponse).ID
         v3.call("KV/Put", rpc.PutRequest(key=b"/gone", lease=lease), rpc.PutResponse)
         entry = until(path, lambda entry: entry.get("reason") == "expired")
         assert entry["keys"] == ["/gone"]

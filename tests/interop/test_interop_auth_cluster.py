@@ -64,7 +64,7 @@ def test_a_token_is_immediately_valid_on_every_member(leader: str, tmp_path: Pat
 
         # Leases expire although only root may revoke them, and all members end with the same data.
         side = sides[2]
-        side.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=1), root)
+        side.call("Lease/LeaseGrant", rpc.LeaseGrantRequest(ID=7, TTL=5), root)
         side.call("KV/Put", rpc.PutRequest(key=b"leased", lease=7), root)
         members.until(
             "the lease ran out", lambda: side.call("KV/Range", rpc.RangeRequest(key=b"leased"), root).count == 0

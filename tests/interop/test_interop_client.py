@@ -298,6 +298,7 @@ def test_certificates(name: str, runner: Any, tmp_path: Path) -> None:
         assert (await client.kv.get("k", timeout=TIMEOUT)).kvs[0].value == bytes(300_000)
 
     async def refused(client: Client) -> None:
+        assert await client.channel.wire() is None  # waits for the handshake to fail
         with pytest.raises(CallTimeoutError) as raised:
             await client.kv.get("k", timeout=0.5)
         assert raised.value.__cause__ is not None

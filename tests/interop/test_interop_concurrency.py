@@ -69,6 +69,7 @@ def test_a_lock_passes_to_the_next_waiter(v3: V3) -> None:
     assert call(v3, "Lock", name=b"l", lease=0x11).key == b"l/11"  # it holds it already
     with ThreadPoolExecutor(1) as pool:
         second: Future[Any] = pool.submit(call, v3, "Lock", name=b"l", lease=0x22)
+        wait_until(lambda: v3.range(b"l/22").count, "the second client waits")
         time.sleep(0.3)
         assert not second.done()
         assert call(v3, "Unlock", key=first.key).header.revision == 4

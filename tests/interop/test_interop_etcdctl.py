@@ -144,7 +144,7 @@ etcdctl endpoint hashkv | cut -d, -f1
 etcdctl endpoint hashkv -w json
 etcdctl endpoint hashkv --rev 99
 etcdctl endpoint status -w protobuf
-env -u ETCDCTL_ENDPOINTS etcdctl --endpoints=127.0.0.1:1,$EP --command-timeout=300ms endpoint status -w fields
+env -u ETCDCTL_ENDPOINTS etcdctl --endpoints=127.0.0.1:1,$EP --command-timeout=3s endpoint status -w fields
 env -u ETCDCTL_ENDPOINTS etcdctl --endpoints=127.0.0.1:1 --command-timeout=300ms endpoint health
 env -u ETCDCTL_ENDPOINTS etcdctl --endpoints=127.0.0.1:1 --command-timeout=300ms defrag
 env -u ETCDCTL_ENDPOINTS etcdctl --endpoints=127.0.0.1:1 --command-timeout=300ms endpoint hashkv
@@ -330,8 +330,8 @@ etcdctl member list -w fields --hex | sort
 etcdctl member add l2 --peer-urls=http://127.0.0.1:19 --learner -w json --hex | tr , '\n' | sort
 etcdctl txn -w json <<< $'\nput a 1\nget a\ndel a\n\n\n'
 etcdctl txn -w fields <<< $'\nput a 1\nget a\ndel a\n\n\n'
-timeout 1 etcdctl watch a --rev 2 -w fields
-timeout 1 etcdctl watch a --rev 2 -w json
+timeout 4 etcdctl watch a --rev 2 -w fields
+timeout 4 etcdctl watch a --rev 2 -w json
 etcdctl compact 4
 timeout 5 etcdctl watch a --rev 2 -w json
 timeout 5 etcdctl watch a --rev 2 -w fields

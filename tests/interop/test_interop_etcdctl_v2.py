@@ -361,7 +361,9 @@ def test_v2_watches_print_events_and_exit_cleanly_when_interrupted(tools: tuple[
         waiting = {tool.name: [tool.start(line) for line in lines] for tool in tools}
         for tool in tools:
             wait_for_watchers(tool, len(lines))
-            tool.run("etcdctl set /w/a 1; sleep 0.3; etcdctl mkdir /w/dir; sleep 0.3; etcdctl rm /w/a")
+            for command in ("set /w/a 1", "mkdir /w/dir", "rm /w/a"):
+                tool.run(f"etcdctl {command}; sleep 0.3")
+                wait_for_watchers(tool, 2)  # both recursive watches have requested the next event
         time.sleep(0.5)
         outputs = {}
         for tool in tools:

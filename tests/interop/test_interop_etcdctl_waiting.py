@@ -220,9 +220,11 @@ def test_a_lock_waits_for_the_holder_and_is_held_until_a_signal(pair: list[Tool]
             first = Waiting(tool, "etcdctl lock mutex")
             first.wait_for(2)
             second = tool.start("etcdctl lock mutex echo mine")
+            count = "etcdctl get --prefix mutex/ --keys-only | grep -c mutex"
+            wait_until(lambda: tool.run(count).out == "2\n", "the second client waits", process=second)
             time.sleep(0.3)
             assert second.poll() is None, "two hold the lock"
-            held = tool.run("etcdctl get --prefix mutex/ --keys-only | grep -c mutex")
+            held = tool.run(count)
             outputs.append((held, first.end(number), tool.finish(second)))
         assert outputs[0] == outputs[1]
         assert outputs[0][1].status == 0

@@ -113,7 +113,7 @@ def _mask(text: str, port: int) -> str:
     text = re.sub(r'"(cluster_id|member_id|raft_term)":\d+', r'"\1":N', text)
     text = re.sub(r'"(ClusterID|MemberID|RaftTerm|ID)" : \d+', r'"\1" : N', text)
     text = re.sub(r"(?m)^[0-9a-f]{16}$", "LEASE", text)
-    return re.sub(r"\d+(\.\d+)?(ms|µs)", "T", text)
+    return re.sub(r"(?<=took = )\S+|\d+(\.\d+)?(ms|µs)", "T", text)
 
 
 # Typed at a proxy with a namespace. What follows `:` goes to the member itself. Ranges without an end come last: those

@@ -21,11 +21,12 @@ from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.v3 import V3
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.proxies import Proxy, at_once, start_proxy
-from tests.kit.processes.servers import balsad, clean_environment, fetch, program, real, start
+from tests.kit.processes.servers import balsad, clean_environment, program, real, start
 from tests.kit.waiting import wait_until
 from tests.real import real_etcdctl
 
 WAIT_S = 120.0
+WATCHERS = "etcd_debugging_mvcc_watcher_total"
 Told = tuple[int, int, bytes, bytes]
 """Revision, kind, key, value."""
 
@@ -100,7 +101,7 @@ def test_watchers_of_a_key_share_one_upstream_watch(tmp_path: Path) -> None:
             writer.put(b"k", b"%d" % number)
         _wait_until(lambda: all(len(stream.told(watch_id)) == 10 for stream in streams for watch_id in range(5)), proxy)
         # Those of five watchers and more stay apart.
-        shared = _watcher_count(member.client_url)
+        shared = member.metric(WATCHERS)
         assert 1 <= shared <= 4
         assert proxy.metric("etcd_grpc_proxy_watchers_coalescing_total") == 20 - shared
         assert proxy.metric("etcd_grpc_proxy_events_coalescing_total") >= (20 - shared) * 9
@@ -110,14 +111,9 @@ def test_watchers_of_a_key_share_one_upstream_watch(tmp_path: Path) -> None:
         assert 18 >= proxy.metric("etcd_grpc_proxy_watchers_coalescing_total") >= 15
         for stream in streams:
             stream.close()
-        _wait_until(lambda: _watcher_count(member.client_url) == 0)
+        _wait_until(lambda: member.metric(WATCHERS) == 0)
         _wait_until(lambda: proxy.metric("etcd_grpc_proxy_watchers_coalescing_total") == 0)
         writer.close()
-
-
-def _watcher_count(url: str) -> int:
-    lines = fetch(f"{url}/metrics")[1].decode().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith("etcd_debugging_mvcc_watcher_total "))
 
 
 @pytest.mark.real
@@ -183,7 +179,7 @@ def _assert_all_delivered(
         assert stream.told(watch_id) == wanted
 
 
-# Typed at a proxy; the watch is read for a second while the keys are put. No two of the same range: in etcd's proxy one
+# Typed at a proxy; the watch is read while the keys are put. No two of the same range: in etcd's proxy one
 # that asks for what is compacted takes others of its range down.
 WATCHED = (
     "watch a --rev=2 --prev-kv",
@@ -215,11 +211,12 @@ def test_watch_output_is_the_same_through_both_proxies(tmp_path: Path) -> None:
                 )
                 for line in WATCHED
             ]
-            time.sleep(1.5)
+            _wait_until(lambda: member.metric(WATCHERS) >= 4, proxy)
+            time.sleep(1.5)  # four watches are valid, but the count may include the compacted one
             proxy.etcdctl("put", "a", "x")
             proxy.etcdctl("put", "ab", "y")
             proxy.etcdctl("del", "a")
-            time.sleep(1.0)
+            time.sleep(3.0)
             for process in watching:
                 process.terminate()
             return [process.communicate()[0] for process in watching]

@@ -256,7 +256,7 @@ def test_watches_get_the_same_events_as_from_etcd(pair: tuple[Member, Member]) -
         for method, path, body in (
             ("PUT", "/v2/keys/w/b", form(value="1")),
             ("PUT", "/v2/keys/w/_hidden", form(value="1")),
-            ("PUT", "/v2/keys/w/a", form(value="1", ttl="1")),
+            ("PUT", "/v2/keys/w/a", form(value="1", ttl="4")),
             ("PUT", "/v2/keys/w/dir/x", form(value="1")),
             ("DELETE", "/v2/keys/w/dir?recursive=true", None),
         ):

@@ -6,7 +6,6 @@ import contextlib
 import json
 import socket
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -75,7 +74,7 @@ def test_requests_and_responses_are_forwarded(tmp_path: Path) -> None:
         results: list[object] = []
         data = tmp_path / f"{who}-proxy"
         with start(real(), tmp_path / f"{who}-data", "--enable-v2") as member:
-            with start_v2_proxy(program(who), data, member, "--proxy=on", "--proxy-failure-wait=100") as proxy:
+            with start_v2_proxy(program(who), data, member, "--proxy=on", "--proxy-failure-wait=60000") as proxy:
                 proxy.wait()
                 # Setting the cluster version takes an index of the v2 store.
                 wait_until(lambda: member.get("/version")["etcdcluster"] != "not_decided")
@@ -94,7 +93,7 @@ def test_requests_and_responses_are_forwarded(tmp_path: Path) -> None:
                 events: list[object] = []
                 watching = threading.Thread(target=lambda: events.append(fetch(f"{keys}/w?wait=true")[1]))
                 watching.start()
-                time.sleep(0.5)
+                wait_until(lambda: member.get("/v2/stats/store")["watchers"], "the watch is registered")
                 fetch(f"{keys}/w", "PUT", b"value=3", FORM)
                 watching.join()
                 results += events

@@ -19,6 +19,8 @@ READY_S = 120.0
 ADDED_AT_ONCE = "--strict-reconfig-check=false"
 """By default a member can be added only after the others have been connected for five seconds."""
 QUICK = ("--heartbeat-interval=50", "--election-timeout=500", "--log-level=warn")
+STABLE_LEADER = "--election-timeout=3000"
+"""For tests whose requests an election would fail: with QUICK, a leader that stalls for 0.5 s may be replaced."""
 
 
 @dataclass

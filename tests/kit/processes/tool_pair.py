@@ -90,6 +90,7 @@ MASKS: Sequence[tuple[str, str]] = (
     (r"127\.0\.0\.1:\d{4,5}", "HOST"),
     (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d{4})", "TIME"),
     (r"took = \S+|\"took\":\"[^\"]*\"|\"Took\" : \S+|\d+(\.\d+)?(ms|\u00b5s)\b", "TOOK"),
+    (r"(?<=\. took )\d+(\.\d+)?s\b", "TOOK"),
     (r"\b\d+(\.\d+)? (k|M|G)?B\b", "SIZE"),
     (r"(\"(?:raft_term|raftTerm|raftIndex|raftAppliedIndex|dbSize|dbSizeInUse|leader|hash)\":)\d+", r"\1N"),
     (r"(\"(?:RaftTerm|RaftIndex|RaftAppliedIndex|DBSize|DBSizeInUse|Leader|Hash)\" : )\d+", r"\1N"),

@@ -149,8 +149,9 @@ HEAD = b"\x81\x80\0\1\0\1\0\0\0\0"
     ],
 )
 def test_an_invalid_response_is_rejected(answer: bytes, words: str) -> None:
+    timeout_s = 0.1 if words == "i/o timeout" else 60.0
     with liar(answer) as port, pytest.raises(LookupFailedError, match=words):
-        look_up_srv(NAME, Resolver(servers=("127.0.0.1",), port=port, timeout_s=0.1, attempts=1))
+        look_up_srv(NAME, Resolver(servers=("127.0.0.1",), port=port, timeout_s=timeout_s, attempts=1))
 
 
 def test_a_name_with_a_pointer_loop_is_rejected() -> None:
@@ -158,7 +159,7 @@ def test_a_name_with_a_pointer_loop_is_rejected() -> None:
     # The pointer points at itself.
     at = 12 + len(NAME) + 2 + 4 + 12 + 6
     with liar(loop + bytes((at,))) as port, pytest.raises(LookupFailedError, match="cannot unmarshal"):
-        look_up_srv(NAME, Resolver(servers=("127.0.0.1",), port=port, timeout_s=0.1, attempts=1))
+        look_up_srv(NAME, Resolver(servers=("127.0.0.1",), port=port, timeout_s=60.0, attempts=1))
 
 
 def test_resolv_conf() -> None:

@@ -34,7 +34,7 @@ def member() -> Iterator[LyingMember]:
 
 
 def measure(generate: Generate, workload: Workload, member: LyingMember) -> dict[str, float]:
-    settings: Any = type("Settings", (), {"generate": staticmethod(generate), "seconds": 0.3})
+    settings: Any = type("Settings", (), {"generate": staticmethod(generate), "seconds": 1.2})
     return dict(single.measure(settings, workload, [Target(member.address, 2, 3)], []))
 
 
@@ -44,7 +44,7 @@ def test_bench_honest_member_is_measured(member: LyingMember, generate: Generate
     sample = measure(generate, workload, member)
 
     assert 0 < sample["p50_ms"] <= sample["p99_ms"]
-    assert 0 < sample["per_s"] * 0.25 < member.calls
+    assert 0 < sample["per_s"] < member.calls
 
 
 @pytest.mark.parametrize("generate", GENERATORS)

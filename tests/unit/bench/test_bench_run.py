@@ -30,7 +30,7 @@ def test_bench_list_names_what_would_be_measured(capsys: pytest.CaptureFixture[s
     "flags", [["--only=single: put, 1 client", "--at-once"], ["--only=large: snapshot save by etcdctl"]]
 )
 def test_bench_measures_both_servers(tmp_path: Path, capsys: pytest.CaptureFixture[str], flags: list[str]) -> None:
-    status = main(["--quick", "--seconds=0.2", "--keys=2000", "--json", f"--dir={tmp_path}", *flags])
+    status = main(["--quick", "--seconds=2", "--keys=2000", "--json", f"--dir={tmp_path}", *flags])
 
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert status == 0

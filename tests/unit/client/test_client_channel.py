@@ -267,12 +267,11 @@ def test_a_server_that_resets_at_the_deadline_did_not_answer_in_time(run: Run) -
 
     async def main(loop: Any) -> None:
         async with Client([f"127.0.0.1:{listener.getsockname()[1]}"], loop=loop) as client:
-            deadline = time.monotonic() + 1
             call = loop.create_task(client.kv.get("k", "late", timeout=1.0))
             while not asked.is_set() and not call.done():
                 await sleep(loop, 0.01)
             # The loop is busy until the time is over and the frame is there.
-            time.sleep(max(0.0, deadline + 0.1 - time.monotonic()))
+            time.sleep(1.1)
             is_over.set()
             assert call.done() or is_reset.wait(60)
             with pytest.raises(CallTimeoutError):
@@ -325,7 +324,8 @@ def test_endpoints_rotate_and_a_dead_one_is_skipped(server: Server, run: Run) ->
     async def main(loop: Any) -> None:
         async with Client([server.address, closed_port(), other.address], loop=loop) as client:
             await client.kv.get("k", timeout=5.0)
-            await sleep(loop, 0.2)
+            while sum(link.usable for link in client.channel.links) < 2:
+                await sleep(loop, 0.01)
             values = [(await client.kv.get("k", timeout=5.0)).kvs[0].value for _ in range(6)]
             assert sorted(values) == [b"a"] * 3 + [b"b"] * 3
             other.stop()

@@ -60,6 +60,7 @@ def test_a_timeout_names_the_unreachable_endpoint_and_the_cause() -> None:
 def test_a_timeout_names_the_unresponsive_endpoint_and_the_call() -> None:
     async def scenario() -> None:
         async with silent_server() as address, Client([address]) as client:
+            assert await client.channel.wire()
             with pytest.raises(CallTimeoutError) as raised:
                 await client.kv.put("k", "v", timeout=0.5)
             assert str(raised.value) == f"context deadline exceeded: {address} did not respond to Put in time"

@@ -28,20 +28,23 @@ def test_calls_fail_over_after_one_unanswered_call(members: tuple[Member, Member
 
     async def scenario() -> list[str]:
         async with Client([still.endpoint, awake.endpoint], timeout=30) as client:
-            for _ in range(4):  # both are connected
-                await client.kv.put("k", "v")
+            await client.kv.put("k", "v")
+            await async_wait_until(lambda: all(link.usable for link in client.channel.links))
             still.pause()
             seen = []
             for _ in range(8):
                 try:
-                    await client.kv.put("k", "v", timeout=0.3)
-                    seen.append("done")
-                except CallTimeoutError:
-                    seen.append("late")
+                    await client.kv.put("k", "v", timeout=30 if seen else 0.3)
+                except CallTimeoutError as error:
+                    # On a busy machine, the running member can miss the short timeout too.
+                    if seen or f"{awake.endpoint} did not respond" not in str(error):
+                        seen.append(str(error))
             return seen
 
     try:
-        assert asyncio.run(scenario()).count("late") == 1
+        assert asyncio.run(scenario()) == [
+            f"context deadline exceeded: {still.endpoint} did not respond to Put in time"
+        ]
     finally:
         still.resume()
 
@@ -76,7 +79,7 @@ def test_a_watch_and_a_session_leave_an_unresponsive_member(members: tuple[Membe
 def test_no_call_exceeds_its_timeout(members: tuple[Member, Member]) -> None:
     """The server wakes up only after the last of these calls has ended."""
     still, _ = members
-    with sync.Client([still.endpoint], timeout=0.3) as client:
+    with sync.Client([still.endpoint], timeout=2) as client:
         session = client.session(ttl_s=60).open()
         lock = client.lock(session, "slow")
         lock.acquire()

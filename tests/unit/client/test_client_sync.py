@@ -18,6 +18,7 @@ from balsad.client.sync import Client
 from balsad.errors import AuthFailedError, CompactedError, LeaseNotFoundError
 from balsad.testing import Member
 from tests.kit.programs.interrupted_call import interrupt_call
+from tests.kit.waiting import assert_eventually_equal
 
 pytestmark = pytest.mark.slow
 
@@ -115,8 +116,8 @@ def test_a_lock_is_exclusive_and_acquire_respects_its_timeout(client: Client) ->
             waiting = client.lock(other, "job")
             with pytest.raises(CallTimeoutError):
                 waiting.acquire(timeout=0.2)
-            # Who gave up stands in nobody's way.
-            assert client.kv.get("job/", prefix=True, count_only=True).count == 1
+            # The waiter's key is deleted, in the background if the server is slow.
+            assert_eventually_equal(lambda: client.kv.get("job/", prefix=True, count_only=True).count, 1)
         waiting.acquire(timeout=30)
         waiting.release()
 

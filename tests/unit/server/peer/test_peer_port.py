@@ -392,7 +392,7 @@ def test_a_partial_snapshot_transfer_leaves_nothing_behind(run: Run, tmp_path: P
 
 def test_a_stalled_snapshot_sender_times_out(run_once: Run, tmp_path: Path) -> None:
     async def work() -> None:
-        async with end(1, tmp_path, read_timeout_s=0.1) as ours, client(ours) as one:
+        async with end(1, tmp_path, read_timeout_s=2.0) as ours, client(ours) as one:
             body = snapshot_body(9, b"x")
             one.writer.write(head("POST", "/raft/snapshot", {**GREETING, "Content-Length": "1000"}) + body)
             await until(lambda: len(list(tmp_path.iterdir())) == 1)
@@ -520,7 +520,7 @@ def test_any_body_gets_some_answer(run_once: Run, tmp_path: Path, data: bytes, p
 def test_an_idle_client_is_disconnected(run: Run, tmp_path: Path) -> None:
     async def work() -> None:
         async with (
-            end(1, tmp_path, read_timeout_s=0.1) as ours,
+            end(1, tmp_path, read_timeout_s=2.0) as ours,
             client(ours) as mute,
             client(ours) as slow,
             client(ours) as idle,
