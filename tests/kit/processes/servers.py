@@ -15,6 +15,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 import urllib.error
 import urllib.request
 import weakref
@@ -29,7 +30,7 @@ from balsad.testing import ports
 from tests.judges import judge, release
 from tests.kit.processes.fork_server import launch, run
 from tests.kit.waiting import wait_until
-from tests.real import etcd_34, real_etcd, real_etcdctl, real_etcdutl, real_release
+from tests.real import OLD, etcd_34, real_etcd, real_etcdctl, real_etcdutl, real_release
 
 # A busy machine may take so long.
 START_S = 120.0
@@ -215,6 +216,10 @@ class Member:
 
     def kill(self) -> None:
         """Send SIGKILL to the member's process group."""
+        if self.program.name == f"etcd {OLD}" and self.process.poll() is None:
+            # etcd 3.5.0 to 3.5.2 can commit an entry's consistent_index without its data (etcd issue 13766). A kill
+            # before the next backend commit, 100 ms later, loses that write.
+            time.sleep(1)
         with contextlib.suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait(STOP_S)
