@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.demo.directory import DemoDirectory
 from tests import judges
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.demo import BIN, running_demo
@@ -46,6 +47,26 @@ def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, serve
     assert [path for path in members if path.exists() and path.read_bytes()] == []
     assert not demo.directory.exists()
     assert not demo.user_config.exists()
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.parametrize("server", ["balsad", "3.7"])
+def test_losing_the_leader_returns_after_the_election(tmp_path, monkeypatch, server):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    flags = [] if server == "balsad" else ["--etcd", judges.judge(server)]
+    with running_demo(tmp_path, BIN / "balsadm", "demo", *flags) as demo, DemoDirectory().client() as client:
+        members = {member.name: member for member in client.cluster.members().members}
+        lost = members.pop("m3")
+        demo.run(f"etcdctl move-leader {lost.ID:x}")
+        result = balsadm("demo", "break", "lost-member")
+        leaders = set()
+        for member in members.values():
+            with client.only(member.clientURLs[0]) as survivor:
+                leaders.add(survivor.maintenance.status().leader)
+
+    assert result.code == 0, result.error
+    assert leaders in [{member.ID} for member in members.values()]
 
 
 def processes_of(demo):

@@ -30,7 +30,13 @@ def cause(scenario: str) -> str:
 
 
 def _lose_member(directory: DemoDirectory) -> str:
-    _lose_disk(directory, "m3")
+    with directory.client() as client:
+        survivors = [member for member in client.cluster.members().members if member.name in ("m1", "m2")]
+        _lose_disk(directory, "m3")
+        # If m3 was the leader, a linearizable read returns only after the election.
+        for member in survivors:
+            with client.only(member.clientURLs[0]) as survivor:
+                survivor.kv.get(SETTINGS_PREFIX)
     return "balsadm recover member m3"
 
 
