@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.backup.changes import events
+from balsad.balsadm.backup.changes.times import TIME_TOLERANCE_MS
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.client import put_request, sync
@@ -72,7 +73,8 @@ def test_a_time_after_an_unrecorded_restore_is_refused(tmp_path: Path, monkeypat
         members.members["m1"].kill()
         members.start("m1", etcd("3.6"), data="empty")
         put(url, "a", "b", "c")
-        later = int(time.time()) + 1
+        # A time within the tolerance of the backup resolves to that backup.
+        later = int(time.time() + TIME_TOLERANCE_MS / 1000) + 1
         wait_until(lambda: time.time() > later)
         done = balsadm("get", "first", "--at", f"@{later}", *flags)
 
