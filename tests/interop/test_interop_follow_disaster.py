@@ -172,6 +172,7 @@ def check(
         hashes = {member.etcdctl(*hash_at(revision)).split(", ")[1] for member in (restored, one.members["m1"])}
     assert len(hashes) == 1, hashes
 
+    check_time(folder, writes, int(ended), revision)
     for _ in range(MOMENTS):
         check_time(folder, writes, int(chance.uniform(writes[0].at + 1, ended)), revision)
         wanted = chance.randrange(next(iter(writes)).revision, revision + 1)
@@ -194,6 +195,11 @@ def check_time(folder: Path, writes: list[Write], at: int, last_stored: int = 0)
     place = folder / f"time-{at}-{time.monotonic_ns()}"
     text = datetime.fromtimestamp(at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     done = balsadm("-w", "json", "restore", "--at", text, "--to-dir", place)
+    if done.code and done.json["findings"][0]["id"] == "time-after-archiver":
+        # Only a time after the last stored write may be refused for this reason.
+        last_stored_at = max(write.at for write in writes if write.revision <= last_stored or not last_stored)
+        assert at > last_stored_at - TIME_TOLERANCE_MS / 1000, done.error
+        return
     if done.code:
         # It is before the first full backup, or the archiver was catching up.
         assert done.json["findings"][0]["id"] in ("moment-before", "no-chain", "time-not-recorded"), done.error
