@@ -252,17 +252,24 @@ def disk_full(members: Members) -> None:
     members.start(name)
 
 
+def _rejoin(members: Members, name: str, other: str) -> None:
+    """Add a removed member again through `other`, and start it without data."""
+    members.forget(name)
+    members.wait_serving(*_others(members, name))
+    members.add(name, other)
+    # The new member exits if it gets the member list from a peer that has not applied the addition yet.
+    members.wait_serving(*_others(members, name))
+    members.start(name, "--initial-cluster-state=existing", members=members.names)
+    members.wait_serving(name, seconds=START_S)
+
+
 def replaced(members: Members) -> None:
     """A follower is lost with its disk; another takes its place."""
     name = members.followers()[0]
     other = _others(members, name)[0]
     members.kill(name)
     members.remove(name, other)
-    members.forget(name)
-    members.wait_serving(*_others(members, name))
-    members.add(name, other)
-    members.start(name, "--initial-cluster-state=existing", members=members.names)
-    members.wait_serving(name, seconds=START_S)
+    _rejoin(members, name, other)
 
 
 def leader_replaced(members: Members) -> None:
@@ -276,11 +283,7 @@ def leader_replaced(members: Members) -> None:
     except subprocess.TimeoutExpired:
         process.kill()
         raise AssertionError(f"{name} was removed but goes on") from None
-    members.forget(name)
-    members.wait_serving(*_others(members, name))
-    members.add(name, other)
-    members.start(name, "--initial-cluster-state=existing", members=members.names)
-    members.wait_serving(name, seconds=START_S)
+    _rejoin(members, name, other)
 
 
 def _applied(v3: V3) -> int:

@@ -83,6 +83,9 @@ def late_crash(cluster: TlsCluster) -> None:
 
 
 def pending_ca_restart(cluster: TlsCluster) -> None:
+    # balsadm assumes that a member has loaded a CA file that was replaced up to 4 s after the member's start.
+    for host, pid in zip(cluster.hosts, cluster.pids(), strict=True):
+        host.wait(f"test $(ps -o etimes= -p {pid}) -ge 5")
     kill_before(cluster, "Restart", "certs", "renew", "--ca")
     cluster.balsadm("recover", "abandon", "--yes")
     (finding,) = cluster.balsadm("certs", code=1)["findings"]

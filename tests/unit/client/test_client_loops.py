@@ -7,6 +7,7 @@ import os
 import socket
 import threading
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -38,9 +39,11 @@ def test_timers_fire_in_order_and_can_be_cancelled() -> None:
     fired: list[int] = []
 
     async def main() -> None:
-        loop.call_later(0.02, fired.append, 2)
-        loop.call_later(0.01, fired.append, 1)
-        loop.call_later(0.005, fired.append, 0).cancel()
+        # With a running clock, a pause of 10 ms between two calls would reverse their deadlines.
+        with patch.object(loop, "time", return_value=loop.time()):
+            loop.call_later(0.02, fired.append, 2)
+            loop.call_later(0.01, fired.append, 1)
+            loop.call_later(0.005, fired.append, 0).cancel()
         await sleep(loop, 0.03)
 
     loop.run(main())

@@ -79,6 +79,7 @@ def test_a_watch_is_an_iterator(client: Client) -> None:
     assert seen == [b"1", b"2"]
 
     watcher = client.watch.watch("quiet")
+    watcher.wait_created(timeout=30)
     with pytest.raises(CallTimeoutError):
         watcher.next(timeout=0.1)
     with pytest.raises(CallTimeoutError):
