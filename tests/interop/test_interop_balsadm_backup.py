@@ -88,7 +88,8 @@ class Trio:
     """Three members, each of which its host starts and stops by a command, as a unit would."""
 
     def __init__(self, server: Program, folder: Path) -> None:
-        ports = [(HeldPort(), HeldPort()) for _ in range(3)]
+        # A port is reserved only while it is referenced.
+        self._ports = ports = [(HeldPort(), HeldPort()) for _ in range(3)]
         self.endpoints = [f"http://127.0.0.1:{client.number}" for client, _ in ports]
         peers = [f"http://127.0.0.1:{peer.number}" for _, peer in ports]
         self.names = ["m1", "m2", "m3"]

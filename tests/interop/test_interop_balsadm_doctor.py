@@ -68,6 +68,7 @@ def test_only_the_injected_faults_are_reported(kind: str, tmp_path: Path, monkey
         assert wait_found(root, "hash-differs")["about"] == "m3"
 
         cluster[2].kill()
+        cluster.leader(cluster[0], cluster[1])  # during an election, all members are reported
         down = wait_found(root, "member-down")
         assert (down["about"], down["otherwise"]) == ("m3", "balsadm recover member m3")
         assert down["remedy"] == f"sh {cluster[2].script} start"

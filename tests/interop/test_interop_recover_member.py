@@ -60,6 +60,7 @@ def test_a_member_that_formed_its_own_cluster_is_not_used_as_a_source(
         stray.write_script(f"{stray.name}={stray.peer_url}")
         stray.start()
         cluster.wait(stray)
+        cluster.leader(cluster[1], cluster[2])  # m1 may have been their leader
 
         reports = [balsadm("-w", "json", "status").json for _ in range(3)]
         saved = balsadm("-w", "json", "backup", "run", "--from", stray.name)
@@ -94,8 +95,8 @@ def test_recovery_succeeds_without_a_write_after_a_compaction(
 def test_the_alarm_of_a_corrupt_member_is_cleared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Until then the cluster refuses every write."""
     with operated(tmp_path, "mixed", monkeypatch, "--experimental-corrupt-check-time=1s") as cluster:
-        cluster.put("key", "honest")
         odd = next(host for host in cluster.hosts if host is not cluster.leader())
+        cluster.put("key", "honest", odd)  # only the member that responds is sure to have applied it
         odd.stop()
         tamper(odd.data_dir)
         odd.start()

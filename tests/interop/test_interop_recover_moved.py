@@ -36,7 +36,7 @@ def test_an_old_host_that_is_back_is_not_taken_for_the_member(tmp_path: Path, mo
             assert moved.code == 0, moved.error + cluster.logs() + new.log()
             assert new.client_url in cluster.config.read_text()
             assert old.client_url not in cluster.config.read_text()
-            cluster.put("load/after", "1", cluster[0])
+            cluster.put("load/after", "1", new)  # m1 and m2 could commit it without the new member
             old.start()
             for host in cluster.hosts[:2]:
                 host.kill()

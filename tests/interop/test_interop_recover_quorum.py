@@ -13,12 +13,22 @@ from tests.interop.test_interop_follow_faults import reach
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.following import follow_command
 from tests.kit.clients.recover_load import Load, keys_by_force, keys_of
-from tests.kit.hosts.recover_hosts import KINDS, operated
+from tests.kit.hosts.recover_hosts import KINDS, Hosts, operated
 from tests.kit.processes.running_server import wait_for
 from tests.kit.waiting import wait_until
 
 IS_LONG = bool(os.environ.get("BALSAD_SOAK"))
 ROUNDS = 20 if IS_LONG else 1
+
+
+def wait_until_members_are_stored(cluster: Hosts) -> None:
+    """A member's name and client URL reach the db files only with the next backend commit, 100 ms after its start."""
+
+    def are_stored() -> bool:
+        databases = [(host.data_dir / "member/snap/db").read_bytes() for host in cluster.hosts]
+        return all(host.client_url.encode() in data for data in databases for host in cluster.hosts)
+
+    wait_until(are_stored, "each db file lists all members")
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -30,6 +40,7 @@ def test_recovering_a_lost_quorum_loses_no_acknowledged_write(
     `etcd --force-new-cluster` drops some of it now and then, as followers hear late of what is committed.
     """
     with operated(tmp_path, kind, monkeypatch) as cluster:
+        wait_until_members_are_stored(cluster)  # balsadm has no other record of them
         acknowledged: set[bytes] = set()
         dropped = 0
         watching = Load(cluster, "watched", writers=0)
@@ -201,8 +212,8 @@ def test_the_operator_must_choose_among_members_with_different_keys(
 ) -> None:
     """The corrupt one has as good a log as the others. Its alarm is in the data of all, and refuses every write."""
     with operated(tmp_path, "mixed", monkeypatch, "--experimental-corrupt-check-time=1s") as cluster:
-        cluster.put("load/key", "honest")
         odd, right = (host for host in cluster.hosts if host is not cluster.leader())
+        cluster.put("load/key", "honest", odd)  # only the member that responds is sure to have applied it
         odd.stop()
         tamper(odd.data_dir)
         odd.start()

@@ -104,11 +104,14 @@ def test_ui_of_a_member_draws_its_last_hour(monkeypatch: pytest.MonkeyPatch) -> 
         browser.open(address)
         browser.until("!!document.querySelector('.cards')")
 
-        def has_lines() -> bool:
+        def has_sampled_writes() -> bool:
+            """The line of the write rate is flat until it has both a sample with writes and one without."""
             browser.open(address + "member")
-            return bool(browser.run("document.querySelectorAll('svg.line polyline').length >= 3"))
+            current, peak = browser.text(".card:nth-child(2) strong"), browser.text(".card:nth-child(2) p")
+            return current == "0/s" and peak != "peak 0/s"
 
-        wait_until(has_lines)
+        wait_until(has_sampled_writes)
+        assert browser.run("document.querySelectorAll('svg.line polyline').length") >= 3
         assert browser.run("document.querySelector('.card:nth-child(2) polyline').getBoundingClientRect().height") > 50
         assert not browser.complaints()
     port.release()

@@ -196,8 +196,8 @@ class Hosts:
                 interval_s=0.2,
             )
 
-    def leader(self) -> Host:
-        """Wait for a leader and return it."""
+    def leader(self, *hosts: Host) -> Host:
+        """Wait for a leader among `hosts` (by default all), and return it."""
 
         async def leads(host: Host) -> bool:
             client = self.client(host)
@@ -208,7 +208,7 @@ class Hosts:
                 await client.close()
 
         def find_leader() -> Host | None:
-            for host in self.hosts:
+            for host in hosts or self.hosts:
                 with contextlib.suppress(RequestError):
                     if self.loop.run(leads(host)):
                         return host
