@@ -89,9 +89,6 @@ class Operator:
 
     def recover_member(self):
         self.damage(self.cluster.members[2])
-        # It may have been the leader, and balsadm refuses the repair during an election.
-        for host in self.cluster.members[:2]:
-            wait_until(lambda host=host: self.cluster.etcdctl(host, "get", "ready", check=False), f"{host.name} serves")
         self.run("recover", "member", "m3")
         self._start_dependents(self.cluster.members[2:])
 

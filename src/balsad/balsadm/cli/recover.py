@@ -31,7 +31,7 @@ from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.hosts.release import series_name
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
-from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
+from balsad.balsadm.operations.engine.gate import oldest_series, probe_after_election, report_finalizing
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
 from balsad.balsadm.operations.engine.installed_program import ProgramTooOld
 from balsad.balsadm.operations.engine.intent import known_member
@@ -88,7 +88,7 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
     peer_url, script_dir = context.flags.text("peer-url"), context.flags.text("print")
     if peer_url and not is_peer_url(peer_url):
         raise Problem("peer-url", code=USAGE, text=peer_url)
-    members = context.session.probe()
+    members = probe_after_election(context.session)
     zombies = find_zombies(members, context.session.recorded)
     named = [peer for peer in members if context.args[0] in (peer.member.name, f"{peer.member.ID:x}")]
     if zombie := next((peer for peer in named if peer in zombies), None):

@@ -5,6 +5,7 @@ The runner asks it before each step that declares a `Disruption`. Planners ask i
 
 from __future__ import annotations
 
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -12,10 +13,12 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health, quorum_of
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.release import series_name, series_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.output.printer import Output
 
 
@@ -64,6 +67,18 @@ def require_quorum(members: Sequence[MemberStatus], disruption: Disruption) -> N
     if cluster_health(members).has_quorum:
         problem.suggest("balsadm doctor")  # `recover quorum` would refuse
     raise problem
+
+
+def probe_after_election(session: ClusterSession) -> list[MemberStatus]:
+    """The members. A majority that responds but does not serve first gets time to elect a leader. Raises Problem."""
+    deadline = time.monotonic() + TIMING.settle_s
+    while True:
+        members = session.probe()
+        voters = [member for member in members if not member.member.isLearner]
+        serving, responding = sum(map(is_in_quorum, voters)), sum(member.is_alive for member in voters)
+        if not serving < quorum_of(len(voters)) <= responding or time.monotonic() > deadline:
+            return members
+        time.sleep(TIMING.poll_s)
 
 
 def await_quorum(cluster: ClusterClient, disruption: Disruption) -> list[MemberStatus]:

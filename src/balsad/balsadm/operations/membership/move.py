@@ -27,7 +27,7 @@ from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import WaitExpired
-from balsad.balsadm.operations.engine.gate import Disruption, require_healthy
+from balsad.balsadm.operations.engine.gate import Disruption, probe_after_election, require_healthy
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.member_hosts import (
@@ -76,7 +76,7 @@ def plan_move(
     session: ClusterSession, output: Output, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float
 ) -> MovePlan:
     """Changes nothing. Raises Problem."""
-    members = session.probe()
+    members = probe_after_election(session)
     member = select_member(members, name)
     others = [other for other in members if other is not member]
     _require_movable(member, others)

@@ -51,7 +51,7 @@ class RemovePlan:
 
 def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: bool) -> RemovePlan:
     """Changes nothing. `is_gone`: the member's host is lost and is not contacted. Raises Problem."""
-    members = session.probe()
+    members = gate.probe_after_election(session)
     member = select_member(members, name)
     others = [other for other in members if other is not member]
     gate.require_quorum(members, Disruption(name=member.name, member_id=member.member.ID, removes=True))
