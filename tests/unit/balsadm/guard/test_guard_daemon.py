@@ -28,7 +28,8 @@ DISK = Alert(id="backup-same-disk", text="The backups are stored on this machine
     ids=["before-the-alert", "after-the-alert"],
 )
 def test_no_alert_follows_the_repair_that_fixed_it(clusters, hook, monkeypatch, ends_in_check, expected):
-    context, is_repaired, check_count = guard_context(), threading.Event(), 0
+    context, check_count = guard_context(), 0
+    has_repair_started, is_repaired = threading.Event(), threading.Event()
 
     def sent_ids():
         return [id for id, _about, state in hook.events() if state == "found"]
@@ -38,6 +39,8 @@ def test_no_alert_follows_the_repair_that_fixed_it(clusters, hook, monkeypatch, 
         check_count += 1
         result = CheckResult(now=time.time(), found=[DISK] if is_repaired.is_set() else [NOSPACE, DISK])
         if check_count == ends_in_check:
+            # The action thread assesses the cluster again, and would not repair a healthy one.
+            wait_until(has_repair_started.is_set, "the start of the repair")
             is_repaired.set()
             wait_until(lambda: open_action_log(context).read().number == 2, "the end of the action")
         if check_count == 5:
@@ -49,6 +52,7 @@ def test_no_alert_follows_the_repair_that_fixed_it(clusters, hook, monkeypatch, 
         return Facts(cluster_id="c1", members=(Member(name="m1", id="1"),), is_full=not is_repaired.is_set())
 
     def run_repair(*_args, **_options):
+        has_repair_started.set()
         wait_until(is_repaired.is_set, "the check during which the repair ends")
         return {"code": 0}
 
