@@ -361,6 +361,7 @@ def test_a_member_that_lacks_a_key_is_reported(target: DirectoryTarget, tmp_path
     with Cluster(3) as cluster:
         fill(cluster[0], 3, 10)
         odd = next(member for member in cluster if member is not cluster.leader())
+        assert odd.get("/registry/pods/0002")  # A linearizable read waits until the follower has applied the writes.
         odd.stop()
         backend = Backend.open(real_env().disk, DataDir(odd.data_dir).db)
         row = backend.scan(schema.KEY, b"", None)[0][0]
