@@ -30,17 +30,17 @@ from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.kit.balsadm.sample_builder import SLOW
 from tests.kit.certs.pki import Pki
 
-NOW = 1_800_000_000.0
+NOW = float(int(time.time()))  # `Pki` dates its certificates by the real clock.
 DAY = 86400
 PAGE = """# HELP etcd_server_leader_changes_seen_total The number of leader changes seen.
 etcd_server_leader_changes_seen_total {changes}
 etcd_debugging_mvcc_compact_revision {compacted}
-process_start_time_seconds 1.79999280e+09
+process_start_time_seconds {started:.9e}
 """
 
 
 def page(*, changes: int = 2, compacted: int = 480_000) -> Metrics:
-    return Metrics(PAGE.format(changes=changes, compacted=compacted))
+    return Metrics(PAGE.format(changes=changes, compacted=compacted, started=NOW - 7200))
 
 
 def member(number: int) -> MemberFacts:
@@ -151,7 +151,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
         "balsadm recover member etcd03",
     ),
     "cert-expiry": (with_certificate(expires_at=NOW + 12 * DAY), "balsadm certs renew"),
-    "ca-expiry": (replace(HEALTHY, ca_file=("ca.pem", Pki().ca((NOW - time.time()) / DAY + 1))), "certs renew --ca"),
+    "ca-expiry": (replace(HEALTHY, ca_file=("ca.pem", Pki().ca(days=1))), "certs renew --ca"),
     "cert-usage": (with_certificate(is_peer=True, usages=("serverAuth",)), "balsadm certs"),
     "cert-names": (with_certificate(host="10.0.0.34", is_for_host=False), "IP:10.0.0.34"),
     "no-backup": (replace(HEALTHY, backups=()), "balsadm backup run"),
