@@ -78,7 +78,7 @@ def requests(seed: int) -> list[tuple[str, Any]]:
 def told(calls: AuthCalls, method: str, request: Any) -> str:
     response = calls.outcome(method, request)
     text = OWN.sub(r"\1: OWN", str(response))
-    text = re.sub(r"\b\d{16,20}\b|127.0.0.1:\d+", "ID", text)
+    text = re.sub(r"\b\d{12,20}\b|127.0.0.1:\d+", "ID", text)
     in_any_order = method in ("Lease/LeaseLeases", "Maintenance/Status", "Maintenance/Alarm", "Auth/UserList")
     return "\n".join(sorted(text.splitlines())) if in_any_order else text
 
@@ -91,6 +91,8 @@ def test_seeded_calls_get_the_same_responses_as_from_etcd(line: str, tmp_path: P
         connect(ours.address) as our_calls,
         connect(theirs.address) as their_calls,
     ):
+        for member in (ours, theirs):
+            member.wait_versions_set()
         different = []
         for method, request in requests(seed=int(line[-1])):
             actual, expected = told(our_calls, method, request), told(their_calls, method, request)

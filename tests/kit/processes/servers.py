@@ -176,6 +176,15 @@ class Member:
             process=self.process,
         )
 
+    def wait_versions_set(self) -> None:
+        """Wait for the cluster version and, from 3.6 on, the storage version. A new member is healthy before that."""
+
+        def are_set() -> bool:
+            versions = self.get("/version")
+            return versions["etcdcluster"] != "not_decided" and versions.get("storage") != "unknown"
+
+        wait_until(are_set, lambda: f"{self.program.name} reports its versions\n{self.logs()}", process=self.process)
+
     def is_healthy(self) -> bool:
         try:
             # A member without a quorum responds only after several seconds.
