@@ -109,7 +109,7 @@ def _split_arguments(line: str) -> list[str]:
 
 def _mask(text: str, port: int) -> str:
     lines = [line for line in text.splitlines() if '"level":"warn"' not in line]
-    text = "\n".join(lines).replace(str(port), "PORT")
+    text = "\n".join(lines).replace(f"127.0.0.1:{port}", "PROXY")
     text = re.sub(r'"(cluster_id|member_id|raft_term)":\d+', r'"\1":N', text)
     text = re.sub(r'"(ClusterID|MemberID|RaftTerm|ID)" : \d+', r'"\1" : N', text)
     text = re.sub(r"(?m)^[0-9a-f]{16}$", "LEASE", text)

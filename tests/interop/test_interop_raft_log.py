@@ -14,7 +14,7 @@ from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.real
 
-_ID = re.compile(r"\b[0-9a-f]{14,16}\b|\b[0-9]{17,20}\b")
+_ID = re.compile(r"\b[0-9a-f]{11,16}\b|\b[0-9]{17,20}\b")
 
 
 def raft_lines(member: Member) -> list[str]:

@@ -96,7 +96,7 @@ MASKS: Sequence[tuple[str, str]] = (
     (r"(\"(?:RaftTerm|RaftIndex|RaftAppliedIndex|DBSize|DBSizeInUse|Leader|Hash)\" : )\d+", r"\1N"),
     (r"(\"(?:ClusterID|MemberID|ID)\" : )[0-9a-f]+", r"\1N"),
     (r"(\"(?:cluster_id|member_id|ID|id|memberID|lease)\":)\d{6,}", r"\1N"),
-    (r"\b[0-9a-f]{14,16}\b", "ID"),
+    (r"\b[0-9a-f]{11,16}\b", "ID"),  # printed without leading zeros
     (r"\b\d{17,20}\b", "ID"),
     (r"-{4,}", "----"),
     (r"\u2500{4,}", "\u2500"),
