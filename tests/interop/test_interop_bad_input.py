@@ -404,7 +404,7 @@ def test_a_full_db_is_recovered_by_the_documented_procedure(tmp_path: Path, name
     who = program(name)
     with start(who, tmp_path / "data", quota) as member, connect(member.address) as client:
         with pytest.raises(grpc.RpcError) as refused:
-            for _ in range(100):
+            for _ in range(5_000):
                 client.put(b"filler", bytes(8_000))
                 # The quota looks at the file, which grows on the backend's beat of 100 ms.
                 time.sleep(0.005)

@@ -15,7 +15,7 @@ from balsad.server.proto import kv_pb2
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.processes.servers import Member, balsad, etcdutl, our_etcdutl, program, real, real_34, start
-from tests.kit.waiting import assert_eventually_equal
+from tests.kit.waiting import assert_eventually_equal, wait_until
 
 pytestmark = [pytest.mark.real]
 
@@ -173,6 +173,8 @@ def test_raft_snapshots_move_between_balsad_and_etcd(first: str, tmp_path: Path)
                 for round_number in range(35):
                     client.put(b"k%d" % round_number, b"%d" % number)
                 state = state_of(client)
+            # Snapshots are written in the background, and a stop drops an unfinished one.
+            wait_until(lambda: len(list((data_dir / "member/snap").glob("*.snap"))) >= 2, "two snapshots")
         assert len(list((data_dir / "member/snap").glob("*.snap"))) >= 2
 
 

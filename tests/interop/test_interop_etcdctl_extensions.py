@@ -53,8 +53,9 @@ def test_a_snapshot_can_be_written_to_a_pipe(tool: Tool) -> None:
 def test_defrag_of_a_full_member_reports_its_alarm(tmp_path: Path) -> None:
     with start(balsad(), tmp_path / "data", "--quota-backend-bytes=100000") as member:
         tool = Tool("ours", tmp_path, ours_commands(), member.address)
-        for _ in range(3):
-            tool.run("head -c 60000 /dev/zero | tr '\\0' x | etcdctl put a")
+        # The quota counts a write only after the next backend commit.
+        put = "head -c 60000 /dev/zero | tr '\\0' x | etcdctl put a"
+        wait_until(lambda: "database space exceeded" in tool.run(put).err, "the quota is exceeded")
 
         done = tool.run("etcdctl defrag")
 

@@ -52,8 +52,11 @@ def last_words(member: Member) -> str:
     return str(fatal[0]["error"])
 
 
-def put_until_refused(client: V3, most: int = 500) -> tuple[int, str]:
-    """Put key after key; how many were acknowledged, and how the last one ended."""
+def put_until_refused(client: V3, most: int = 10_000) -> tuple[int, str]:
+    """Put key after key; how many were acknowledged, and how the last one ended.
+
+    The default must outlast the 100 ms between backend commits, also on a fast machine.
+    """
     for number in range(most):
         try:
             client.put(b"fault%04d" % number, b"v" * 100)

@@ -65,6 +65,8 @@ def test_balsad_and_etcd_join_lead_and_are_replaced_by_snapshots(tmp_path: Path,
     with cluster(tmp_path, {"m1": mine, "m2": theirs, "m3": theirs}, ADDED_AT_ONCE) as members:
         members.until(f"version {line}", lambda: versions(members) == {f"{line}.0"})
         with Load(members) as load:
+            # A leader sends a snapshot only if it has compacted its log, and a leader change can stall the load.
+            members.until("writes for several snapshots", lambda: load.acknowledged > 200)
             replace_by_snapshot(members, "m1", "m3", theirs)
             replace_by_snapshot(members, "m2", "m1", mine)
             if SOAK:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import ssl
 import urllib.request
 from pathlib import Path
@@ -65,6 +66,7 @@ def test_v2_deprecation_refuses_a_data_dir_with_v2_keys(who: str, tmp_path: Path
     with start(program(who), tmp_path / "data", "--enable-v2", "--snapshot-count=2") as member:
         for number in range(10):
             fetch(f"{member.client_url}/v2/keys/k{number}", "PUT", b"value=x", FORM)
+        wait_until(lambda: _has_saved_snapshot_with(member, b"/1/k0"), member.logs)
         member.stop()
         with start(program(who), tmp_path / "data", "--v2-deprecation=write-only", like=member, healthy=False) as again:
             assert again.process.wait(START_S) == 1
@@ -78,6 +80,13 @@ def test_v2_deprecation_refuses_a_data_dir_with_v2_keys(who: str, tmp_path: Path
         member.stop()
         with start(program(who), tmp_path / "other", "--v2-deprecation=write-only", like=member):
             pass
+
+
+def _has_saved_snapshot_with(member: Member, content: bytes) -> bool:
+    """A .snap file counts once it is logged as saved: a stop drops one that the WAL does not record yet."""
+    indexes = re.findall(r'"saved snapshot","snapshot-index":(\d+)', member.log_path.read_text())
+    paths = [path for index in indexes for path in member.data_dir.glob(f"member/snap/*-{int(index):016x}.snap")]
+    return any(content in path.read_bytes() for path in paths)
 
 
 def _fetch_when_ready(url: str, context: ssl.SSLContext) -> bytes:
