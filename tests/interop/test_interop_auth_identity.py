@@ -125,8 +125,8 @@ def test_a_simple_token_stays_valid_while_it_is_used(name: str, tmp_path: Path) 
         furnish(calls)
         used, unused = calls.login("u", "pw"), calls.login("u", "pw")
 
-        for _ in range(4):
-            time.sleep(1.0)
+        for _ in range(40):
+            time.sleep(0.1)
             assert calls.outcome("KV/Put", PUT, used).header.revision > 1
 
         assert calls.outcome("KV/Put", PUT, unused) == BAD_TOKEN

@@ -293,7 +293,7 @@ def test_a_mirror_copies_and_follows(pair: list[Tool]) -> None:
             "nothing was followed",
             timeout_s=WAIT_S,
         )
-        time.sleep(0.2)
+        wait_until(lambda: not other.run(f"etcdctl get copy-of-{name}/a").out, "the deletion is mirrored")
         copied = other.run("etcdctl get --prefix copy-of").out
         assert copied == f"copy-of-{name}/b\n2\ncopy-of-{name}/c\n3\n"
         mirror.end()

@@ -72,11 +72,7 @@ def test_a_removed_member_exits_and_cannot_rejoin(tmp_path: Path, kinds: str) ->
 
         # Nobody is hurt by its tries; its place may be taken by somebody new.
         members.ctl("put", "a", "1", at="m2")
-        url = members.seat("m3").peer_url
-        members.until(
-            "m3 may come", lambda: "added" in members.ctl("member", "add", "m3", f"--peer-urls={url}", at="m1")
-        )
-        members.start("m3", KINDS[kinds[2]](), "--initial-cluster-state=existing", data="new")
+        members.add("m3", KINDS[kinds[2]]())
         members.wait_healthy("m3")
         assert members.id_of("m3") != member_id
         members.assert_equal()
@@ -201,6 +197,7 @@ def test_invalid_member_add_gets_the_same_error_from_balsad_and_etcd(tmp_path: P
         assert say("remove", learner) == "Error: etcdserver: member not found"
         # Two voters, one of them not started: a third would make them fewer than a quorum.
         members.until("added", lambda: "added" in members.ctl("member", "add", "m3", f"--peer-urls={m3}"))
+        members.until("both list m3", lambda: all(m3 in members.ctl("member", "list", at=at) for at in ("m1", "m2")))
         assert say("add", "m4", "--peer-urls=http://127.0.0.1:1") == (
             "Error: etcdserver: re-configuration failed due to not enough started members"
         )

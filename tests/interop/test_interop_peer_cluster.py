@@ -41,7 +41,8 @@ from balsad.server.v2store import save as save_tree
 from tests.kit.certs.authority import Authority
 from tests.kit.clients.v3 import V3
 from tests.kit.clusters.peers import RaftMember, bound, has_streams, until, url_of
-from tests.kit.processes.servers import HeldPort, clean_environment
+from tests.kit.processes.servers import HeldPort, clean_environment, fetch
+from tests.kit.waiting import wait_until
 from tests.real import etcd_34, real_etcd, real_etcdctl, real_release
 
 pytestmark = pytest.mark.real
@@ -155,6 +156,8 @@ def test_balsad_leads_an_etcd_follower(tmp_path: Path, find: Callable[[], str]) 
         urls = {"real": theirs.url, "ours": url_of(mine)}
         with stopping(theirs):
             theirs.start(urls, *PATIENT)
+            # A vote request sent before etcd listens would count as a send failure.
+            wait_until(lambda: fetch(f"{theirs.url}/version"), theirs.logs, ignoring=OSError)
             async with RaftMember("ours", mine, urls, tmp_path / "ours") as ours:
                 await until(lambda: ours.leader == ours.id, "our leadership", START_S)
                 assert await theirs.ctl("put", "key", "value") == "OK"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.clients.v3 import connect
-from tests.kit.processes.servers import HeldPort, Member, Program, run_tool
+from tests.kit.processes.servers import HeldPort, Member, Program, fetch, run_tool
 from tests.kit.waiting import wait_until
 from tests.real import real_etcdctl
 
@@ -46,6 +47,11 @@ class _Ports:
     def __init__(self, seat: Seat) -> None:
         self.client_port = seat.client
         self.peer_port = seat.peer
+
+
+def _lists_unstarted_member(seat: Seat, peer_url: str) -> bool:
+    members = json.loads(fetch(f"{seat.peer_url}/members")[1])
+    return any(peer_url in member["peerURLs"] and not member.get("name") for member in members)
 
 
 class Cluster:
@@ -84,6 +90,9 @@ class Cluster:
         self.until(
             f"{name} may be added", lambda: "added" in self.ctl("member", "add", name, f"--peer-urls={url}", *extra)
         )
+        # The new member exits if it gets the member list from a peer that has not applied the addition yet.
+        running = [self.seat(other) for other, member in self.members.items() if member.process.poll() is None]
+        self.until(f"all members list {name}", lambda: all(_lists_unstarted_member(seat, url) for seat in running))
         self._generation += 1
         return self.start(name, program, "--initial-cluster-state=existing", *flags, data=f"{name}.{self._generation}")
 
