@@ -52,12 +52,13 @@ def test_a_token_is_immediately_valid_on_every_member(leader: str, tmp_path: Pat
         sides[0].call("Auth/UserChangePassword", request, root)
         sides[1].login("u", "new")
         for side in sides:
+            # This call goes through the log, so the member has applied the change when it responds.
+            status = side.call("Auth/AuthStatus", rpc.AuthStatusRequest(), root)
+            assert (status.enabled, status.authRevision) == (True, 8)
             assert side.outcome("KV/Range", rpc.RangeRequest(key=b"a"), token) == (
                 "UNAUTHENTICATED",
                 "etcdserver: invalid auth token",
             )
-            status = side.call("Auth/AuthStatus", rpc.AuthStatusRequest(), root)
-            assert (status.enabled, status.authRevision) == (True, 8)
             # A follower forwards this request to the leader, which also authenticates the user.
             voter = rpc.MemberPromoteRequest(ID=status.header.member_id)
             assert side.outcome("Cluster/MemberPromote", voter, root) == NO_LEARNER

@@ -91,8 +91,13 @@ class Cluster:
             f"{name} may be added", lambda: "added" in self.ctl("member", "add", name, f"--peer-urls={url}", *extra)
         )
         # The new member exits if it gets the member list from a peer that has not applied the addition yet.
-        running = [self.seat(other) for other, member in self.members.items() if member.process.poll() is None]
-        self.until(f"all members list {name}", lambda: all(_lists_unstarted_member(seat, url) for seat in running))
+        self.until(
+            f"all running members list {name}",
+            lambda: all(
+                member.process.poll() is not None or _lists_unstarted_member(self.seat(other), url)
+                for other, member in self.members.items()
+            ),
+        )
         self._generation += 1
         return self.start(name, program, "--initial-cluster-state=existing", *flags, data=f"{name}.{self._generation}")
 
