@@ -74,7 +74,7 @@ COUNTS = re.compile(
     r"grpc_server_(started|handled|msg_received|msg_sent)_total|grpc_server_handling_seconds_count"
     r"|etcd_server_client_requests_total|etcd_http_(received_total|failed_total|successful_duration_seconds_count)"
     r"|etcd_disk_backend_(defrag|snapshot)_duration_seconds_count|etcd_mvcc_(put|delete|txn)_total"
-    r"|etcd_mvcc_db_open_read_transactions|etcd_debugging_mvcc_(total_put_size_in_bytes|pending_events_total)"
+    r"|etcd_debugging_mvcc_(total_put_size_in_bytes|pending_events_total)"
     r"|etcd_mvcc_hash_(rev_)?duration_seconds_count|etcd_debugging_mvcc_db_compaction_(keys_total|total_.*_count)"
     r"|etcd_debugging_lease_(granted_total|revoked_total|ttl_total_count|ttl_total_sum|ttl_total_bucket)"
     r"|etcd_debugging_store_(writes|watch_requests|expires)_total|etcd_debugging_store_watchers"
@@ -141,6 +141,8 @@ def test_the_same_calls_are_counted_alike(tmp_path: Path) -> None:
             )
         # Some are gauges, and some work continues after the response.
         assert_eventually_equal(lambda: differences(counted(ours), counted(theirs)), {}, interval_s=0.2)
+        # Not compared: etcd samples it at each commit, and reports 2 if the previous transaction is still closing.
+        assert_eventually_equal(lambda: scrape(ours)["etcd_mvcc_db_open_read_transactions{}"], 1)
         counts, times = counted(ours), scrape(ours)
         for timed in ("etcd_disk_backend_snapshot", "etcd_mvcc_hash_rev", "etcd_disk_backend_defrag"):
             assert 0 < times[f"{timed}_duration_seconds_sum{{}}"] < 60
