@@ -59,8 +59,8 @@ STARTED_FIRST = (
     "tests/nemesis/",
     "tests/operator/",
     "tests/simulation/",
-    "tests/interop/test_interop_etcdctl",
-    "tests/interop/test_interop_recover",
+    "tests/interop/ctl/test_interop_etcdctl",
+    "tests/interop/balsadm/operations/",
     "tests/unit/test_layout.py",
 )
 """Tests that take tens of seconds start first, so that the run does not end with one busy worker."""

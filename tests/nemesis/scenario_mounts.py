@@ -22,7 +22,7 @@ from pathlib import Path
 
 import grpc
 
-from tests.interop.test_interop_faults import END_S, last_words
+from tests.interop.server.storage.test_interop_faults import END_S, last_words
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.hosts.network import command
 from tests.kit.processes.sandbox import SKIPPED

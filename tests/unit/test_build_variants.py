@@ -1,6 +1,7 @@
 """What a build produces when it cannot compile, and how the result identifies itself.
 
-For successful compilation see test_compiled_modules; for complete installations, tests/interop/test_interop_installed.
+For successful compilation see test_compiled_modules; for complete installations,
+tests/interop/packaging/test_interop_installed.
 """
 
 from __future__ import annotations

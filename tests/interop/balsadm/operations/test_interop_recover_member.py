@@ -1,0 +1,140 @@
+"""`balsadm recover member` replaces a failed member while clients keep writing."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.interop.server.core.test_interop_corruption import tamper
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.clients.recover_load import Load, keys_of
+from tests.kit.hosts.recover_hosts import KINDS, operated
+from tests.kit.waiting import wait_until
+
+
+@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with operated(tmp_path, kind, monkeypatch) as cluster:
+        load = Load(cluster, writers=2)
+        load.wait()
+        dead = cluster.leader()
+        dead.kill()
+        shutil.rmtree(dead.data_dir / "member" / "wal")
+        other = next(host for host in cluster.hosts if host is not dead)
+
+        dry_run = balsadm("recover", "member", dead.name, "--dry-run")
+        refused = balsadm("recover", "member", other.name, "--yes")
+        done = balsadm("recover", "member", dead.name, "--yes", "-w", "json")
+        load.end()
+
+        assert (dry_run.code, refused.code, done.code) == (0, 3, 0), dry_run.error + done.error + cluster.logs()
+        assert f"{dead.name} is stopped" in dry_run.out
+        assert "the other members have no quorum" in refused.error
+        assert (Path(done.json["result"]["aside"]) / "snap").is_dir()
+        cluster.wait()
+        assert load.acknowledged <= keys_of(cluster)
+        assert not load.went_back
+        assert len(cluster.hashes()) == 1
+
+
+def test_a_member_that_formed_its_own_cluster_is_not_used_as_a_source(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its address is the first endpoint in the cluster file, and the endpoints are used in rotation."""
+    with operated(tmp_path, "mixed", monkeypatch) as cluster:
+        assert balsadm("backup", "run").code == 0
+        (manifest,) = cluster.state.glob("backups/prod/*/manifest.json")
+        id = json.loads(manifest.read_text())["cluster"]["id"]
+        text = cluster.config.read_text()
+        cluster.config.write_text(text.replace("[clusters.prod]\n", f'[clusters.prod]\nid = "{id}"\n'))
+        stray = cluster[0]
+        stray.kill()
+        shutil.rmtree(stray.data_dir)
+        stray.write_script(f"{stray.name}={stray.peer_url}")
+        stray.start()
+        cluster.wait(stray)
+        cluster.leader(cluster[1], cluster[2])  # m1 may have been their leader
+
+        reports = [balsadm("-w", "json", "status").json for _ in range(3)]
+        saved = balsadm("-w", "json", "backup", "run", "--from", stray.name)
+        done = balsadm("recover", "member", stray.name, "--yes")
+
+        assert {len(report["result"]["members"]) for report in reports} == {3}
+        assert {report["result"]["may_fail"] for report in reports} == {0}
+        assert reports[0]["findings"][0]["remedy"] == "balsadm recover member m1"
+        assert (saved.code, done.code) == (3, 0), saved.out + done.error + cluster.logs()
+        assert len(cluster.hashes()) == 1
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_recovery_succeeds_without_a_write_after_a_compaction(
+    kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The others remember the hash from before it, which the new member cannot have."""
+    with operated(tmp_path, kind, monkeypatch) as cluster:
+        for number in range(5):
+            cluster.put("key", str(number))
+        client = cluster.client()
+        revision = cluster.loop.run(client.kv.get("key")).header.revision
+        cluster.loop.run(client.kv.compact(revision, physical=True))
+        cluster.loop.run(client.close())
+        cluster[1].kill()
+
+        done = balsadm("recover", "member", "m2", "--yes")
+
+        assert done.code == 0, done.error + cluster.logs()
+
+
+def test_the_alarm_of_a_corrupt_member_is_cleared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Until then the cluster refuses every write."""
+    with operated(tmp_path, "mixed", monkeypatch, "--experimental-corrupt-check-time=1s") as cluster:
+        odd = next(host for host in cluster.hosts if host is not cluster.leader())
+        cluster.put("key", "honest", odd)  # only the member that responds is sure to have applied it
+        odd.stop()
+        tamper(odd.data_dir)
+        odd.start()
+        wait_until(
+            lambda: "CORRUPT" in balsadm("-w", "json", "status").json["result"].get("alarms", ()),
+            cluster.logs,
+            interval_s=0.5,
+        )
+
+        done = balsadm("recover", "member", odd.name, "--yes")
+
+        assert done.code == 0, done.error + cluster.logs()
+        cluster.wait()
+        assert len(cluster.hashes()) == 1
+
+
+@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A repair may be resumed hours after its plan was made."""
+    with operated(tmp_path, "mixed", monkeypatch) as cluster:
+        program = [
+            sys.executable,
+            "-m",
+            "tests.kit.programs.killed_repair",
+            "2",
+            "before",
+            "recover",
+            "member",
+            "m3",
+            "--yes",
+        ]
+        assert subprocess.run(program, capture_output=True, timeout=300).returncode == -9
+        cluster[1].kill()
+
+        waits = balsadm("recover", "resume")
+
+        assert (waits.code, "no quorum" in waits.error) == (4, True), waits.error
+        cluster.wait(cluster[0], cluster[2])
+        cluster[1].start()
+        cluster.wait()
+        assert balsadm("recover", "resume").code == 0
