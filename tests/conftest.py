@@ -14,7 +14,7 @@ from tests.kit.examples import examples
 from tests.kit.processes import started
 
 pytest_plugins = [
-    "tests.kit.plugins.retry",  # first: pytest must load it before the plugins that import it
+    "tests.kit.plugins.compiled",
     "tests.kit.plugins.event_loops",
     "tests.kit.plugins.leaks",
     "tests.kit.plugins.skips",
@@ -56,12 +56,11 @@ GC_THRESHOLDS = (20_000, 10, 10)
 gc.disable()
 
 STARTED_FIRST = (
+    "tests/interop/balsadm/",
+    "tests/interop/ctl/",
     "tests/nemesis/",
     "tests/operator/",
     "tests/simulation/",
-    "tests/interop/ctl/test_interop_etcdctl",
-    "tests/interop/balsadm/operations/",
-    "tests/unit/test_layout.py",
 )
 """Tests that take tens of seconds start first, so that the run does not end with one busy worker."""
 
@@ -89,9 +88,25 @@ def pytest_runtest_teardown() -> None:
     gc.enable()
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def spread_slow_tests(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
+    """xdist gives each worker an equal, contiguous share of the list. Begin each share with some slow tests.
+
+    They mostly wait, so two workers begin with the other tests, which keep the cores busy meanwhile.
+    """
+    slow = [item for item in items if item.nodeid.startswith(STARTED_FIRST)]
+    others = [item for item in items if not item.nodeid.startswith(STARTED_FIRST)]
+    ordered: list[pytest.Item] = []
+    for remaining in range(workers, 0, -1):
+        share = (len(slow) + len(others)) // remaining
+        slow_count = min(share, max(len(slow) // max(remaining - 2, 1), share - len(others)))
+        ordered += slow[:slow_count] + others[: share - slow_count]
+        del slow[:slow_count], others[: share - slow_count]
+    return ordered
+
+
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Start the slowest tests first, and skip those marked `long` unless they were requested."""
-    items.sort(key=lambda item: not item.nodeid.startswith(STARTED_FIRST))
+    items[:] = spread_slow_tests(items, getattr(config, "workerinput", {}).get("workercount", 1))
     if not (os.environ.get("BALSAD_LONG") or os.environ.get("BALSAD_SOAK")):
         for item in items:
             if item.get_closest_marker("long"):

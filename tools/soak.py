@@ -67,9 +67,6 @@ PARTS: Final = (
         "tests/property",
         "tests/unit",
     ), ("-m", "hypothesis"), rounds=10),
-    Part("compiled", "the unit tests of the compiled modules again, on a compiled build", 5, (
-        "tests/unit/test_compiled_modules.py",
-    ), workers=1),
     Part("installed", "pip install, compiled and uncompiled, from a checkout and from the sdist", 5, (
         "tests/interop/packaging/test_interop_installed.py",
         "tests/dist/test_installers.py",
@@ -136,6 +133,7 @@ PARTS: Final = (
         "tests/interop/balsadm/operations/test_interop_recover_print.py",
         "tests/interop/balsadm/operations/test_interop_recover_refusals.py",
         "tests/interop/balsadm/doctor/test_interop_balsadm_doctor.py",
+        "tests/interop/balsadm/demo/test_interop_demo.py",
     ), workers=1),
     Part("guard", "automatic repairs: 20,000 simulated fault scenarios, and fault sequences on real clusters", 90, (
         "tests/unit/balsadm/guard/test_guard_model.py",

@@ -1,11 +1,7 @@
-"""Helpers that wait for a condition.
-
-A wait that runs out raises WaitTimeout, the only failure that is ever retried (see tests/kit/plugins/retry.py).
-"""
+"""Helpers that wait for a condition. For a cluster, use tests/kit/clusters/settling.py."""
 
 import asyncio
 import inspect
-import sys
 import time
 
 TIMEOUT_S = 120.0
@@ -13,14 +9,7 @@ TIMEOUT_S = 120.0
 
 
 class WaitTimeout(Exception):
-    """A condition did not become true in time.
-
-    `masked` is the exception that was being handled when the wait began, as in a `finally` block, or None.
-    """
-
-    def __init__(self, message, masked=None):
-        super().__init__(message)
-        self.masked = masked
+    """A condition did not become true in time."""
 
 
 def wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_s=0.05, ignoring=(), process=None):
@@ -31,15 +20,14 @@ def wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_s=0.05, igno
     Raises WaitTimeout.
     """
     deadline = time.monotonic() + timeout_s
-    masked = sys.exception()
     while True:
         try:
             if value := condition():
                 return value
         except ignoring:
-            _check_can_wait(condition, what, process, deadline, timeout_s, masked)
+            _check_can_wait(condition, what, process, deadline, timeout_s)
         else:
-            _check_can_wait(condition, what, process, deadline, timeout_s, masked)
+            _check_can_wait(condition, what, process, deadline, timeout_s)
         time.sleep(interval_s)
 
 
@@ -47,7 +35,6 @@ async def async_wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_
     """`wait_until` for asyncio. `condition` may return an awaitable. The timeout follows the event loop's clock."""
     clock = asyncio.get_running_loop().time
     deadline = clock() + timeout_s
-    masked = sys.exception()
     while True:
         try:
             value = condition()
@@ -56,9 +43,9 @@ async def async_wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_
             if value:
                 return value
         except ignoring:
-            _check_can_wait(condition, what, process, deadline, timeout_s, masked, clock)
+            _check_can_wait(condition, what, process, deadline, timeout_s, clock)
         else:
-            _check_can_wait(condition, what, process, deadline, timeout_s, masked, clock)
+            _check_can_wait(condition, what, process, deadline, timeout_s, clock)
         await asyncio.sleep(interval_s)
 
 
@@ -68,18 +55,18 @@ def wait_for_success(action, ignoring, what="", **options):
 
 
 def assert_eventually_equal(read, expected, **options):
-    """Wait until `read()` equals `expected`. A lasting difference is an assertion failure, and is not retried."""
+    """Wait until `read()` equals `expected`. A lasting difference is an assertion failure."""
     try:
         wait_until(lambda: read() == expected, **options)
     except WaitTimeout:
         assert (actual := read()) == expected, f"{actual!r} != {expected!r}"
 
 
-def _check_can_wait(condition, what, process, deadline, timeout_s, masked, clock=time.monotonic):
+def _check_can_wait(condition, what, process, deadline, timeout_s, clock=time.monotonic):
     if process is not None and process.poll() is not None:
         raise AssertionError(f"the process exited with status {process.returncode}: {_describe(condition, what)}")
     if clock() >= deadline:
-        raise WaitTimeout(f"not true after {timeout_s:g} s: {_describe(condition, what)}", masked)
+        raise WaitTimeout(f"not true after {timeout_s:g} s: {_describe(condition, what)}")
 
 
 def _describe(condition, what):

@@ -1,6 +1,7 @@
-"""One pass through each product and each dependency. `.ci/smoke` runs it on other Pythons and dependency versions."""
+"""One pass through each product and each dependency. `.ci/smoke` runs it on other builds, Pythons and versions."""
 
 import importlib
+import json
 import pkgutil
 import sys
 
@@ -9,6 +10,7 @@ import pytest
 
 import balsad
 from balsad.client.sync import Client
+from balsad.server.config.build_info import is_compiled
 from balsad.testing import Cluster, Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.processes.servers import finish
@@ -26,6 +28,12 @@ def test_every_module_imports():
     names = [module.name for module in pkgutil.walk_packages(balsad.__path__, "balsad.")]
     modules = [importlib.import_module(name) for name in names if not name.endswith("__main__")]
     assert len(modules) > 300
+
+
+def test_a_member_runs_the_same_build_as_the_tests():
+    code, output = finish(sys.executable, "-m", "balsad", "--version")
+    assert code == 0
+    assert json.loads(output.splitlines()[-1])["compiled"] is is_compiled()
 
 
 def test_three_members_replicate_a_write():

@@ -1,6 +1,6 @@
 """What a build produces when it cannot compile, and how the result identifies itself.
 
-For successful compilation see test_compiled_modules; for complete installations,
+For successful compilation see .ci/smoke; for complete installations,
 tests/interop/packaging/test_interop_installed.
 """
 

@@ -18,12 +18,12 @@ import soak  # noqa: E402
 
 def test_every_soak_test_belongs_to_a_part() -> None:
     """A file that reads BALSAD_SOAK has a longer variant, which some part must run."""
-    # Exclude the tests of the test setup itself, and the rerun on a compiled build.
+    # Exclude the tests of the test setup itself.
     long = [
         path.relative_to(ROOT)
         for path in sorted((ROOT / "tests").rglob("test_*.py"))
         if "BALSAD_SOAK" in path.read_text()
-        and path.name not in ("test_soak.py", "test_compiled_modules.py", "test_examples.py", "test_suite_rules.py")
+        and path.name not in ("test_soak.py", "test_examples.py", "test_suite_rules.py")
     ]
     # A part that selects by marker runs only some tests of a file.
     part_paths = [Path(test) for part in soak.PARTS if "-m" not in part.options for test in part.tests]

@@ -8,99 +8,26 @@ from xml.etree import ElementTree
 
 import pytest
 
+from balsad.server.config.build_info import is_compiled
+from tests.kit.plugins import skips
+
 ROOT = Path(__file__).parents[2]
 pytestmark = pytest.mark.slow
 
 SAMPLE = """
-import _thread, asyncio, collections, gc, multiprocessing, signal, socket, subprocess, threading
+import _thread, asyncio, gc, multiprocessing, signal, socket, subprocess, threading
 import pytest, uvloop
-from tests.kit.waiting import async_wait_until, wait_for_success, wait_until
+from tests.kit.waiting import wait_until
 
-attempts = collections.Counter()
+attempts = []
 
-def passes_the_second_time(name):
-    attempts[name] += 1
-    return attempts[name] > 1
-
-def test_timeout_with_process():
+def test_timeout_is_not_retried():
     subprocess.run(["true"])
-    wait_until(lambda: passes_the_second_time("process"), timeout_s=0)
-
-def test_timeout_twice():
-    subprocess.run(["true"])
-    wait_until(lambda: False, timeout_s=0)
-
-def test_timeout_without_process():
-    wait_until(lambda: passes_the_second_time("no process"), timeout_s=0)
-
-def test_assertion_with_process():
-    subprocess.run(["true"])
-    assert passes_the_second_time("assertion")
-
-@pytest.fixture(scope="module")
-def shared():
-    subprocess.run(["true"])
-    wait_until(lambda: passes_the_second_time("fixture"), timeout_s=0)
-
-def test_timeout_in_shared_fixture(shared):
-    pass
-
-def time_out():
-    wait_until(lambda: False, timeout_s=0)
+    attempts.append(1)
+    wait_until(lambda: len(attempts) > 1, timeout_s=0)
 
 def throw(error):
     raise error
-
-@pytest.fixture
-def first_attempt(request):
-    subprocess.run(["true"])
-    return not passes_the_second_time(request.node.name)
-
-@pytest.mark.parametrize("error", [AssertionError, KeyError])
-def test_timeout_masks(first_attempt, error):
-    if first_attempt:
-        try:
-            raise error
-        finally:
-            wait_for_success(lambda: throw(OSError), OSError, timeout_s=0)
-
-def test_async_timeout_masks(first_attempt):
-    async def main():
-        try:
-            raise KeyError
-        finally:
-            await async_wait_until(lambda: False, timeout_s=0)
-    if first_attempt:
-        asyncio.run(main())
-
-def test_timeout_masks_timeout(first_attempt):
-    if first_attempt:
-        try:
-            time_out()
-        finally:
-            time_out()
-
-IGNORED = {
-    "assertion": AssertionError(),
-    "fail": pytest.fail.Exception(),
-    "group": ExceptionGroup("", [AssertionError()]),
-    "refused": ConnectionRefusedError(),
-}
-
-@pytest.mark.parametrize("name", IGNORED)
-def test_wait_ignores(first_attempt, name):
-    if first_attempt:
-        wait_for_success(lambda: throw(IGNORED[name]), type(IGNORED[name]), timeout_s=0)
-
-def test_leak_then_timeout(first_attempt):
-    if first_attempt:
-        socket.socket()
-        time_out()
-
-def test_exception_in_thread_then_timeout(first_attempt):
-    if first_attempt:
-        test_exception_in_thread()
-        time_out()
 
 def run_callback(error, new_loop=asyncio.new_event_loop, handler=None):
     loop = new_loop()
@@ -108,11 +35,6 @@ def run_callback(error, new_loop=asyncio.new_event_loop, handler=None):
     loop.call_soon(throw, error)
     loop.run_until_complete(asyncio.sleep(0))
     loop.close()
-
-def test_exception_in_callback_then_timeout(first_attempt):
-    if first_attempt:
-        run_callback(KeyError)
-        time_out()
 
 @pytest.mark.parametrize("module", [asyncio, uvloop])
 def test_exception_in_callback(module):
@@ -197,22 +119,7 @@ def run(tmp_path_factory):
 @pytest.mark.parametrize(
     ("name", "expected"),
     [
-        ("timeout_with_process", []),
-        ("timeout_twice", ["failure"]),
-        ("timeout_without_process", ["failure"]),
-        ("assertion_with_process", ["failure"]),
-        ("timeout_in_shared_fixture", []),
-        ("timeout_masks[AssertionError]", ["failure"]),
-        ("timeout_masks[KeyError]", ["failure"]),
-        ("async_timeout_masks", ["failure"]),
-        ("timeout_masks_timeout", []),
-        ("wait_ignores[assertion]", ["failure"]),
-        ("wait_ignores[fail]", ["failure"]),
-        ("wait_ignores[group]", ["failure"]),
-        ("wait_ignores[refused]", []),
-        ("leak_then_timeout", ["failure"]),
-        ("exception_in_thread_then_timeout", ["failure", "error"]),
-        ("exception_in_callback_then_timeout", ["failure", "error"]),
+        ("timeout_is_not_retried", ["failure"]),
         ("exception_in_callback[asyncio]", ["error"]),
         ("exception_in_callback[uvloop]", ["error"]),
         ("callback_in_slow_test[AssertionError]", ["error"]),
@@ -236,15 +143,24 @@ def test_outcome(run, name, expected):
     assert outcomes[f"test_{name}"] == expected, output
 
 
-def test_summary_names_the_retried_tests(run):
-    lines = [line for line in run[1].splitlines() if line.startswith("RETRIED ")]
-    assert [line.split()[1].partition("::")[2] for line in lines] == [
-        "test_timeout_in_shared_fixture",
-        "test_timeout_masks_timeout",
-        "test_timeout_twice",
-        "test_timeout_with_process",
-        "test_wait_ignores[refused]",
-    ]
+def test_skips_are_summarized_with_the_way_to_enable_them(run):
+    summary = run[1].partition(" skipped tests ")[2].splitlines()[1:2]
+    assert summary == ["    1 soak tests: make soak"]
+
+
+def test_the_skip_summary_stays_short():
+    reasons = [f"program{number} is not installed" for number in range(300)] + ["long test: set BALSAD_LONG=1"] * 7
+    lines = skips.summarize(reasons)
+    assert [int(line.split()[0]) for line in lines] == [7, 300]
+    assert max(map(len, lines)) <= 120
+
+
+@pytest.mark.skipif(is_compiled(), reason="compiled modules are accepted")
+def test_a_run_for_the_compiled_build_refuses_pure_python():
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--compiled", "tests/smoke"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
+    assert done.returncode == pytest.ExitCode.USAGE_ERROR
+    assert "balsad.base.wire" in done.stderr
 
 
 def test_ruff_checks_all_sources_and_tests():

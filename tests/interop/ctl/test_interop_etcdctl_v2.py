@@ -13,8 +13,8 @@ import socket
 import socketserver
 import struct
 import threading
-import time
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -23,7 +23,7 @@ from balsad.ctl.v2.app import Command
 from balsad.ctl.v2.tree import COMMANDS
 from tests.kit.processes.servers import Member, fetch, program, programs, start
 from tests.kit.processes.tool_pair import Printed, Tool, compare, ours_commands
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 from tests.real import etcdctl_34, need_recent, real_etcdctl
 
 pytestmark = [pytest.mark.real]
@@ -358,18 +358,23 @@ def test_v2_watches_print_events_and_exit_cleanly_when_interrupted(tools: tuple[
         " $ETCD_WATCH_MODIFIED_INDEX'",
     )
     with two_members("real", tmp_path, ours, theirs):
-        waiting = {tool.name: [tool.start(line) for line in lines] for tool in tools}
-        for tool in tools:
-            wait_for_watchers(tool, len(lines))
-            for command in ("set /w/a 1", "mkdir /w/dir", "rm /w/a"):
-                tool.run(f"etcdctl {command}; sleep 0.3")
-                wait_for_watchers(tool, 2)  # both recursive watches have requested the next event
-        time.sleep(0.5)
         outputs = {}
         for tool in tools:
-            for process in waiting[tool.name]:
+            paths = [tmp_path / f"{tool.name}-{number}.out" for number in range(len(lines))]
+            waiting = [tool.start(f"{line} > {path}") for line, path in zip(lines, paths, strict=True)]
+            wait_for_watchers(tool, len(lines))
+            for command, count in (("set /w/a 1", 1), ("mkdir /w/dir", 1), ("rm /w/a", 2)):  # directories are ignored
+                tool.run(f"etcdctl {command}")
+                wait_until(lambda: paths[2].read_text().count("\n") == count, "exec-watch has run its command")
+                wait_for_watchers(tool, 2)  # both recursive watches have requested the next event
+            waiting[1].wait(TIMEOUT_S)  # without -f, a watch ends after its first event
+            wait_until(lambda: "[delete]" in paths[0].read_text(), "the watch has printed the last event")
+            for process in waiting:
                 process.send_signal(signal.SIGINT)
-            outputs[tool.name] = [tool.finish(process) for process in waiting[tool.name]]
+            outputs[tool.name] = [
+                replace(tool.finish(process), out=tool.mask(path.read_bytes()))
+                for process, path in zip(waiting, paths, strict=True)
+            ]
 
     assert outputs["ours"] == outputs["theirs"]
     assert [printed.status for printed in outputs["ours"]] == [0, 0, 0]

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.clients.v3 import connect
+from tests.kit.clusters.settling import TIMING_FLAGS, wait_until_settled
 from tests.kit.processes.servers import HeldPort, Member, Program, fetch, run_tool
 from tests.kit.waiting import wait_until
 from tests.real import real_etcdctl
@@ -19,9 +20,7 @@ from tests.real import real_etcdctl
 READY_S = 120.0
 ADDED_AT_ONCE = "--strict-reconfig-check=false"
 """By default a member can be added only after the others have been connected for five seconds."""
-QUICK = ("--heartbeat-interval=50", "--election-timeout=500", "--log-level=warn")
-STABLE_LEADER = "--election-timeout=3000"
-"""For tests whose requests an election would fail: with QUICK, a leader that stalls for 0.5 s may be replaced."""
+_FLAGS = (*TIMING_FLAGS, "--log-level=warn")
 
 
 @dataclass
@@ -75,7 +74,7 @@ class Cluster:
         member = Member(
             program,
             self.folder / (data or name),
-            (f"--name={name}", f"--initial-cluster={self.initial}", *QUICK, *self.flags, *flags),
+            (f"--name={name}", f"--initial-cluster={self.initial}", *_FLAGS, *self.flags, *flags),
             _Ports(seat),  # type: ignore[arg-type]
         )
         self.members[name] = member
@@ -122,8 +121,14 @@ class Cluster:
         return "\n".join(member.logs(30) for member in self.members.values())
 
     def wait_healthy(self, *names: str) -> None:
-        for name in names or tuple(self.members):
-            self.members[name].wait_healthy(READY_S)
+        """Wait until these members, or all that were started, have settled."""
+        members = [self.members[name] for name in names or self.members]
+        wait_until_settled(
+            [member.client_url for member in members],
+            partial=len(members) < len(self.seats),
+            logs=self.logs,
+            processes=[member.process for member in members],
+        )
 
     def until(self, what: str, check: Callable[[], bool], seconds: float = READY_S) -> None:
         """Wait until `check` is true. The timeout error contains all logs."""
@@ -156,6 +161,7 @@ class Cluster:
         if self.leader() != name:
             self.ctl("move-leader", self.id_of(name))
             self.until(f"{name} leads", lambda: self.leader() == name)
+            self.wait_healthy(*(other for other, member in self.members.items() if member.is_healthy()))
 
     def assert_equal(self) -> None:
         """Assert that all members have the same HashKV."""

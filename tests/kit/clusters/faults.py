@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.kit.certs.authority import Authority
+from tests.kit.clusters.settling import TIMING_FLAGS, wait_until_settled
 from tests.kit.hosts.network import Network, command
 from tests.kit.waiting import wait_for_success, wait_until
 
@@ -39,6 +40,12 @@ CALL_ERRORS = (OSError, http.client.HTTPException)
 
 def encoded(data: bytes) -> str:
     return base64.b64encode(data).decode()
+
+
+def _unverified_tls() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
 
 
 class FaultCluster:
@@ -91,7 +98,9 @@ class FaultCluster:
             *("ip", "netns", "exec", name, *self.programs[name], f"--name={name}", f"--data-dir={self.data_dir(name)}"),
             *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}"),
             *(f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={initial}", "--bcrypt-cost=4", "--pre-vote"),
-            *(f"--cert-file={self.directory}/{name}.pem", f"--key-file={self.directory}/{name}-key.pem", *flags),
+            *(f"--cert-file={self.directory}/{name}.pem", f"--key-file={self.directory}/{name}-key.pem"),
+            *TIMING_FLAGS,
+            *flags,
         ]
         with (self.directory / f"{name}.log").open("ab") as log:
             self.processes[name] = subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -109,8 +118,7 @@ class FaultCluster:
         return self._post(name, path, body, headers)
 
     def _post(self, name: str, path: str, body: Mapping[str, object], headers: dict[str, str]) -> Any:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context = _unverified_tls()
         connection = http.client.HTTPSConnection(self.network.addresses[name], 2379, timeout=5, context=context)
         with closing(connection):
             connection.request("POST", f"/v3/{path}", json.dumps(body), headers)
@@ -133,6 +141,7 @@ class FaultCluster:
     def wait_healthy(self) -> None:
         for name in self.programs:
             self.insist(name, "kv/range", key=encoded(b"health"))
+        wait_until_settled([self.client_url(name) for name in self.programs], tls=_unverified_tls())
 
     def enable_auth(self) -> None:
         self.insist("m1", "auth/user/add", name="root", password=PASSWORD)

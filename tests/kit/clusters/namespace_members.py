@@ -22,11 +22,13 @@ from tests.kit.checkers.history_checker import PAST, check_history
 from tests.kit.clients.load import Asker, Load
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.clients.watching import EVERYTHING, Watcher, create_request, note
+from tests.kit.clusters.settling import wait_until_settled
 from tests.kit.hosts.network import Network
 from tests.kit.processes.fork_server import launch
 from tests.kit.processes.servers import clean_environment, fetch
 from tests.kit.waiting import wait_until
 
+# Shorter than in other test clusters: these tests cause elections on purpose, and must pass with any number of them.
 HEARTBEAT_MS = 50
 ELECTION_MS = 500
 # Usually moments; the machine may be busy.
@@ -200,6 +202,7 @@ class Members:
         for name in self.names:
             self.start(name)
         self.wait_serving(seconds=START_S)
+        wait_until_settled([f"http://{self.address(name)}" for name in self.names])
 
     def start_load(self, clients_each: int = 2) -> None:
         addresses = {name: self.address(name) for name in self.names}

@@ -19,14 +19,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from tests.kit.certs.authority import Authority
+from tests.kit.clusters.settling import TIMING_FLAGS
 from tests.kit.hosts.network import Network
 from tests.kit.processes.fork_server import launch
 from tests.kit.processes.sandbox import ROOT
 from tests.kit.processes.servers import START_S, STOP_S, balsad, clean_environment, log_tail, member_flags
 from tests.kit.waiting import wait_until
 from tests.real import etcdctl_34, real_etcdctl
-
-QUICK = ("--heartbeat-interval=50", "--election-timeout=500", "--log-level=warn")
 
 
 @dataclass(frozen=True)
@@ -93,7 +92,8 @@ class Host:
             "--initial-cluster-token=etcd-cluster",
             f"--initial-cluster-state={state}",
             *self._tls,
-            *QUICK,
+            *TIMING_FLAGS,
+            "--log-level=warn",
         ]
 
     def systemctl_start(self, *, wait: bool = True) -> Callable[[], None]:

@@ -23,6 +23,7 @@ from balsad.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.errors import RequestError
 from tests.kit.checkers.healthy_voters import Voter
+from tests.kit.clusters.settling import TIMING_FLAGS, wait_until_settled
 from tests.kit.processes.servers import (
     HeldPort,
     Program,
@@ -77,8 +78,7 @@ class Host(Voter):
             f"--name={self.name}",
             *member_flags(self.data_dir, self.client_url, self.peer_url, initial),
             "--initial-cluster-state=new",
-            "--heartbeat-interval=100",
-            "--election-timeout=1000",
+            *TIMING_FLAGS,
             "--log-level=warn",
             *self.flags,
         ]
@@ -186,7 +186,7 @@ class Hosts:
         self.loop.run(work())
 
     def wait(self, *hosts: Host) -> None:
-        """Wait until each host accepts a write. The timeout error contains the logs."""
+        """Wait until each host has accepted a write and has settled. The timeout error contains the logs."""
         for host in hosts or self.hosts:
             wait_for_success(
                 lambda: self.put("ready", host.name, host),
@@ -195,6 +195,8 @@ class Hosts:
                 timeout_s=READY_S,
                 interval_s=0.2,
             )
+        urls = [host.client_url for host in hosts or self.hosts]
+        wait_until_settled(urls, partial=len(urls) < len(self.hosts), logs=self.logs)
 
     def leader(self, *hosts: Host) -> Host:
         """Wait for a leader among `hosts` (by default all), and return it."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import json
 import os
+import ssl
 import subprocess
 import sys
 import threading
@@ -29,6 +30,7 @@ from balsad.client.loops import SmallLoop
 from balsad.ctl.context import make_tls
 from balsad.errors import RequestError
 from tests.kit.certs.pki import CLIENT, SERVER, Pki, key_pem
+from tests.kit.clusters.settling import wait_until_settled
 from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes import sandbox
 from tests.kit.processes.servers import balsad, newest, real_34
@@ -186,14 +188,10 @@ class TlsCluster:
             loop.run(client.close())
 
     def wait_until_serving(self) -> None:
-        for url in self.urls:
-            wait_until(
-                lambda url=url: self.request(lambda client: client.kv.get("x", timeout=3), [url]),
-                f"{url} serves",
-                timeout_s=120,
-                interval_s=0.3,
-                ignoring=(RequestError,),
-            )
+        tls = ssl.create_default_context(cafile=self.local["cacert"])
+        tls.load_cert_chain(self.local["cert"], self.local["key"])
+        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # like etcd, accept the certificates that cfssl issues
+        wait_until_settled(self.urls, tls=tls)
 
     @contextmanager
     def load(self) -> Iterator[list[RequestError]]:

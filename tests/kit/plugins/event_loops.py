@@ -12,7 +12,6 @@ import traceback
 
 import pytest
 
-from tests.kit.plugins.retry import forbid_retry
 from tests.kit.plugins.verdicts import contains_verdict
 
 _errors = []  # (text, whether it is a failed assertion)
@@ -45,7 +44,6 @@ def pytest_runtest_makereport(item, call):
     _errors.clear()
     if failures:
         text = "uncaught exception in an event loop:\n" + "\n".join(failures)
-        forbid_retry(item, "an event loop logged an uncaught exception")
         report.longrepr = f"{report.longreprtext}\n{text}".lstrip()
         report.outcome = "failed"
     return report

@@ -21,7 +21,6 @@ import warnings
 
 import pytest
 
-from tests.kit.plugins.retry import forbid_retry
 from tests.kit.processes import started
 
 _INTERRUPTED = pytest.StashKey[bool]()
@@ -93,12 +92,9 @@ class LeakDetector:
             self._collect()
             self._warn_about_running_children()
             leaks, self._leaks = self._leaks, []
-            message = "resources were not closed:\n" + "\n".join(leaks)
-            if leaks:
-                forbid_retry(item, message)
         # A test that failed or skipped did not reach its own clean-up.
         if leaks and not was_interrupted:
-            pytest.fail(message, pytrace=False)
+            pytest.fail("resources were not closed:\n" + "\n".join(leaks), pytrace=False)
         return result
 
     def _warn_about_running_children(self):

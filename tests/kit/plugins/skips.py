@@ -1,8 +1,10 @@
-"""With BALSAD_STRICT_SKIPS=1, as in CI, a skip is a failure unless its reason is listed here.
+"""Skipped tests: a short summary of them, and which of them CI accepts.
 
-Without this, a prerequisite that is missing in CI would silently turn its tests off.
+With BALSAD_STRICT_SKIPS=1, as in CI, a skip is a failure unless its reason is listed here. Without this, a prerequisite
+that is missing in CI would silently turn its tests off.
 """
 
+import collections
 import os
 import re
 
@@ -18,9 +20,33 @@ EXPECTED = (
     r"^Kubernetes' tests are not built",  # a large Go build, made by hand: python -m tests.judges kubernetes
     r"^this machine has no IPv6",
     r"^the name of this machine is no loopback address",
+    r"^compiled modules ",  # tests that replace a part of a compiled module; they run on the pure Python build
 )
 EXPECTED_WITHOUT_REFERENCES = (r"\(needs Go\)",)
 """CI repeats some tests with BALSAD_JUDGES=/nonexistent, to check that they pass or skip on a machine without Go."""
+
+GROUPS = {
+    r"BALSAD_LONG": "long tests: BALSAD_LONG=1 make test",
+    r"BALSAD_SOAK": "soak tests: make soak",
+    r"make dist": "tests of the release files: make dist dist-test",
+    r"\(needs Go\)": "tests that need programs built with Go: make judges",
+    r"compiled modules ": "tests that cannot run on a compiled build",
+    r"": "tests that need root or other programs: .ci/run installs these; make test ARGS=-rs lists each reason",
+}
+"""The line of the summary for each kind of reason. The first pattern that matches applies."""
+
+
+def summarize(reasons):
+    """One line for each group of skipped tests, with their number and the way to run them."""
+    counts = collections.Counter(next(key for key in GROUPS if re.search(key, reason)) for reason in reasons)
+    return [f"{counts[pattern]:5} {text}" for pattern, text in GROUPS.items() if counts[pattern]]
+
+
+def pytest_terminal_summary(terminalreporter):
+    if reasons := [report.longrepr[2] for report in terminalreporter.stats.get("skipped", ())]:
+        terminalreporter.section("skipped tests")
+        for line in summarize(reasons):
+            terminalreporter.line(line)
 
 
 def is_expected(reason):

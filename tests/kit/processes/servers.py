@@ -28,14 +28,13 @@ import pytest
 
 from balsad.testing import ports
 from tests.judges import judge, release
+from tests.kit.clusters.settling import is_serving, wait_until_settled
 from tests.kit.processes.fork_server import launch, run
-from tests.kit.waiting import wait_until
 from tests.real import OLD, etcd_34, real_etcd, real_etcdctl, real_etcdutl, real_release
 
 # A busy machine may take so long.
 START_S = 120.0
 STOP_S = 120.0
-HEALTH_S = 2.0
 
 
 @dataclass(frozen=True)
@@ -150,7 +149,7 @@ class Member:
         self.command = [
             *program.command,
             *member_flags(data_dir, self.client_url, self.peer_url, f"default={self.peer_url}"),
-            # A tenth of the default, so that a start takes well under a second.
+            # A single member cannot lose an election, and waits for this timeout before it starts its first.
             "--election-timeout=100",
             "--heartbeat-interval=20",
             "--bcrypt-cost=4",
@@ -168,30 +167,11 @@ class Member:
         return log_tail(f"{self.program.name}, {self.log_path}", self.log_path, lines)
 
     def wait_healthy(self, seconds: float = START_S) -> None:
-        """Wait until /health reports true, ignoring alarms. The error contains the member's log."""
-        wait_until(
-            self.is_healthy,
-            lambda: f"{self.program.name} is healthy\n{self.logs()}",
-            timeout_s=seconds,
-            process=self.process,
-        )
-
-    def wait_versions_set(self) -> None:
-        """Wait for the cluster version and, from 3.6 on, the storage version. A new member is healthy before that."""
-
-        def are_set() -> bool:
-            versions = self.get("/version")
-            return versions["etcdcluster"] != "not_decided" and versions.get("storage") != "unknown"
-
-        wait_until(are_set, lambda: f"{self.program.name} reports its versions\n{self.logs()}", process=self.process)
+        """Wait until this member has settled, ignoring alarms. The error contains the member's log."""
+        wait_until_settled([self.client_url], partial=True, logs=self.logs, processes=[self.process], timeout_s=seconds)
 
     def is_healthy(self) -> bool:
-        try:
-            # A member without a quorum responds only after several seconds.
-            health = json.loads(fetch(f"{self.client_url}/health", timeout_s=HEALTH_S)[1])
-            return bool(health["health"] == "true") or str(health.get("reason")).startswith("ALARM")
-        except (OSError, ValueError, KeyError):
-            return False
+        return is_serving(self.client_url)
 
     def get(self, path: str) -> Any:
         """The JSON body of an HTTP GET, also for an error status."""

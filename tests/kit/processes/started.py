@@ -4,13 +4,7 @@ import functools
 import subprocess
 import weakref
 
-_count = 0
 _processes = weakref.WeakSet()
-
-
-def count():
-    """The number of processes started so far."""
-    return _count
 
 
 def not_waited_for():
@@ -19,8 +13,6 @@ def not_waited_for():
 
 
 def record(process):
-    global _count
-    _count += 1
     _processes.add(process)
 
 

@@ -2,7 +2,7 @@
 
 FAULT is JSON:
     {"op": "pwrite", "path": "/wal/", "errno": 28, "when": FILE}    calls of `op` on paths that contain `path` fail
-    {..., "after": 0.3}                                             after this many seconds
+    {..., "after": 0.3}                                             after this many seconds; creates WHEN.reached first
     {"short": 100}                                                  every write is limited to this many bytes
     {"wait": "helper"}                                              a helper process syncs the WAL
 """
@@ -15,6 +15,7 @@ import os
 import sys
 import time
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
 import balsad.main
@@ -40,7 +41,9 @@ class FaultyDisk(RealDisk):
 
     def _check(self, op: str, path: str) -> None:
         if op == self._op and self._part in path and os.path.exists(self._when):
-            time.sleep(self._after_s)
+            if self._after_s:
+                Path(f"{self._when}.reached").touch()
+                time.sleep(self._after_s)
             raise OSError(self._errno, os.strerror(self._errno))
 
     def open(self, path: str, flags: int, mode: int = 0o600) -> int:

@@ -329,7 +329,8 @@ def test_endpoints_rotate_and_a_dead_one_is_skipped(server: Server, run: Run) ->
             values = [(await client.kv.get("k", timeout=5.0)).kvs[0].value for _ in range(6)]
             assert sorted(values) == [b"a"] * 3 + [b"b"] * 3
             other.stop()
-            await sleep(loop, 0.2)
+            while sum(link.usable for link in client.channel.links) > 1:
+                await sleep(loop, 0.01)
             values = [(await client.kv.get("k", timeout=5.0)).kvs[0].value for _ in range(3)]
             assert values == [b"a"] * 3
 
@@ -537,7 +538,8 @@ def test_close_fails_calls_in_progress(server: Server, run: Run) -> None:
     async def main(loop: Any) -> None:
         client = Client([server.address], loop=loop)
         call = loop.create_task(client.kv.get("k"))
-        await sleep(loop, 0.2)
+        while "Range" not in server.calls:
+            await sleep(loop, 0.01)
         await client.close()
         with pytest.raises(ClientClosedError):
             await call

@@ -3,22 +3,21 @@
 from __future__ import annotations
 
 import subprocess
-import time
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.times import TIME_TOLERANCE_MS
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.client import put_request, sync
 from tests.judges import judge
+from tests.kit.balsadm.backup_kit import back_up
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.following import archiving, keys_of
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import Program
-from tests.kit.waiting import wait_until
 from tests.real import etcd_34
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -69,14 +68,12 @@ def test_a_time_after_an_unrecorded_restore_is_refused(tmp_path: Path, monkeypat
         url = members.seat("m1").client_url
         flags = "--endpoints", url, "--target", tmp_path / "backups"
         put(url, "first", "second")
-        assert balsadm("backup", "run", "--no-proof", *flags).code == 0
+        backed_up = datetime.now(UTC) - timedelta(minutes=10)
+        back_up([url], DirectoryTarget(str(tmp_path / "backups")), tmp_path / "spool", lambda: backed_up, prove=False)
         members.members["m1"].kill()
         members.start("m1", etcd("3.6"), data="empty")
         put(url, "a", "b", "c")
-        # A time within the tolerance of the backup resolves to that backup.
-        later = int(time.time() + TIME_TOLERANCE_MS / 1000) + 1
-        wait_until(lambda: time.time() > later)
-        done = balsadm("get", "first", "--at", f"@{later}", *flags)
+        done = balsadm("get", "first", "--at", f"@{int(backed_up.timestamp()) + 60}", *flags)
 
     assert (done.code, done.out) == (3, ""), done.error
     assert "restored or replaced" in done.error

@@ -6,7 +6,6 @@ import json
 import os
 import shutil
 import subprocess
-import time
 from pathlib import Path
 from typing import Any
 
@@ -79,7 +78,6 @@ def test_only_the_injected_faults_are_reported(kind: str, tmp_path: Path, monkey
 def change_data(cluster: Hosts) -> None:
     """Stop the third member and change its file, as a broken disk might."""
     cluster[2].kill()
-    time.sleep(0.2)
     tamper(cluster[2].data_dir)
     cluster[2].start()
     wait_for_success(

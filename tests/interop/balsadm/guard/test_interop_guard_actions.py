@@ -222,7 +222,7 @@ def test_two_guards_through_two_bad_weeks(kind: str, tmp_path: Path, monkeypatch
 
 def _corrupt(cluster: Hosts, host: Host) -> None:
     cluster.put("honest", "honest")
-    time.sleep(1)  # until it is in the db
+    wait_until(lambda: b"honest" in (host.data_dir / "member/snap/db").read_bytes(), "the key is in the db")
     host.stop()
     tamper(host.data_dir)
     host.spoil()

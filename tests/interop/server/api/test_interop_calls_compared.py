@@ -91,8 +91,6 @@ def test_seeded_calls_get_the_same_responses_as_from_etcd(line: str, tmp_path: P
         connect(ours.address) as our_calls,
         connect(theirs.address) as their_calls,
     ):
-        for member in (ours, theirs):
-            member.wait_versions_set()
         different = []
         for method, request in requests(seed=int(line[-1])):
             actual, expected = told(our_calls, method, request), told(their_calls, method, request)

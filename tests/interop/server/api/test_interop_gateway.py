@@ -52,8 +52,6 @@ def pair(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         start(balsad(), directory / "ours", f"--etcd-level={request.param}") as ours,
         start(newest(request.param), directory / "theirs") as theirs,
     ):
-        for member in (ours, theirs):
-            member.wait_versions_set()
         yield ours, theirs
 
 

@@ -11,7 +11,6 @@ import random
 import re
 import socket
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -276,6 +275,14 @@ def test_watches_get_the_same_events_as_from_etcd(pair: tuple[Member, Member]) -
     assert results[0] == results[1]
 
 
+def wait_until_raft_has_advanced(member: Member) -> None:
+    """Raft drops a membership change until it learns that the last one was applied, and etcd then never responds.
+
+    Raft hands out a later entry only after it has learned that.
+    """
+    member.etcdctl("put", "advanced", "")
+
+
 @pytest.mark.parametrize("who", subjects())
 def test_members_are_listed_changed_and_refused(who: str, tmp_path: Path) -> None:
     absent = HeldPort()
@@ -291,14 +298,13 @@ def test_members_are_listed_changed_and_refused(who: str, tmp_path: Path) -> Non
         bad = ask(member, "POST", "/v2/members", "{}", {"Content-Type": "text/plain"})
         assert bad[:2] == (415, '{"message":"Bad Content-Type text/plain, accept application/json"}')
         assert ask(member, "POST", "/v2/members", "nonsense", JSON)[0] == 400
-        # Raft drops a change while the one before is not applied, and etcd then lets the client wait in vain.
-        time.sleep(0.3)
+        wait_until_raft_has_advanced(member)
         same = ask(member, "POST", "/v2/members", json.dumps({"peerURLs": [member.peer_url]}), JSON)
         assert same[:2] == (409, '{"message":"membership: peerURL exists"}')
-        time.sleep(0.3)
+        wait_until_raft_has_advanced(member)
         missing = ask(member, "PUT", "/v2/members/1234", json.dumps({"peerURLs": [url]}), JSON)
         assert missing[:2] == (404, '{"message":"No such member: 1234"}')
-        time.sleep(0.3)
+        wait_until_raft_has_advanced(member)
         changed = ask(member, "PUT", f"/v2/members/{own}", json.dumps({"peerURLs": [url]}), JSON)
         assert changed[:2] == (204, "")
         assert json.loads(ask(member, "GET", "/v2/members")[1])["members"][0]["peerURLs"] == [url]

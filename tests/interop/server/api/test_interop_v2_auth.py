@@ -242,7 +242,6 @@ def test_v2_users_move_with_the_data_dir_between_balsad_and_etcd(first: str, tmp
         (ALICE, "GET", f"{KEYS}/o", None),
     ]
     with start(original, tmp_path / "data", "--enable-v2") as member:
-        member.wait_versions_set()
         for step in BEFORE:
             ask(member, step)
         expected = [ask(member, step)[:2] for step in questions]

@@ -11,7 +11,7 @@ import pytest
 
 from balsad.server.env.real import real_env
 from balsad.server.storage import Backend, schema
-from tests.kit.clusters.clusters import STABLE_LEADER, Cluster, cluster
+from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.processes.servers import Program, balsad, real
 
 pytestmark = pytest.mark.real
@@ -119,7 +119,7 @@ def test_consistent_members_raise_no_alarm(tmp_path: Path) -> None:
         "--corrupt-check-time=1s",
         "--log-level=info",
     )
-    with cluster(tmp_path, programs("ooo"), STABLE_LEADER, *flags) as members:
+    with cluster(tmp_path, programs("ooo"), *flags) as members:
         for round_ in range(3):
             for at in range(20):
                 members.ctl("put", f"k{at % 7}", f"v{round_}-{at}", at=f"m{at % 3 + 1}")

@@ -16,7 +16,6 @@ pytestmark = pytest.mark.real
 @pytest.mark.parametrize("line", ["3.6", "3.7"])
 def test_balsad_joins_a_newer_cluster(line: str, tmp_path: Path) -> None:
     with cluster(tmp_path, {"m1": newest(line)}) as members:
-        members.members["m1"].wait_versions_set()
         members.seats.append(Seat("m2"))
         members.ctl("member", "add", "m2", "--learner", f"--peer-urls={members.seat('m2').peer_url}")
         for flags in (("--initial-cluster-state=existing",), ()):

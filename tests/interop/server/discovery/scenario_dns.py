@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 
 from tests.kit.certs.authority import Authority
+from tests.kit.clusters.settling import TIMING_FLAGS
 from tests.kit.fakes.dns_server import DnsServer, Zone
 from tests.kit.processes.servers import Program, balsad, clean_environment, finish, real
 from tests.kit.waiting import wait_until
@@ -46,8 +47,7 @@ class Members:
             f"--advertise-client-urls=http://{host(at)}:{12379 + 1000 * at}",
             f"--listen-peer-urls={scheme}://127.0.0.1:{12380 + 1000 * at}",
             f"--initial-advertise-peer-urls={scheme}://{host(at)}:{12380 + 1000 * at}",
-            "--heartbeat-interval=50",
-            "--election-timeout=500",
+            *TIMING_FLAGS,
             *flags,
         ]
         with log.open("wb") as out:

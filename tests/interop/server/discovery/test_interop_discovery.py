@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.certs.authority import Authority
+from tests.kit.clusters.settling import TIMING_FLAGS, wait_until_settled
 from tests.kit.processes.fork_server import launch
 from tests.kit.processes.servers import (
     HeldPort,
@@ -52,8 +53,7 @@ class Newcomer:
             f"--advertise-client-urls={self.client_url}",
             f"--listen-peer-urls={self.peer_url}",
             f"--initial-advertise-peer-urls={self.peer_url}",
-            "--heartbeat-interval=50",
-            "--election-timeout=500",
+            *TIMING_FLAGS,
         )
         self.restart(program, *flags)
 
@@ -63,12 +63,6 @@ class Newcomer:
 
     def said(self) -> str:
         return self.log.read_text("utf-8", "replace")
-
-    def is_healthy(self) -> bool:
-        assert self.process.poll() is None, self.said()
-        with contextlib.suppress(OSError, ValueError, KeyError):
-            return bool(json.loads(fetch(self.client_url + "/health")[1])["health"] == "true")
-        return False
 
     def ends(self) -> str:
         """What it said, once it has given up."""
@@ -92,10 +86,11 @@ class Newcomers:
         return self.all[-1]
 
     def wait(self, *members: Newcomer) -> None:
-        wait_until(
-            lambda: all(member.is_healthy() for member in members),
-            lambda: "\n".join(member.said()[-3000:] for member in members),
-            timeout_s=READY_S,
+        wait_until_settled(
+            [member.client_url for member in members],
+            partial=True,
+            logs=lambda: "\n".join(member.said()[-3000:] for member in members),
+            processes=[member.process for member in members],
         )
 
 

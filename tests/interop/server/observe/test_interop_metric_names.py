@@ -20,7 +20,6 @@ MORE = {"etcd_network_known_peers gauge"}
 def families(who: Program, folder: Path, *flags: str) -> set[str]:
     """Names and kinds after a little life."""
     with start(who, folder, "--metrics=extensive", *flags) as member, connect(member.address) as client:
-        member.wait_versions_set()
         client.put(b"a", b"1")
         client.range(b"a")
         client.txn(rpc.TxnRequest(success=[rpc.RequestOp(request_put=rpc.PutRequest(key=b"a"))]))

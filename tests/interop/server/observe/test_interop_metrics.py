@@ -156,7 +156,6 @@ def test_the_same_calls_are_counted_alike(tmp_path: Path) -> None:
 def test_peer_round_trip_times_are_reported(name: str, tmp_path: Path) -> None:
     """The alert etcdMemberCommunicationSlow asks for them."""
     with cluster(tmp_path, {member_name: program(name) for member_name in ("m1", "m2", "m3")}) as members:
-        members.wait_healthy("m1", "m2", "m3")
         urls = [members.seat(member_name).client_url for member_name in ("m1", "m2", "m3")]
 
         def all_report() -> bool:
@@ -170,9 +169,7 @@ def test_peer_round_trip_times_are_reported(name: str, tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("name", subjects())
 def test_late_heartbeats_are_reported(name: str, tmp_path: Path) -> None:
-    flags = ("--heartbeat-interval=100", "--election-timeout=3000")
-    with cluster(tmp_path, {member_name: program(name) for member_name in ("m1", "m2", "m3")}, *flags) as members:
-        members.wait_healthy("m1", "m2", "m3")
+    with cluster(tmp_path, {member_name: program(name) for member_name in ("m1", "m2", "m3")}) as members:
         member = members.members[members.leader()]
         before = scrape(member)["etcd_server_heartbeat_send_failures_total{}"]
         member.process.send_signal(signal.SIGSTOP)

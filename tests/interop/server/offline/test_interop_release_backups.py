@@ -8,17 +8,10 @@ import pytest
 
 from tests.data_dirs import Recorded, recorded, unpack
 from tests.judges import find, judge
-from tests.kit.processes.servers import Member, Program, balsad, our_etcdutl, run_tool, start
-from tests.kit.waiting import assert_eventually_equal, wait_until
+from tests.kit.processes.servers import Program, balsad, our_etcdutl, run_tool, start
+from tests.kit.waiting import assert_eventually_equal
 
 NEWER = [facts for facts in recorded() if facts.level != "3.5" and not facts.was_killed]
-
-
-def wait_for_cluster_version(member: Member) -> str:
-    """A restore removes the cluster version, and a member serves clients before it has decided on a new one."""
-    return wait_until(
-        lambda: (version := member.get("/version")["etcdcluster"]) != "not_decided" and version, member.logs
-    )
 
 
 @pytest.mark.parametrize("facts", NEWER, ids=lambda facts: facts.name)
@@ -29,7 +22,7 @@ def test_a_restored_backup_keeps_its_level_unless_one_is_given(facts: Recorded, 
         directory = tmp_path / level
         our_etcdutl("snapshot", "restore", str(db), "--skip-hash-check", f"--data-dir={directory}")
         with start(balsad(), directory, f"--etcd-level={level}") as ours:
-            assert wait_for_cluster_version(ours) == f"{wanted}.0"
+            assert ours.get("/version")["etcdcluster"] == f"{wanted}.0"
             response = ours.http("POST", "/v3/kv/range", b'{"key":"aw==","range_end":"bA==","count_only":true}')
             assert response[1]["count"] == "24"
 
@@ -42,7 +35,7 @@ def test_the_original_release_starts_on_a_backup_restored_by_balsad(facts: Recor
     our_etcdutl("snapshot", "restore", str(db), "--skip-hash-check", f"--data-dir={directory}")
 
     with start(Program("etcd", (judge(facts.level),)), directory) as theirs:
-        assert wait_for_cluster_version(theirs) == f"{facts.level}.0"
+        assert theirs.get("/version")["etcdcluster"] == f"{facts.level}.0"
         assert run_tool(judge(facts.level, "etcdctl"), f"--endpoints={theirs.client_url}", "get", "k24") == (
             "k24\nvalue 24\n"
         )

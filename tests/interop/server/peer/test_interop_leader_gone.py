@@ -26,19 +26,12 @@ def leader_as_known_by(one: Cluster, name: str) -> int:
         return v3.status().leader
 
 
-def wait_for_common_leader(members: Cluster) -> int:
-    """Wait until the followers have learned that m0 leads, and return its ID."""
-    leader_id = leader_as_known_by(members, "m0")
-    members.until("all follow m0", lambda: {leader_as_known_by(members, name) for name in ("m1", "m2")} == {leader_id})
-    return leader_id
-
-
 @pytest.mark.parametrize("leader", [balsad, real], ids=["of ours", "of etcd"])
 def test_a_killed_leader_is_replaced_before_the_election_timeout(leader: Callable[[], Program], tmp_path: Path) -> None:
     with cluster(tmp_path, {"m0": leader(), "m1": balsad(), "m2": balsad()}, *SLOW) as members:
         members.make_leader("m0")
 
-        dead = wait_for_common_leader(members)
+        dead = leader_as_known_by(members, "m0")
         members.members.pop("m0").kill()
 
         members.until("another leads", lambda: leader_as_known_by(members, "m1") not in (0, dead), ELECTION_S - 1.0)
@@ -52,7 +45,7 @@ def test_a_paused_leader_is_not_replaced_early(tmp_path: Path) -> None:
     """Its port does not refuse."""
     with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), balsad()), *SLOW) as members:
         members.make_leader("m0")
-        known = wait_for_common_leader(members)
+        known = leader_as_known_by(members, "m0")
 
         os.kill(members.members["m0"].process.pid, signal.SIGSTOP)
         time.sleep(1.5)

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.clients.v3 import connect
-from tests.kit.clusters.clusters import ADDED_AT_ONCE, STABLE_LEADER, Load, cluster
+from tests.kit.clusters.clusters import ADDED_AT_ONCE, Load, cluster
 from tests.kit.processes.servers import Program, balsad, real
 from tests.kit.processes.variants import long
 from tests.real import OLD, real_release
@@ -34,7 +34,7 @@ def three(kinds: str) -> dict[str, Program]:
 @pytest.mark.parametrize("kinds", ["oor", *long("orr", "ssr")])
 def test_balsad_and_etcd_can_each_lead_and_follow(tmp_path: Path, kinds: str) -> None:
     """Each member in turn leads; writes, reads and leases go through every member meanwhile."""
-    with cluster(tmp_path, three(kinds), STABLE_LEADER) as members:
+    with cluster(tmp_path, three(kinds)) as members:
         for leader in members.seats:
             members.make_leader(leader.name)
             for target in members.seats:

@@ -41,8 +41,9 @@ from balsad.server.v2store import save as save_tree
 from tests.kit.certs.authority import Authority
 from tests.kit.clients.v3 import V3
 from tests.kit.clusters.peers import RaftMember, bound, has_streams, until, url_of
+from tests.kit.clusters.settling import TIMING_FLAGS
 from tests.kit.processes.servers import HeldPort, clean_environment, fetch
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import async_wait_until, wait_until
 from tests.real import etcd_34, real_etcd, real_etcdctl, real_release
 
 pytestmark = pytest.mark.real
@@ -138,7 +139,6 @@ def stopping(*members: Etcd) -> Any:
             member.stop()
 
 
-FAST = ("--heartbeat-interval=50", "--election-timeout=500")
 PATIENT = ("--heartbeat-interval=50", "--election-timeout=8000", "--initial-election-tick-advance=false")
 """A member that leaves the leading to others."""
 
@@ -190,8 +190,8 @@ def test_balsad_follows_an_etcd_leader_over_an_unreliable_connection(tmp_path: P
         first, second = Etcd("one", tmp_path), Etcd("two", tmp_path)
         urls = {"one": first.url, "two": second.url, "ours": url_of(mine)}
         with stopping(first, second):
-            first.start(urls, *FAST)
-            second.start(urls, *FAST)
+            first.start(urls, *TIMING_FLAGS)
+            second.start(urls, *TIMING_FLAGS)
             await first.ctl("put", "before", "1")
             async with RaftMember("ours", mine, urls, tmp_path / "ours") as ours:
                 await until(lambda: ours.has_applied(b"before"), "the first put", START_S)
@@ -279,7 +279,7 @@ def test_members_speak_tls_with_real_ones(tmp_path: Path) -> None:
                 f"--peer-key-file={key}",
                 f"--peer-trusted-ca-file={ca.file}",
                 "--peer-client-cert-auth",
-                *FAST,
+                *TIMING_FLAGS,
             )
             async with RaftMember("ours", mine, urls, tmp_path / "ours", tls=tls) as ours:
                 await until(lambda: ours.leader != 0, "a leader", START_S)
@@ -319,7 +319,7 @@ def test_an_etcd_leader_sends_its_snapshot_to_balsad(tmp_path: Path) -> None:
         urls = {"one": first.url, "two": second.url, "ours": url_of(mine)}
         with stopping(first, second):
             for member in (first, second):
-                member.start(urls, *FAST, "--snapshot-count=50", "--unsafe-no-fsync")
+                member.start(urls, *TIMING_FLAGS, "--snapshot-count=50", "--unsafe-no-fsync")
             await first.ctl("put", "first", "1")
             await asyncio.to_thread(fill, f"127.0.0.1:{first.client_port.number}")
             async with RaftMember("ours", mine, urls, tmp_path / "ours") as ours:
@@ -455,6 +455,11 @@ class Recorder:
         for server in self._servers:
             server.close()
 
+    def has_heartbeats(self) -> bool:
+        streams = [body for _, _, body in self.bodies("/raft/stream/message")]
+        kinds = {message.type for body in streams for message in MessageDecoder().feed(body)}
+        return MessageType.HEARTBEAT_RESP in kinds and any(MESSAGE_STREAM_BEAT in body for body in streams)
+
     def bodies(self, path: str) -> list[tuple[int, int, bytes]]:
         """The requesting member, the target member and the response body of every stream under `path`."""
         streams = []
@@ -526,13 +531,12 @@ def test_messages_of_etcd_members_round_trip_through_the_codec(tmp_path: Path) -
             urls = {member.name: member.url for member in members}
             with stopping(*members):
                 for member in members:
-                    member.start(urls, *FAST)
+                    member.start(urls, *TIMING_FLAGS)
                 for number in range(12):
                     await members[number % 2].ctl("put", f"k{number}", "v" * (number * 50))
                 await members[0].ctl("lease", "grant", "60")
-                await asyncio.sleep(2)
+                await async_wait_until(tape.has_heartbeats, "heartbeats and a keep-alive are recorded")
                 await asyncio.to_thread(members[1].stop)
-                await asyncio.sleep(0.5)
                 await asyncio.to_thread(members[0].stop)
             kinds: set[int] = set()
             entries = 0

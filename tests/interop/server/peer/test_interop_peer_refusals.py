@@ -26,7 +26,6 @@ ANSWER_S = 3.0
 @pytest.fixture(scope="module")
 def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Member]:
     with start(real(recent=True), tmp_path_factory.mktemp("refusals") / "data") as member:
-        member.wait_versions_set()
         yield member
 
 

@@ -8,7 +8,6 @@ import re
 import socket
 import ssl
 import struct
-import time
 import urllib.request
 from pathlib import Path
 
@@ -460,6 +459,5 @@ def test_connections_to_members_follow_the_flags(tmp_path: Path) -> None:
         given = f"localhost:{member.client_port.number}"
         with start_proxy(balsad(), tmp_path, given, *flags, "--max-concurrent-streams=7") as proxy:
             assert proxy.etcdctl("put", "a", "1") == "OK\n"
-            time.sleep(0.5)
+            wait_until(lambda: "endpoints of the cluster have changed" in proxy.logs(), proxy.logs)
             assert proxy.etcdctl("get", "a") == "a\n1\n"
-            assert "endpoints of the cluster have changed" in proxy.logs()

@@ -7,9 +7,9 @@ import os
 import queue
 import random
 import re
+import shlex
 import subprocess
 import threading
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -181,14 +181,10 @@ def _assert_all_delivered(
 
 # Typed at a proxy; the watch is read while the keys are put. No two of the same range: in etcd's proxy one
 # that asks for what is compacted takes others of its range down.
-WATCHED = (
-    "watch a --rev=2 --prev-kv",
-    "watch a z",
-    "watch --prefix a -w json",
-    "watch c d --rev=1",
-    "watch '' --prefix --rev=4",
-    "watch b a",
-)
+COMPACTED, REVERSED = "watch c d --rev=1", "watch b a"
+DELETION = r'DELETE|"type":1'
+VALID = ("watch a --rev=2 --prev-kv", "watch a z", "watch --prefix a -w json", "watch '' --prefix --rev=4")
+WATCHED = (*VALID, COMPACTED, REVERSED)
 
 
 @pytest.mark.real
@@ -201,25 +197,33 @@ def test_watch_output_is_the_same_through_both_proxies(tmp_path: Path) -> None:
             for number in range(5):
                 proxy.etcdctl("put", "a", str(number))
             proxy.etcdctl("compaction", "2")
-            watching = [
-                subprocess.Popen(
-                    [real_etcdctl(), f"--endpoints={proxy.address}", *(word.strip("'") for word in line.split(" "))],
-                    stdout=subprocess.PIPE,
-                    stderr=subprocess.DEVNULL,
-                    text=True,
-                    env=clean_environment(),
-                )
-                for line in WATCHED
-            ]
-            _wait_until(lambda: member.metric(WATCHERS) >= 4, proxy)
-            time.sleep(1.5)  # four watches are valid, but the count may include the compacted one
-            proxy.etcdctl("put", "a", "x")
-            proxy.etcdctl("put", "ab", "y")
-            proxy.etcdctl("del", "a")
-            time.sleep(3.0)
-            for process in watching:
-                process.terminate()
-            return [process.communicate()[0] for process in watching]
+            outputs = {line: tmp_path / f"{who}-{number}.out" for number, line in enumerate(WATCHED)}
+            watching = {}
+
+            def watch(line: str) -> None:
+                command = [real_etcdctl(), f"--endpoints={proxy.address}", *shlex.split(line)]
+                with outputs[line].open("wb") as out:
+                    watching[line] = subprocess.Popen(
+                        command, stdout=out, stderr=subprocess.DEVNULL, env=clean_environment()
+                    )
+
+            try:
+                for line in VALID:
+                    watch(line)
+                # Before the invalid watches, which etcd's gauge counts unreliably.
+                _wait_until(lambda: member.metric(WATCHERS) >= len(VALID), proxy)
+                watch(REVERSED)
+                watch(COMPACTED)
+                watching[COMPACTED].wait(WAIT_S)
+                proxy.etcdctl("put", "a", "x")
+                proxy.etcdctl("put", "ab", "y")
+                proxy.etcdctl("del", "a")
+                _wait_until(lambda: all(re.search(DELETION, outputs[line].read_text()) for line in VALID), proxy)
+            finally:
+                for process in watching.values():
+                    process.terminate()
+                    process.wait()
+            return [path.read_text() for path in outputs.values()]
 
     printed = at_once(watched)
     for line, ours, theirs in zip(WATCHED, printed["balsad"], printed["real"], strict=True):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -112,7 +111,7 @@ def defragment_at_rest(client: V3) -> None:
     Killed soon after, it would apply again what had not been committed before.
     """
     client.put(b"before", b"defrag")
-    time.sleep(0.5)
+    client.call("Maintenance/Hash", rpc.HashRequest(), rpc.HashResponse)  # commits the backend
     client.defragment()
     client.put(b"behind", b"defrag")
 

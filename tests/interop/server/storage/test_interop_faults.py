@@ -28,6 +28,7 @@ from balsad.server.storage import Backend, schema
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.processes.servers import Member, balsad, copy_data_dir, etcdutl, real, start
 from tests.kit.programs.faulty_member import faulty
+from tests.kit.waiting import wait_until
 
 pytestmark = [pytest.mark.real]
 
@@ -114,7 +115,7 @@ def test_unsynced_writes_are_never_visible(tmp_path: Path, kind: str) -> None:
         for client in clients:
             client.range(b"a")
         writer.put(b"before", b"1")
-        time.sleep(0.3)  # committed
+        wait_until(lambda: b"before" in (data / "member/snap/db").read_bytes(), "the backend has committed")
         trigger.touch()
         watched = pool.submit(watch.next)
         put = rpc.PutRequest(key=b"a", value=b"untold")
@@ -123,7 +124,7 @@ def test_unsynced_writes_are_never_visible(tmp_path: Path, kind: str) -> None:
         else:
             txn = rpc.TxnRequest(success=[rpc.RequestOp(request_put=put)])
             written = pool.submit(writer.call, "KV/Txn", txn, rpc.TxnResponse)
-        time.sleep(0.2)  # the sync is under way
+        wait_until(Path(f"{trigger}.reached").exists, "the sync has begun", interval_s=0.01)
         read = [pool.submit(reader.range, b"a") for reader in readers]
 
         for future in (written, watched, *read):
@@ -211,7 +212,7 @@ def test_the_wal_sync_process_dies(tmp_path: Path) -> None:
         os.kill(helpers[0], signal.SIGSTOP)  # so that it dies while it is waited for
         with ThreadPoolExecutor(1) as pool:
             puts = pool.submit(put_until_refused, client, 3)
-            time.sleep(1)
+            wait_until(lambda: member.metric("etcd_server_proposals_pending"), "a put waits for the helper")
             os.kill(helpers[0], signal.SIGKILL)
             _, code = puts.result()
         assert code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")

@@ -6,7 +6,6 @@ import contextlib
 import json
 import socket
 import ssl
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -93,7 +92,6 @@ def test_failed_handshakes_are_logged(who: str, tmp_path: Path) -> None:
     ]
     with start(program(who), tmp_path / "data", *flags, healthy=False) as member:
         wait_until(lambda: "serving client" in member.logs(500), member.logs, interval_s=0.1)
-        time.sleep(0.2)
         for act, reason in acts:
             before = len(rejections(member))
             act()
