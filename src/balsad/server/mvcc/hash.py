@@ -26,18 +26,24 @@ STEP_BYTES_MIN: Final = 128 << 10
 STEP_BYTES_MAX: Final = 4 << 20
 STEP_ROWS: Final = 6000
 STORED_MAX: Final = 10
+EMPTY_HASH: Final = crc32c(KEY_BUCKET, 0)
 
 
 class HashResult:
-    """A hash, with its revision and the compact revision on which it depends."""
+    """A hash, with its revision and the compact revision on which it depends.
 
-    __slots__ = ("compact_revision", "current_revision", "hash", "revision")
+    `current_revision` is the store's when the result is read: writes may have advanced it beyond `revision`.
+    """
+
+    __slots__ = ("compact_revision", "current_revision", "hash", "needs_compaction", "revision")
 
     def __init__(self, hash: int, revision: int, current_revision: int, compact_revision: int) -> None:
         self.hash = hash
         self.revision = revision
         self.current_revision = current_revision
         self.compact_revision = compact_revision
+        # Whether a member that has not begun this compaction yet has another hash of the same data.
+        self.needs_compaction = False
 
 
 class StoredHashes:
@@ -82,10 +88,16 @@ class HashJob:
         "_sees_any",
         "_step_bytes",
         "_store",
+        "needs_compaction",
     )
 
-    def __init__(self, store: Store, revision: int, of_compaction_after: int | None = None) -> None:
-        """`of_compaction_after`: the hash of the compaction at `revision` that follows one at that revision."""
+    def __init__(
+        self, store: Store, revision: int, of_compaction_after: int | None = None, stored: HashResult | None = None
+    ) -> None:
+        """`of_compaction_after`: the hash of the compaction at `revision` that follows one at that revision.
+
+        `stored`: the result, if a compaction has computed it.
+        """
         self._store = store
         self._revision = revision
         self._of_compaction = of_compaction_after is not None
@@ -94,13 +106,16 @@ class HashJob:
         self._step_bytes = STEP_BYTES_MIN
         self._next: bytes | None = None  # key of the next slice, None before the first and after the last
         self._sees_any: bool | None = None
-        self._result = None if self._of_compaction else store.hashes.get(revision)
+        self.needs_compaction = False
+        self._result = stored
 
     @property
     def result(self) -> HashResult:
         result = self._result
         assert result is not None, "the hash is not finished"
-        return HashResult(result.hash, result.revision, self._store.current_revision, result.compact_revision)
+        current = HashResult(result.hash, result.revision, self._store.current_revision, result.compact_revision)
+        current.needs_compaction = self.needs_compaction
+        return current
 
     def step(self) -> bool:
         """Hash a slice; returns whether it was the last. Raises: CompactedError if a compaction passed the revision."""
@@ -130,7 +145,7 @@ class HashJob:
         if not self._of_compaction:
             self._store.check_readable(self._revision)
             self._compact = self._store.compact_revision
-        self._crc = crc32c(KEY_BUCKET, 0)
+        self._crc = EMPTY_HASH
         self._sees_any = None
         self._next = revision_key(0, 0)
 
@@ -164,18 +179,15 @@ class HashJob:
 
     def _counts(self, row_key: bytes, kv: bytes) -> bool:
         main, sub = unpack_revision(row_key)
-        tombstone = is_tombstone(row_key)
-        if main == self._compact and tombstone:
+        if is_tombstone(row_key):
             # Some releases of etcd keep a tombstone at the compact revision, some do not: it never counts.
             return False
+        index = self._store.index
         if self._sees_any is None:
-            index = self._store.index
-            self._sees_any = index.any_at(self._revision) or (
-                self._of_compaction and index.any_tombstone_at(self._revision)
-            )
-        if not self._sees_any:
-            return True  # if no row would count, etcd counts all
-        if tombstone:
-            return False
-        meta = self._store.index.at(key_of(kv), self._revision)
+            self._sees_any = index.any_undeleted_at(self._revision)
+            if not self._sees_any and self._of_compaction and index.any_tombstone_at(self._revision):
+                # A compaction sees the tombstones of its revision, which no other hash does.
+                self._sees_any = self.needs_compaction = True
+        # If no row would count, etcd counts all that are in its file: those that a finished compaction leaves.
+        meta = index.at(key_of(kv), self._revision if self._sees_any else self._compact)
         return meta is not None and meta[0] == main and meta[1] == sub

@@ -204,21 +204,28 @@ class KeyIndex:
                 revisions.append(meta)
         return revisions
 
-    def any_at(self, revision: int) -> bool:
-        """Whether there was any key at `revision`."""
-        for meta in self.live.values():
-            if meta[0] <= revision:
+    def any_undeleted_at(self, revision: int) -> bool:
+        """Whether there was any key at `revision`, other than those that it has deleted and created again."""
+        for key, meta in self.live.items():
+            if meta[0] <= revision and not self.is_deleted_in(key, revision):
                 return True
-        return any(self.at(key, revision) is not None for key in self.history)
+        return any(self.at(key, revision) is not None and not self.is_deleted_in(key, revision) for key in self.history)
+
+    def is_deleted_in(self, key: bytes, revision: int) -> bool:
+        """Whether the key has a tombstone in exactly this revision, even if a put follows it."""
+        history = self.history.get(key)
+        if history is None:
+            return False
+        place = bisect_right(history, (revision, SUB_MAX, 0, 0)) - 1
+        while place >= 0 and history[place][0] == revision:
+            if not history[place][3]:
+                return True
+            place -= 1
+        return False
 
     def any_tombstone_at(self, revision: int) -> bool:
         """Whether a key was deleted in exactly this revision."""
-        for key in self.dead:
-            history = self.history[key]
-            place = bisect_right(history, (revision, SUB_MAX, 0, 0)) - 1
-            if place >= 0 and history[place][0] == revision and not history[place][3]:
-                return True
-        return False
+        return any(self.is_deleted_in(key, revision) for key in self.history)
 
     def oldest_histories(self, count: int) -> list[bytes]:
         """The first `count` keys with history, in the order in which they came to have it."""

@@ -399,10 +399,13 @@ class Store:
         Raises: CompactedError, FutureRevError.
         """
         if revision <= 0:
-            revision = self.current_revision
-        if self.hashes.get(revision) is None:
+            # Never a stored hash: that has the compact revision from before its compaction, and a corruption check
+            # would take a member that has restarted, and so reports the present one, for being ahead.
+            return HashJob(self, self.current_revision)
+        stored = self.hashes.get(revision)
+        if stored is None:
             self.check_readable(revision)
-        return HashJob(self, revision)
+        return HashJob(self, revision, stored=stored)
 
     def check_readable(self, revision: int) -> None:
         """Refuse a revision that cannot be read. Raises: CompactedError, FutureRevError."""

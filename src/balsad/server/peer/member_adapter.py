@@ -23,6 +23,7 @@ from balsad.server.core.callbacks import await_callback
 from balsad.server.core.maintenance.corruption import CorruptionChecks, HashKv, hash_in_slices
 from balsad.server.core.maintenance.histories import CHECK_S, HistoryCheck
 from balsad.server.lease import NotPrimaryError
+from balsad.server.mvcc.hash import EMPTY_HASH
 from balsad.server.peer.backend import LeaseTimes
 from balsad.server.peer.peer_client import PeerRequestError
 from balsad.server.peer.transport import PeerTransport
@@ -140,7 +141,12 @@ class MemberPeers:
         return service.members()
 
     async def hash_kv(self, revision: int) -> HashKv:
-        hashed = await hash_in_slices(self.member.store, revision)
+        store = self.member.store
+        if revision == 0 and store.compact_revision >= 0:
+            # Only a leader of etcd 3.6 or later asks for revision 0, after a compaction to it. It expects the hash that
+            # this compaction has stored, and would raise the alarm CORRUPT for any other.
+            return HashKv(hash=EMPTY_HASH, current_revision=store.current_revision, compact_revision=-1)
+        hashed = await hash_in_slices(store, revision)
         return HashKv(
             hash=hashed.hash, current_revision=hashed.current_revision, compact_revision=hashed.compact_revision
         )

@@ -273,6 +273,27 @@ def test_compactions_keep_the_hash_that_members_compare() -> None:
     assert len(store.hashes) == 2
 
 
+def test_the_hash_of_revision_0_is_never_that_of_a_compaction() -> None:
+    store = open_store(hash_compactions=True)
+    job = store.compact(put(store, b"a"))
+    while not job.step():
+        pass
+
+    assert (store.hash_by_revision(0).compact_revision, store.hash_by_revision(2).compact_revision) == (2, -1)
+
+
+def test_the_hash_without_keys_does_not_depend_on_the_progress_of_a_compaction(store: Store) -> None:
+    for _ in range(20):
+        put(store, b"a")
+    apply(store, [Delete(b"a")])
+    job = store.compact(15)
+    hashes = {store.hash_by_revision(0).hash}
+    while not job.step():
+        hashes.add(store.hash_by_revision(0).hash)
+
+    assert hashes == {store.hash_by_revision(0).hash}
+
+
 def test_only_the_ten_newest_hashes_are_kept() -> None:
     store = open_store(hash_compactions=True)
     for _ in range(15):

@@ -63,6 +63,7 @@ class CorruptionChecks:
         self._ask = ask
         self._checked_revision = 0
         self._doubted_revision = 0
+        self._previous_responses: dict[int, HashKv] = {}
         # Checks in progress. A check takes as long as the slowest peer; the next of the same kind is skipped meanwhile.
         # Kinds do not exclude each other: with the same interval both begin at the same moment, each time.
         self._in_progress: set[Callable[[], Awaitable[None]]] = set()
@@ -74,13 +75,13 @@ class CorruptionChecks:
         own = await hash_in_slices(self._store)
         fields = {
             "local-member-id": local,
-            "local-member-revision": own.current_revision,
+            "local-member-revision": own.revision,
             "local-member-compact-revision": own.compact_revision,
             "local-member-hash": own.hash,
         }
         mismatches = 0
         # The log is not replayed yet, so the v2 tree may lack the members. (In that case etcd contacts no member.)
-        for peer, response in await self._ask_all(own.current_revision, self._cluster.stored_members()):
+        for peer, response in await self._ask_all(own.revision, self._cluster.stored_members()):
             peer_fields = {**fields, "remote-peer-id": format_id(peer.id)}
             if isinstance(response, FutureRevError):
                 log.warning("cannot fetch hash from slow remote peer", extra=peer_fields)
@@ -120,9 +121,10 @@ class CorruptionChecks:
 
     async def _compare_all(self) -> None:
         before = await hash_in_slices(self._store)
+        is_empty = not self._store.index.any_undeleted_at(before.revision)
         responses = [
             (peer, response)
-            for peer, response in await self._ask_all(before.current_revision)
+            for peer, response in await self._ask_all(before.revision)
             if not isinstance(response, Exception)
         ]
         # Peers may have applied what is not applied here yet.
@@ -132,10 +134,25 @@ class CorruptionChecks:
         after = await hash_in_slices(self._store)
         if not self._driver.is_leader:
             return
-        suspect = _suspect(self._cluster.local_id, before, after, responses)
+        comparable = self._without_passing_hashes(before, responses) if is_empty else responses
+        suspect = _suspect(self._cluster.local_id, before, after, comparable)
         if suspect is not None:
             self._raise(suspect)
         log.info("finished peer corruption check", extra={"number-of-peers-checked": len(responses)})
+
+    def _without_passing_hashes(
+        self, own: HashResult, responses: list[tuple[Member, HashKv]]
+    ) -> list[tuple[Member, HashKv]]:
+        """The responses without differing hashes that the previous check did not get too.
+
+        At a revision without keys etcd hashes all rows in its file, so its hash changes while it compacts.
+        """
+        previous, self._previous_responses = self._previous_responses, {peer.id: got for peer, got in responses}
+        return [
+            (peer, response)
+            for peer, response in responses
+            if response.hash == own.hash or own.compact_revision <= 0 or previous.get(peer.id) == response
+        ]
 
     async def _check_compactions(self) -> None:
         log.info("starting compact hash check", extra={"local-member-id": format_id(self._cluster.local_id)})
@@ -149,6 +166,8 @@ class CorruptionChecks:
         for own in kept:
             if own.revision <= self._checked_revision:
                 break
+            if own.needs_compaction:
+                continue
             checked += 1
             responses = await self._ask_all(own.revision)
             if not responses:
@@ -228,10 +247,7 @@ def minority(hashes: list[tuple[int, int]], member_count: int) -> list[int]:
 
 def _suspect(own_id: int, before: HashResult, after: HashResult, responses: list[tuple[Member, HashKv]]) -> int | None:
     """The id of the member whose data is corrupt, or None."""
-    same_place = (before.current_revision, before.compact_revision) == (
-        after.current_revision,
-        after.compact_revision,
-    )
+    same_place = (before.revision, before.compact_revision) == (after.revision, after.compact_revision)
     if same_place and before.hash != after.hash:
         log.warning("found hash mismatch", extra={"hash-1": before.hash, "hash-2": after.hash})
         return own_id
