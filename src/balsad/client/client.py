@@ -73,6 +73,8 @@ class Client:
     namespace: a prefix for all keys of this client, including those of watches, locks and elections.
     """
 
+    _queues_like_etcd = False  # see `lock_queue.queue_like_etcd`
+
     def __init__(
         self,
         endpoints: Sequence[str] = ("127.0.0.1:2379",),

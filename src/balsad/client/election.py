@@ -149,7 +149,7 @@ async def _first_put(client: Client, prefix: bytes, revision: int) -> tuple[Resp
     try:
         async for update in watcher:
             for event in update.events:
-                if event.type == Event.PUT and is_place(prefix, event.kv):
+                if event.type == Event.PUT and is_place(client, prefix, event.kv):
                     header = update.header
                     header.revision = event.kv.mod_revision
                     return header, event.kv

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.client.errors import CallTimeoutError, ClientClosedError, LeaseExpiredError, is_passing
-from balsad.client.kv import KV, Key, compare, get_request, put_request
+from balsad.client.kv import Key, compare, get_request, put_request
 from balsad.client.loops import sleep, wake
 from balsad.client.messages import (
     KeyValue,
@@ -171,8 +171,8 @@ class QueueEntry:
         if not mine or mine[0].create_revision != self.revision:
             self.is_gone = True
             raise LeaseExpiredError
-        if older and not is_place(self._prefix, older[0]):
-            older = (await _skip_others(kv, before, left)).kvs
+        if older and not is_place(self._session.client, self._prefix, older[0]):
+            older = (await _skip_others(self._session.client, before, left)).kvs
         return older[0].key if older else b""
 
     # ---- first in the queue
@@ -287,32 +287,42 @@ class QueueEntry:
             await _wait_for_creation(client, self.key, response.header.revision)
 
 
-def is_place(prefix: bytes, kv: KeyValue) -> bool:
+def queue_like_etcd(client: Client) -> Client:
+    """Make the client's locks and elections those of etcd's services and of etcdctl; returns the client.
+
+    Every key below the name is in the queue, so the lock `a` waits for the lock `a/b`.
+    """
+    client._queues_like_etcd = True
+    return client
+
+
+def is_place(client: Client, prefix: bytes, kv: KeyValue) -> bool:
     """Whether a key with this prefix belongs to the queue.
 
     `a/b/694d...` belongs to the lock `a/b`, not to `a`; and a key without a lease is application data.
     """
-    return kv.lease != 0 and b"/" not in kv.key[len(prefix) :]
+    return client._queues_like_etcd or (kv.lease != 0 and b"/" not in kv.key[len(prefix) :])
 
 
 async def oldest(client: Client, prefix: bytes, *, timeout: float | None = None) -> RangeResponse:
     """The first key in the queue, if any."""
     request = get_request(prefix, prefix=True, limit=1, sort_order=RangeRequest.ASCEND, sort_target=RangeRequest.CREATE)
     response = await client.kv.do(request, timeout=timeout)
-    if response.kvs and not is_place(prefix, response.kvs[0]):
-        return await _skip_others(client.kv, request, timeout)
+    if response.kvs and not is_place(client, prefix, response.kvs[0]):
+        return await _skip_others(client, request, timeout)
     return response
 
 
-async def _skip_others(kv: KV, request: RangeRequest, timeout: float | None) -> RangeResponse:
+async def _skip_others(client: Client, request: RangeRequest, timeout: float | None) -> RangeResponse:
     """The response to a request for one key, skipping keys that are not queue entries."""
+    kv = client.kv
     request.limit, request.keys_only = 0, True
     response = await kv.do(request, timeout=timeout)
     # Since 3.7 etcd does not return the lease without the value. Few names look like queue entries.
     names = [candidate.key for candidate in response.kvs if not candidate.key[len(request.key) :].strip(_PLACE_LETTERS)]
     for name in names:
         candidate = await kv.get(name, timeout=timeout)
-        if candidate.kvs and is_place(request.key, candidate.kvs[0]):
+        if candidate.kvs and is_place(client, request.key, candidate.kvs[0]):
             return candidate
     response.kvs = []
     return response

@@ -113,7 +113,8 @@ class Session:
     def next_name(self) -> bytes:
         """A key name that is unique within this session; the first is the one that Go's clients use."""
         number, self._names = self._names, self._names + 1
-        name = b"%x" % (lease_of(self) & (1 << 64) - 1)
+        lease_id = lease_of(self)
+        name = b"%x" % (lease_id if self.client._queues_like_etcd else lease_id & (1 << 64) - 1)
         return b"%b-%d" % (name, number) if number else name
 
     def check(self) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from balsad.client.client import Client
+from balsad.client.lock_queue import queue_like_etcd
 from balsad.ctl.console import EXIT_BAD_ARGS, EXIT_ERROR, Failure
 from balsad.ctl.context import Context
 from balsad.ctl.go_text import bytes_of
@@ -13,7 +14,7 @@ def run(context: Context, args: list[str]) -> None:
     if len(args) not in (1, 2):
         text = "elect takes one election name argument and an optional proposal argument"
         raise Failure(EXIT_BAD_ARGS, text)
-    client = context.client()
+    client = queue_like_etcd(context.client())
     context.settle_layout()
     listen = context.flags.on("listen")
     if len(args) == 1:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from balsad.client.client import Client
+from balsad.client.lock_queue import queue_like_etcd
 from balsad.ctl.console import EXIT_BAD_ARGS, EXIT_ERROR, Failure
 from balsad.ctl.context import Context
 from balsad.ctl.go_text import bytes_of, text_of
@@ -14,7 +15,7 @@ from balsad.ctl.processes import ProcessError, expire, run_process, unless_inter
 def run(context: Context, args: list[str]) -> None:
     if not args:
         raise Failure(EXIT_BAD_ARGS, "lock takes a lock name argument and an optional command to execute")
-    client = context.client()
+    client = queue_like_etcd(context.client())
     context.settle_layout()
     context.call(_hold(context, client, args[0], args[1:]))
 

@@ -16,6 +16,7 @@ from google.protobuf.message import Message
 from balsad.client import Client, codec
 from balsad.client.election import Election, observe
 from balsad.client.lock import Lock
+from balsad.client.lock_queue import queue_like_etcd
 from balsad.client.messages import KeyValue, ResponseHeader
 from balsad.client.rpc_stream import RpcStream
 from balsad.client.session import TTL_S_DEFAULT, Session
@@ -124,7 +125,7 @@ def _client_for(call: Call, server: RpcServer) -> Client:
     )
     # The member's wait for a quorum has timed out. The caller decides whether to retry.
     channel.attempts_max = 1
-    return Client(channel=channel)
+    return queue_like_etcd(Client(channel=channel))
 
 
 async def _orphan_session(client: Client, lease_id: int) -> Session:
