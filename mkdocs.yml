@@ -66,6 +66,7 @@ nav:
       - reference/server-flags.md
       - reference/metrics.md
       - reference/limits.md
+      - reference/websockets.md
       - reference/differences.md
       - PERFORMANCE.md
       - compatibility.md

@@ -112,7 +112,7 @@ class Venv:
     def without_balsad(self) -> list[Path]:
         """What is there after `pip uninstall`, beside what was there before and what belongs to others."""
         self.pip("uninstall", "-y", "balsad")
-        others = {"bcrypt", "crc32c", "google", "hpack", "protobuf", "uvloop", "yaml", "_yaml"}
+        others = {"bcrypt", "crc32c", "google", "hpack", "protobuf", "uvloop", "websockets", "yaml", "_yaml"}
         others |= {"jwt", "cryptography", "cffi", "pycparser", "PyYAML", "PyJWT", "pyjwt", "pyyaml", "_cffi_backend"}
 
         def is_of_others(path: Path) -> bool:

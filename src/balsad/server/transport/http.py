@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from balsad.server.transport.admission import Ticket
+    from balsad.server.transport.http1_connection import Http1Connection
 
 # Source: net/http DetectContentType.
 _BINARY: Final = re.compile(rb"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f]")
@@ -55,6 +56,27 @@ class HttpRequest:
         self.peer_address = peer_address
         self.small_ticket: Ticket | None = None
         """The place of a small request in its lane. A handler releases it before a wait that may take any time."""
+        self.needs_client = False
+        """Set by a handler whose work must end as soon as the client ends its side of the connection."""
+        self.connection: Http1Connection | None = None
+        """The connection, if the request asks to switch it to another protocol."""
+
+    def header_tokens(self, name: str) -> list[str]:
+        """The comma-separated items of a header, in lower case."""
+        return [token.strip().lower() for token in self.headers.get(name, "").split(",")]
+
+    def as_post(self, body: bytes) -> HttpRequest:
+        """A POST of the same client to the same path."""
+        return HttpRequest(
+            "POST",
+            self.path,
+            self.headers,
+            body,
+            version=self.version,
+            secure=self.secure,
+            peer_name=self.peer_name,
+            peer_address=self.peer_address,
+        )
 
 
 class BodyReader(Protocol):

@@ -1,7 +1,8 @@
 """HTTP/1.1 connection of a server: a strict parser, and one response at a time.
 
     request line ──> headers ──> body ──> handler ──(response is sent)──> next request line
-                        │          │            └──(Connection: close)──> closed
+                        │          │            ├──(Connection: close)──> closed
+                        │          │            └──(Upgrade)──> WebSocket, which reads all further input
                         │          └──> BodyReader, which receives it piece by piece
                         └──(responded before the body arrived)──> the rest is discarded ──> done
                                                       └──(more than 256 KiB)──> done, closed soon after
@@ -14,7 +15,6 @@ Source: RFC 9112; messages and header order as in Go's net/http server.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
@@ -25,10 +25,10 @@ from balsad.server.transport.http1_request import (
     ChunkedBody,
     TooLargeError,
     UnknownProtocolError,
+    check_first_line,
     error_response,
     head_end,
     parse_head,
-    parse_request_line,
 )
 from balsad.server.transport.http1_response import WRITABLE_MARK, Http1Answer
 from balsad.server.transport.http2_base import READ_S_MAX
@@ -37,6 +37,7 @@ from balsad.server.transport.plain_sink import close_sink
 if TYPE_CHECKING:
     from balsad.server.transport.protocols import Sink
     from balsad.server.transport.rpc_server import RpcServer
+    from balsad.server.transport.websocket import WebSocket
 
 READING_HEAD: Final = 0
 READING_BODY: Final = 1
@@ -47,6 +48,7 @@ LINGERING: Final = 4
 
 If it were closed at once, the kernel would reset the connection, and the client would lose the response.
 """
+UPGRADED: Final = 5
 
 DISCARD_BYTES_MAX: Final = 256 << 10
 """Bytes read of a body that is not used. Source: Go's maxPostHandlerReadBytes."""
@@ -59,10 +61,8 @@ PIECE_BYTES: Final = 16 << 10
 AHEAD_BYTES_MAX: Final = 64 * 1024
 SMALL_HEAD_BYTES: Final = 2048
 """Request heads up to this size are not charged to the budget."""
-REQUEST_LINE_MAX: Final = 4096  # bytes in which the first line must end where the protocol is detected by it
 HALF_CLOSED_S: Final = 1.0
 """Time for a response after the client has ended its side. It may be gone; Go's net/http gives it up at once."""
-_LINE_BEGINS: Final = re.compile(rb"[A-Z]{1,20} [/*h]")
 
 ENDLESS: Final = 1 << 62
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
@@ -96,6 +96,8 @@ class Http1Connection:
         """The response to a request whose body is still being discarded."""
         self.discard_left = 0
         self.answer: Http1Answer | None = None
+        self.websocket: WebSocket | None = None
+        self.framed_bytes = 0  # of its incomplete messages
         self.out: list[bytes] = []
         self.is_dirty = False
         self.in_batch = False
@@ -134,14 +136,16 @@ class Http1Connection:
         self.postponed = None
         self._drop_reader()
         responder = self.answer
-        self.answer = None
+        self.answer = self.websocket = None
         if responder is not None:
             responder.lost("EOF" if error is None else str(error) or type(error).__name__)
 
     def eof_received(self) -> bool:
         # The client has sent its last request, but may still read the response, unless that is endless.
-        responder = self.answer
-        if self.state == RESPONDING and responder is not None and not responder.started and not self.secure:
+        responder, request = self.answer, self.request
+        if responder is None or responder.is_delayed or (request is not None and request.needs_client):
+            return False
+        if self.state == RESPONDING and not responder.started and not self.secure:
             self.closing = True
             self._disarm()
             self.timer_tick = self.server.arm(self, HALF_CLOSED_S)
@@ -184,11 +188,10 @@ class Http1Connection:
                 self.close()
             return
         self.buffered = self.buffered + data if self.buffered else data
-        if self.state == RESPONDING:
-            if len(self.buffered) > AHEAD_BYTES_MAX:
-                self.sink.pause_reading()
-        else:
+        if self.state != RESPONDING:
             self._advance()
+        if len(self.buffered) > AHEAD_BYTES_MAX and self.state in (RESPONDING, UPGRADED):
+            self.sink.pause_reading()
         if self.buffered or self.head_bytes or self.overhead_bytes:
             self._count_overhead()
             self.server.check_budget()
@@ -273,10 +276,10 @@ class Http1Connection:
         if self.overhead_bytes:
             self._count_overhead()
         if self.state == READING_BODY:
-            self._linger()
+            self.linger(self.limits.http_linger_s)
             return
         if not keep or self.closing or self.draining:
-            self._close_after_output()
+            self.close_after_output()
             return
         self.state = READING_HEAD
         self._maybe_resume_reading()
@@ -287,6 +290,23 @@ class Http1Connection:
                 self._yield_to_loop()
             self._set_timer()
 
+    def upgrade(self, websocket: WebSocket) -> None:
+        self.answer = self.websocket = websocket
+        self.state = UPGRADED
+        self.read_later()
+
+    def read_later(self) -> None:
+        """Continue with the input in the next iteration."""
+        if self.state == UPGRADED and not self.is_waiting:
+            self._yield_to_loop()
+
+    def count_framed(self, size: int) -> None:
+        """Set the bytes of the WebSocket's incomplete messages, which are charged like those of a body."""
+        added, self.framed_bytes = size - self.framed_bytes, size
+        self.last_read_at = self.server.now()
+        self.intake.count_partial(added)
+        self.server.hold(added)
+
     def drain(self) -> None:
         self.draining = True
         if self.state != RESPONDING or self.answer is None or self.answer.is_endless:
@@ -294,11 +314,11 @@ class Http1Connection:
 
     @property
     def held_bytes(self) -> int:
-        return self.queued_bytes + len(self.body) + self.overhead_bytes
+        return self.queued_bytes + self.partial_bytes + self.overhead_bytes
 
     @property
     def partial_bytes(self) -> int:
-        return len(self.body)
+        return len(self.body) + self.framed_bytes
 
     @property
     def header_bytes(self) -> int:
@@ -330,8 +350,9 @@ class Http1Connection:
         self.server.limit_log.exceeded(limit, maximum, self.peer_address)
 
     def _drop_body(self) -> None:
-        self.server.held_bytes -= len(self.body)
-        self.intake.count_partial(-len(self.body))
+        size, self.framed_bytes = len(self.body) + self.framed_bytes, 0
+        self.server.held_bytes -= size
+        self.intake.count_partial(-size)
         self.body.clear()
 
     def _drop_queued(self) -> None:
@@ -354,7 +375,7 @@ class Http1Connection:
             self._disarm()
             close_sink(self.sink)
 
-    def _close_after_output(self) -> None:
+    def close_after_output(self) -> None:
         self.out += self.queued
         self._drop_queued()
         self.close()
@@ -370,7 +391,7 @@ class Http1Connection:
         partial_before, delayed_before = self.intake.partial_bytes, self.intake.delayed_bytes
         started = self.server.stopwatch() if self.buffered else 0.0
         try:
-            while self.buffered and not self.paused and self.state in (READING_HEAD, READING_BODY):
+            while self.buffered and not self.paused and self.state in (READING_HEAD, READING_BODY, UPGRADED):
                 if self.served >= REQUESTS_PER_ITERATION_MAX:
                     self._yield_to_loop()
                     break
@@ -380,7 +401,7 @@ class Http1Connection:
                 if self.state == READING_HEAD:
                     if not self._read_head():
                         break
-                elif not self._read_body():
+                elif not (self._read_body() if self.websocket is None else self.websocket.read()):
                     break
                 elif self.server.stopwatch() - started > READ_S_MAX:
                     self._yield_to_loop()
@@ -388,7 +409,7 @@ class Http1Connection:
         except TooLargeError as error:
             self._exceeded(Limit.HTTP_SIZE, error.limit)
             self.out.append(error_response(error))
-            self._linger()
+            self.linger(self.limits.http_linger_s)
             return
         except BadRequestError as error:
             self.out.append(error_response(error))
@@ -410,7 +431,8 @@ class Http1Connection:
         """Set the timeout for a request's head. A body may take any time while data arrives."""
         if self.state == LINGERING:
             return
-        if self.state == READING_BODY or (self.state == READING_HEAD and self.limits.http_silence_s):
+        is_partial = self.state == READING_BODY or (self.websocket is not None and self.websocket.awaits_client)
+        if self.state != CLOSED and (is_partial or (self.state == READING_HEAD and self.limits.http_silence_s)):
             self._disarm()
             self._arm()
         elif self.state == READING_HEAD and self.buffered:
@@ -418,7 +440,7 @@ class Http1Connection:
         else:
             self._disarm()
 
-    def _linger(self) -> None:
+    def linger(self, seconds: float) -> None:
         """Read and drop the rest of a refused request."""
         self.flush()
         self.state = LINGERING
@@ -426,7 +448,7 @@ class Http1Connection:
         self.buffered = b""
         self._drop_body()
         self._disarm()
-        self.timer_tick = self.server.arm(self, self.limits.http_linger_s)
+        self.timer_tick = self.server.arm(self, seconds)
 
     def _yield_to_loop(self) -> None:
         self.is_waiting = True
@@ -449,38 +471,18 @@ class Http1Connection:
     def _read_head(self) -> bool:
         data = self.buffered
         if not self.line_seen:
-            # The first line shows whether this is HTTP/1.
-            stop = data.find(b"\n", 0, REQUEST_LINE_MAX if self.is_detected else len(data))
-            if stop >= 0:
-                parse_request_line(data[:stop].removesuffix(b"\r"))
-                self.line_seen = True
-            elif len(data) >= REQUEST_LINE_MAX:
-                if _LINE_BEGINS.match(data) is None:
-                    raise UnknownProtocolError
-                if self.is_detected:
-                    raise TooLargeError("414 Request URI Too Long", "a request line", REQUEST_LINE_MAX)
+            self.line_seen = check_first_line(data, self.is_detected)
         stop = head_end(data, self.searched)
+        if (len(data) if stop < 0 else stop) > self.limits.http_header_bytes_max:
+            raise TooLargeError("431 Request Header Fields Too Large", "a head", self.limits.http_header_bytes_max)
         if stop < 0:
-            if len(data) > self.limits.http_header_bytes_max:
-                raise self._head_too_large()
             self.searched = max(0, len(data) - 3)
             return False
         self.searched = 0
         self.line_seen = False
-        if stop > self.limits.http_header_bytes_max:
-            raise self._head_too_large()
         self.buffered = data[stop:]
         head = parse_head(data[:stop])
-        request = self.request = HttpRequest(
-            head.method,
-            head.target,
-            head.headers,
-            b"",
-            version=head.version,
-            secure=self.secure,
-            peer_name=self.peer_name,
-            peer_address=self.peer_address,
-        )
+        request = self.request = head.request(self.secure, self.peer_name, self.peer_address)
         expect = head.headers.get("expect", "").lower()
         responder = Http1Answer(self, head)
         if expect not in ("", "100-continue"):
@@ -510,9 +512,6 @@ class Http1Connection:
         if not head.is_chunked and not head.length:
             self._end_body()
         return True
-
-    def _head_too_large(self) -> TooLargeError:
-        return TooLargeError("431 Request Header Fields Too Large", "a head", self.limits.http_header_bytes_max)
 
     def _read_body(self) -> bool:
         """Read more of a body; returns whether to continue at once."""

@@ -8,7 +8,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from balsad.server.transport.http import HttpRequest
+
 CHUNK_LINE_MAX: Final = 4096
+REQUEST_LINE_MAX: Final = 4096  # bytes in which the first line must end where the protocol is detected by it
+_LINE_BEGINS: Final = re.compile(rb"[A-Z]{1,20} [/*h]")
 _TOKEN: Final = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 _VERSION: Final = re.compile(r"HTTP/1\.[0-9]+")
 _HOST: Final = re.compile(r"[!$%&'()*+,\-.:;=\[\]_~0-9A-Za-z]*")
@@ -57,6 +61,19 @@ class RequestHead:
         self.length = 0
         self.is_chunked = False
 
+    def request(self, secure: bool, peer_name: str, peer_address: str) -> HttpRequest:
+        """The request with this head, still without its body."""
+        return HttpRequest(
+            self.method,
+            self.target,
+            self.headers,
+            b"",
+            version=self.version,
+            secure=secure,
+            peer_name=peer_name,
+            peer_address=peer_address,
+        )
+
     def wants(self, token: str) -> bool:
         """Whether the Connection header has this token."""
         return token in [part.strip() for part in self.headers.get("connection", "").lower().split(",")]
@@ -70,6 +87,22 @@ class RequestHead:
 
 class UnknownProtocolError(Exception):
     """The first line is not a request line of HTTP/1."""
+
+
+def check_first_line(data: bytes, is_detected: bool) -> bool:
+    """Whether the request line is complete. `is_detected`: it decides on the protocol, so its length is limited.
+
+    Raises: UnknownProtocolError, BadRequestError.
+    """
+    stop = data.find(b"\n", 0, REQUEST_LINE_MAX if is_detected else len(data))
+    if stop >= 0:
+        parse_request_line(data[:stop].removesuffix(b"\r"))
+    elif len(data) >= REQUEST_LINE_MAX:
+        if _LINE_BEGINS.match(data) is None:
+            raise UnknownProtocolError
+        if is_detected:
+            raise TooLargeError("414 Request URI Too Long", "a request line", REQUEST_LINE_MAX)
+    return stop >= 0
 
 
 def parse_request_line(line: bytes) -> tuple[str, str, str]:

@@ -47,14 +47,26 @@ class Http1Answer:
 
     def serve(self, request: HttpRequest) -> None:
         """Pass the request to the server's handler as soon as it is admitted. Other members never wait."""
+        if "upgrade" in request.headers:
+            request.connection = self.connection
+        self.admit(request, lambda: self.connection.server.http(request, self))
+
+    def admit(self, request: HttpRequest, start: Callable[[], None]) -> None:
+        """Call `start` as soon as the request's lane has space."""
         server = self.connection.server
         self._ticket = server.budget.admission.http_ticket(request) if server.serves == "client" else None
         if self._ticket is None:
-            server.http(request, self)
+            start()
         else:
-            self._ticket.submit(lambda: server.http(request, self))
+            self._ticket.submit(start)
 
-    def _release(self) -> None:
+    @property
+    def is_delayed(self) -> bool:
+        """Whether the request waits for admission."""
+        return self._ticket is not None and self._ticket in self._ticket.lane.delayed
+
+    def release(self) -> None:
+        """Give up the request's place in its lane."""
         if self._ticket is not None:
             self._ticket.release()
 
@@ -68,7 +80,7 @@ class Http1Answer:
 
     def respond(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
         """Send a whole response; a Content-Length is added."""
-        self._release()
+        self.release()
         if self.closed or self.started:
             return
         self.started = True
@@ -84,7 +96,7 @@ class Http1Answer:
 
     def start(self, status: int, headers: Mapping[str, str]) -> None:
         """Begin a response whose length is not known yet."""
-        self._release()
+        self.release()
         if self.closed or self.started:
             return
         self.started = True

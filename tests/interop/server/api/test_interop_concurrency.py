@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import queue
+import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -89,6 +90,46 @@ def test_a_cancelled_waiter_leaves_no_key(member: Member, v3: V3) -> None:
     ):
         assert (code, details) == (grpc.StatusCode.UNKNOWN, "context deadline exceeded")
     wait_until(lambda: v3.range(b"l/", range_end=b"l0").count <= 1)
+
+
+@pytest.mark.parametrize("method", ["Lock", "Campaign"])
+@pytest.mark.parametrize("lease", [0, 0x11], ids=["data", "nested name"])
+def test_every_older_key_below_the_name_is_waited_for(v3: V3, method: str, lease: int) -> None:
+    v3.lease_grant(0x11, 100)
+    v3.lease_grant(0x22, 100)
+    v3.put(b"db/users/11", b"first", lease=lease)
+    with ThreadPoolExecutor(1) as pool:
+        waiter = pool.submit(call, v3, method, timeout=120, name=b"db", lease=0x22)
+        wait_until(lambda: v3.range(b"db/22").count, "the client waits")
+        codec = election.LeaderRequest.SerializeToString, election.LeaderResponse.FromString
+        stub = v3.channel.unary_stream("/v3electionpb.Election/Observe", *codec)
+        observe = stub(election.LeaderRequest(name=b"db"), timeout=120)
+        assert next(observe).kv.key == call(v3, "Leader", name=b"db").kv.key == b"db/users/11"
+        assert not waiter.done()
+        v3.delete(b"db/users/11")
+        waiter.result()
+        assert next(observe).kv.key == b"db/22"
+        observe.cancel()
+
+
+def test_a_negative_lease_keeps_its_sign_in_the_key(v3: V3) -> None:
+    v3.lease_grant(-5, 100)
+    assert call(v3, "Lock", name=b"l", lease=-5).key == b"l/-5"
+    assert call(v3, "Campaign", name=b"e", lease=-5).leader.key == b"e/-5"
+
+
+@pytest.mark.parametrize("path", ["/v3/lock/lock", "/v3/election/campaign"])
+def test_an_http_client_that_has_left_is_not_granted_the_lock(member: Member, v3: V3, path: str) -> None:
+    v3.lease_grant(0x11, 100)
+    v3.lease_grant(0x22, 100)
+    call(v3, "Lock", name=b"l", lease=0x11)
+    body = json.dumps({"name": "bA==", "lease": 0x22})
+    with socket.create_connection(("127.0.0.1", member.client_port.number)) as client:
+        client.sendall(f"POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {len(body)}\r\n\r\n{body}".encode())
+        wait_until(lambda: v3.range(b"l/22").count, "the client waits")
+    v3.status()  # by now the member has seen the end of the connection
+    call(v3, "Unlock", key=b"l/11")
+    wait_until(lambda: not v3.range(b"l/22").count, "the queue is empty")
 
 
 def test_a_lock_without_a_lease_gets_a_60_second_lease(v3: V3) -> None:

@@ -27,6 +27,11 @@ class Route:
     is_kept_open: bool = False
     """Whether the call continues after its last request."""
 
+    @property
+    def joins_queue(self) -> bool:
+        """Whether the call waits for a lock or a leadership, which must not go to a client that has left."""
+        return self.method in ("/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign")
+
 
 _UNARY: Final = {
     "Auth": {

@@ -1,0 +1,187 @@
+"""gRPC calls for clients of the JSON gateway: their responses are converted and written as the client reads them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from balsad.errors import Code
+from balsad.server.api.gateway.dialects import HTTP_STATUSES, Dialect
+from balsad.server.api.gateway.routes import Route
+from balsad.server.api.gateway.transcoder import Transcoder
+from balsad.server.api.loopback import HttpCaller
+from balsad.server.api.web.responses import JSON
+from balsad.server.transport import HttpResponder
+
+if TYPE_CHECKING:
+    from balsad.client.grpc_status import Status
+    from balsad.server.api.gateway.handlers import Gateway
+
+GRPC_TYPE: Final = {"Grpc-Metadata-Content-Type": "application/grpc"}
+_UNSENT_BYTES_MAX: Final = 1 << 20
+_WHOLE_BYTES_MAX: Final = 256 << 10
+_MESSAGE_HEAD_BYTES: Final = 5
+SENT_PER_ITERATION: Final = 256
+
+Metadata = tuple[tuple[str, str], ...]
+
+
+def respond_error(dialect: Dialect, responder: HttpResponder, code: int, text: str) -> None:
+    responder.respond(HTTP_STATUSES.get(Code(code), 500), JSON, dialect.error(code, text).encode())
+
+
+class _Call(HttpCaller):
+    """A gRPC call for an HTTP client. It is canceled when that client disconnects: it may wait for a lock."""
+
+    def __init__(self, gateway: Gateway, route: Route, responder: HttpResponder, metadata: Metadata) -> None:
+        self._gateway = gateway
+        self._dialect = gateway.dialect
+        self._route = route
+        self._responder = responder
+        self.stream = gateway.loopback.open(route.method, metadata, self)
+        responder.on_close = self.cancel
+
+    def send(self, messages: list[bytes], start: int = 0) -> None:
+        """Send the requests from `start` on, a limited number in each iteration of the event loop."""
+        if start and self._responder.closed:
+            return
+        end = min(len(messages), start + SENT_PER_ITERATION)
+        closes = not self._route.is_kept_open
+        for number in range(start, end):
+            self.stream.send(messages[number], last=closes and number + 1 == len(messages))
+        if closes and not messages:
+            self.stream.finish()
+        self._gateway.loopback.flush()
+        if end < len(messages):
+            asyncio.get_running_loop().call_soon(self.send, messages, end)
+
+    def cancel(self) -> None:
+        self.stream.cancel()
+        self._gateway.loopback.flush()
+
+    def on_message(self, data: bytes) -> None:
+        raise NotImplementedError
+
+    def on_end(self, status: Status) -> None:
+        raise NotImplementedError
+
+
+class UnaryCall(_Call):
+    """A call with one response. A large one is converted and sent as the client reads it."""
+
+    def __init__(self, gateway: Gateway, route: Route, responder: HttpResponder, metadata: Metadata) -> None:
+        super().__init__(gateway, route, responder, metadata)
+        self._response = b""
+        self._received = bytearray()
+        self._transcoder: Transcoder | None = None
+        if route.method.startswith("/etcdserverpb.KV/"):
+            self.stream.on_part = self._on_part
+
+    def on_message(self, data: bytes) -> None:
+        self._response = data
+
+    def _on_part(self, data: bytes) -> None:
+        responder = self._responder
+        if self._transcoder is None:
+            self._received += data
+            if len(self._received) <= _WHOLE_BYTES_MAX:
+                return
+            size = int.from_bytes(self._received[1:_MESSAGE_HEAD_BYTES], "big")
+            data = bytes(self._received[_MESSAGE_HEAD_BYTES:])
+            self._received.clear()
+            self._transcoder = Transcoder(self._route.response_type, size)
+            responder.on_writable = self._on_writable
+            responder.start(200, {**JSON, **GRPC_TYPE})
+        responder.write(self._dialect.finish(self._transcoder.feed(data)).encode())
+        if not responder.has_room(0):
+            self.stream.pause()
+
+    def _on_writable(self) -> None:
+        self.stream.resume()
+        self._gateway.loopback.flush()
+
+    def on_end(self, status: Status) -> None:
+        responder = self._responder
+        if responder.closed:
+            return
+        if self._transcoder is not None:
+            # After an error the JSON text is incomplete, which no client takes for a result.
+            responder.end()
+            return
+        self._response = self._response or bytes(self._received[_MESSAGE_HEAD_BYTES:])
+        if status.code != Code.OK:
+            respond_error(self._dialect, responder, status.code, status.text)
+            return
+        respond = partial(responder.respond, 200, {**JSON, **GRPC_TYPE})
+        self._gateway.renderer.render(self._route.response_type, self._response, respond)
+
+
+class StreamingCall(_Call):
+    """A call whose responses become lines. While the client does not read, the call's HTTP/2 window is not extended."""
+
+    def __init__(
+        self, gateway: Gateway, route: Route, responder: HttpResponder, metadata: Metadata, headers: dict[str, str]
+    ) -> None:
+        super().__init__(gateway, route, responder, metadata)
+        self._headers = {**JSON, **headers}
+        self._has_begun = False
+        self._unrendered: deque[bytes] = deque()
+        self._is_rendering = False
+        self._is_draining = False
+        self._status: Status | None = None
+        responder.on_writable = self._on_writable
+
+    def on_message(self, data: bytes) -> None:
+        self._unrendered.append(data)
+        self._drain()
+
+    def on_end(self, status: Status) -> None:
+        self._status = status
+        self._drain()
+
+    def _drain(self) -> None:
+        """Render the responses in order, then end the stream if the call has ended."""
+        responder = self._responder
+        self._is_draining = True
+        while self._unrendered and not self._is_rendering and not responder.closed:
+            self._is_rendering = True
+            self._gateway.renderer.render(self._route.response_type, self._unrendered.popleft(), self._write_line)
+        self._is_draining = False
+        if responder.closed:
+            self._unrendered.clear()
+        elif self._status is not None and not self._is_rendering:
+            self._end(self._status)
+        elif self._is_rendering or not responder.has_room(_UNSENT_BYTES_MAX):
+            self.stream.pause()
+        elif self.stream.paused:
+            self._on_writable()
+
+    def _write_line(self, text: bytes) -> None:
+        self._is_rendering = False
+        if not self._responder.closed:
+            self._begin(200)
+            self._responder.write(b'{"result":%b}\n' % text)
+        if not self._is_draining:
+            self._drain()
+
+    def _end(self, status: Status) -> None:
+        responder = self._responder
+        if status.code != Code.OK:
+            http_status = HTTP_STATUSES.get(Code(status.code), 500)
+            self._begin(http_status)
+            responder.write(self._dialect.stream_error(status.code, http_status, status.text).encode())
+        else:
+            self._begin(200)
+        responder.end()
+
+    def _begin(self, status: int) -> None:
+        if not self._has_begun:
+            self._has_begun = True
+            self._responder.start(status, self._headers)
+
+    def _on_writable(self) -> None:
+        if not self._is_rendering:
+            self.stream.resume()
+            self._gateway.loopback.flush()

@@ -1,0 +1,136 @@
+"""A call of the JSON gateway over a WebSocket: the client's messages are one stream of JSON values.
+
+Browsers cannot set headers, so a token comes as the subprotocols `Bearer, TOKEN` or as the cookie `token`. As in etcd,
+no other header reaches the call.
+
+Source: etcd server/embed/serve.go, github.com/tmc/grpc-websocket-proxy.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from balsad.errors import Code
+from balsad.server.api.gateway.calls import SENT_PER_ITERATION, Metadata, StreamingCall, UnaryCall, respond_error
+from balsad.server.api.gateway.go_scan import EndOfInputError, Ends, GoJsonError, scan
+from balsad.server.transport.websocket import WebSocket
+
+if TYPE_CHECKING:
+    from balsad.server.api.gateway.handlers import Gateway
+    from balsad.server.api.gateway.parser_thread import Outcome, ParseJob
+    from balsad.server.api.gateway.routes import Route
+    from balsad.server.transport import HttpRequest
+
+_BEARER: Final = "Bearer"
+_UNFINISHED_BYTES_MAX: Final = 16 << 10
+"""Size of a JSON value that a later message may continue. It is scanned again with each message."""
+_WINDOW_POLL_S: Final = 0.005
+
+
+class WebSocketCall:
+    """Accepts a WebSocket, and lives as long as that. The call begins with the first request."""
+
+    def __init__(self, gateway: Gateway, route: Route, request: HttpRequest, client: Metadata) -> None:
+        self._gateway = gateway
+        self._route = route
+        self._metadata = (*client, *_authorization(request))
+        self._unfinished = b""
+        self._job: ParseJob | None = None
+        self._call: StreamingCall | UnaryCall | None = None
+        has_bearer = request.headers.get("sec-websocket-protocol", "").startswith(_BEARER)
+        self._socket = WebSocket(request, _BEARER if has_bearer else "", self._on_data)
+        self._socket.on_close = self._cancel
+
+    def _cancel(self) -> None:
+        if self._job is not None:
+            self._job.is_canceled = True
+        if self._call is not None:
+            self._call.cancel()
+
+    def _on_data(self, request: HttpRequest) -> None:
+        request.body, self._unfinished = self._unfinished + request.body, b""
+        parse = partial(self._parse, request.body)
+        self._job = self._gateway.parse(request, self._socket, parse, partial(self._on_parsed, request))
+        if self._socket.closed:
+            self._cancel()
+
+    def _parse(self, text: bytes) -> list[bytes]:
+        """The complete requests in `text`, encoded. Raises: GoJsonError."""
+        messages: list[bytes] = []
+        position = 0
+        ends: Ends = {}
+        while self._route.has_many_requests or not messages:
+            try:
+                span = scan(text, position, ends)
+            except EndOfInputError as error:
+                if not error.is_empty:
+                    if len(text) - position > _UNFINISHED_BYTES_MAX:
+                        raise
+                    self._unfinished = text[position:]
+                break
+            message = self._route.request()
+            self._gateway.dialect.parse(text, span, ends, message)
+            messages.append(message.SerializeToString())
+            position = span[1]
+        return messages
+
+    def _on_parsed(self, request: HttpRequest, messages: Outcome) -> None:
+        route, socket = self._route, self._socket
+        if socket.closed:
+            return
+        if isinstance(messages, Exception):
+            self._refuse(messages)
+        elif not messages:
+            socket.receive_more()
+        elif route.has_many_requests:
+            self._send(self._call or self._open(), messages, 0)
+        else:
+            socket.ignore_data()
+            call = self._open()
+            call.small_ticket = request.small_ticket
+            call.send(messages)
+            if route.has_many_responses:
+                socket.release()
+
+    def _refuse(self, error: Exception) -> None:
+        self._cancel()
+        if not isinstance(error, GoJsonError):
+            respond_error(self._gateway.dialect, self._socket, Code.INTERNAL, "cannot parse the message")
+            raise error
+        respond_error(self._gateway.dialect, self._socket, Code.INVALID_ARGUMENT, str(error))
+
+    def _open(self) -> StreamingCall | UnaryCall:
+        gateway, route, socket = self._gateway, self._route, self._socket
+        if route.has_many_responses:
+            self._call = StreamingCall(gateway, route, socket, self._metadata, {})
+        else:
+            self._call = UnaryCall(gateway, route, socket, self._metadata)
+        socket.on_close = self._cancel
+        return self._call
+
+    def _send(self, call: StreamingCall | UnaryCall, messages: list[bytes], start: int) -> None:
+        """Send the requests from `start` on, as fast as the call's window allows, and then ask for more."""
+        if self._socket.closed:
+            return
+        loop = asyncio.get_running_loop()
+        if call.stream.queued_bytes:
+            loop.call_later(_WINDOW_POLL_S, self._send, call, messages, start)
+        elif start >= len(messages):
+            self._socket.receive_more()
+        else:
+            for message in messages[start : start + SENT_PER_ITERATION]:
+                call.stream.send(message)
+            self._gateway.loopback.flush()
+            loop.call_soon(self._send, call, messages, start + SENT_PER_ITERATION)
+
+
+def _authorization(request: HttpRequest) -> Metadata:
+    """The token of the handshake as metadata. The cookie takes precedence."""
+    tokens = [request.headers.get("sec-websocket-protocol", "").partition(f"{_BEARER},")[2].strip()]
+    for cookie in reversed(request.headers.get("cookie", "").split(";")):
+        name, _, value = cookie.strip().partition("=")
+        if name == "token":
+            tokens.append(value.strip('"'))
+    return (("authorization", f"{_BEARER} {tokens[-1]}"),) if tokens[-1] else ()
