@@ -136,3 +136,19 @@ def _skip_group(data: bytes, pos: int, tag: int) -> int:
 def bytes_field(number: int, value: bytes) -> bytes:
     """A length-delimited field, also when it is empty."""
     return uvarint(number << 3 | 2) + uvarint(len(value)) + value
+
+
+def split_field(message: bytes, number: int) -> tuple[list[bytes], bytes]:
+    """The values of a length-delimited field, and the message without that field. Raises: WireError."""
+    values: list[bytes] = []
+    others: list[bytes] = []
+    pos = 0
+    while pos < len(message):
+        tag, after_tag = read_uvarint(message, pos)
+        end = skip_field(message, after_tag, tag)
+        if tag == number << 3 | 2:
+            values.append(message[read_uvarint(message, after_tag)[1] : end])
+        else:
+            others.append(message[pos:end])
+        pos = end
+    return values, b"".join(others)

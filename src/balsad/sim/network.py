@@ -341,6 +341,9 @@ class SimLinks:
             if peer is not None and peer.member is not None
         }
 
+    def balsad_peers(self) -> set[int]:
+        return set(self.server_versions())
+
     def stop(self) -> None:
         self._stopped = True
 

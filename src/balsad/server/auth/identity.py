@@ -18,7 +18,7 @@ class Identity:
     """Name and revision, encoded for the header of an entry."""
 
     def __post_init__(self) -> None:
-        name = bytes_field(2, self.username.encode()) if self.username else b""
+        name = bytes_field(2, self.username.encode("utf-8", "surrogateescape")) if self.username else b""
         revision = b"\x18" + uvarint(self.revision) if self.revision else b""
         object.__setattr__(self, "fields", name + revision)
 

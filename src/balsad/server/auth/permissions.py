@@ -17,7 +17,9 @@ from bisect import bisect_right
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
+from balsad.base.go.sort import sort_like_go
 from balsad.base.interval_tree import OPEN_END
+from balsad.server.auth.reversed_ranges import GrantTree
 
 if TYPE_CHECKING:
     from balsad.server.proto import auth_pb2
@@ -25,9 +27,6 @@ if TYPE_CHECKING:
 READ: Final = 0
 WRITE: Final = 1
 READWRITE: Final = 2
-
-_GAP: Final = 6
-_INSERTED_MAX: Final = 12
 
 
 def is_empty_range(key: bytes, end: bytes) -> bool:
@@ -40,11 +39,14 @@ class Grants:
 
     __slots__ = ("_read", "_write", "is_root")
 
-    def __init__(self, permissions: Iterable[auth_pb2.Permission] = (), *, is_root: bool = False) -> None:
+    def __init__(
+        self, permissions: Iterable[auth_pb2.Permission] = (), *, is_root: bool = False, orders_by_end: bool = False
+    ) -> None:
+        """The order of `permissions`, and `orders_by_end`, matter only for `GrantTree`."""
         self.is_root = is_root
         granted = [(int(permission.permType), permission.key, permission.range_end) for permission in permissions]
-        self._read = _Ranges([(key, end) for kind, key, end in granted if kind in (READ, READWRITE)])
-        self._write = _Ranges([(key, end) for kind, key, end in granted if kind in (WRITE, READWRITE)])
+        self._read = _Ranges([(key, end) for kind, key, end in granted if kind in (READ, READWRITE)], orders_by_end)
+        self._write = _Ranges([(key, end) for kind, key, end in granted if kind in (WRITE, READWRITE)], orders_by_end)
 
     def may_read(self, key: bytes, end: bytes) -> bool:
         return self.is_root or self._read.hold(key, end)
@@ -57,9 +59,12 @@ class _Ranges:
     """Ranges in order, of which no two touch: from `_starts[i]` up to `_stops[i]`, to the end of all keys if that is
     empty."""
 
-    __slots__ = ("_starts", "_stops")
+    __slots__ = ("_granted", "_orders_by_end", "_starts", "_stops", "_tree")
 
-    def __init__(self, ranges: list[tuple[bytes, bytes]]) -> None:
+    def __init__(self, ranges: list[tuple[bytes, bytes]], orders_by_end: bool) -> None:
+        self._granted = ranges
+        self._orders_by_end = orders_by_end
+        self._tree: GrantTree | None = None
         self._starts: list[bytes] = []
         self._stops: list[bytes] = []
         for key, end in sorted(ranges):
@@ -75,6 +80,10 @@ class _Ranges:
 
     def hold(self, key: bytes, end: bytes) -> bool:
         """Whether the whole range is within one of these ranges."""
+        if end and end < key and end != OPEN_END:
+            if self._tree is None:
+                self._tree = GrantTree(self._granted, self._orders_by_end)
+            return self._tree.allows(key, end)
         at = bisect_right(self._starts, key) - 1
         if at < 0:
             return False
@@ -90,10 +99,8 @@ class _Ranges:
 def insert_permission(permissions: list[auth_pb2.Permission], new: auth_pb2.Permission) -> None:
     """Add `new` to a role's sorted list, or change the kind of an existing range.
 
-    The list is part of the role's bytes on disk, so two permissions for one key
-    come in the order that Go 1.16's sort.Sort leaves them in: a pass with gap
-    six, then insertion. Above twelve it sorts in another way; there the new one
-    goes last among its equals.
+    Only the first permission for the key can be changed. So the order of those with the same key decides on later
+    grants, and must be the one that etcd's unstable sort gives.
     """
     at = 0
     while at < len(permissions) and permissions[at].key < new.key:
@@ -102,11 +109,7 @@ def insert_permission(permissions: list[auth_pb2.Permission], new: auth_pb2.Perm
         permissions[at].permType = new.permType
         return
     permissions.append(new)
-    last = len(permissions) - 1
-    if _GAP <= last < _INSERTED_MAX and permissions[last].key < permissions[last - _GAP].key:
-        permissions[last], permissions[last - _GAP] = permissions[last - _GAP], permissions[last]
-    # Python's sort is stable, like insertion sort.
-    permissions.sort(key=_key_of)
+    sort_like_go(permissions, _key_of)
 
 
 def _key_of(permission: auth_pb2.Permission) -> bytes:

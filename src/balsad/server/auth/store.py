@@ -16,10 +16,12 @@ Source: etcd server/auth/store.go of 3.5.1.
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Callable
 from typing import Final, TypeVar
 
-from google.protobuf.message import DecodeError, Message
+from google.protobuf.message import DecodeError
 
+from balsad.base.wire import WireError
 from balsad.errors import (
     AuthFailedError,
     AuthNotEnabledError,
@@ -45,6 +47,7 @@ from balsad.server.auth.identity import Identity
 from balsad.server.auth.passwords import COST_DEFAULT, SALT_BYTES, decode_hash, hash_password, new_salt
 from balsad.server.auth.permissions import Grants, insert_permission, is_empty_range
 from balsad.server.auth.tokens import Tokens
+from balsad.server.auth.users import User, decode_user, encode_name
 from balsad.server.proto import auth_pb2
 from balsad.server.storage import NamedBuckets, StorageError, schema
 
@@ -52,16 +55,20 @@ ROOT: Final = "root"
 """The name of the user, and of the role, that may do everything."""
 
 NO_PASSWORD_USER: Final = "auth: authentication failed, password was given for no password user"
-_LAST: Final = b"\xff"
+_ROOT_ROLE: Final = ROOT.encode()
 _NAME_BYTES_MAX: Final = 32768  # of a key in a bbolt file
 
-MessageT = TypeVar("MessageT", bound=Message)
+RowT = TypeVar("RowT")
 
 
 class AuthStore:
     """The store. A refusal is raised as a RequestError, and changes nothing."""
 
-    def __init__(self, backend: NamedBuckets, tokens: Tokens, *, bcrypt_cost: int = COST_DEFAULT) -> None:
+    def __init__(
+        self, backend: NamedBuckets, tokens: Tokens, *, bcrypt_cost: int = COST_DEFAULT, orders_by_end: bool = False
+    ) -> None:
+        """`orders_by_end`: see `GrantTree`."""
+        self._orders_by_end = orders_by_end
         self.tokens = tokens
         self.bcrypt_cost = bcrypt_cost
         self.enabled = False
@@ -99,7 +106,7 @@ class AuthStore:
         root = self._user(ROOT)
         if root is None:
             raise RootUserNotExistError
-        if ROOT not in root.roles:
+        if _ROOT_ROLE not in root.roles:
             raise RootRoleNotExistError
         self._backend.put(schema.AUTH, schema.AUTH_ENABLED, b"\x01")
         self._switch(True)
@@ -141,12 +148,9 @@ class AuthStore:
         self.check_new_name(name)
         if self._user(name) is not None:
             raise UserAlreadyExistError
-        user = auth_pb2.User(name=name.encode())
-        # Write the field even if it is empty, as etcd does: its two bytes are on disk.
-        user.options.SetInParent()
-        if options is not None:
-            user.options.CopyFrom(options)
-        if not user.options.no_password:
+        # Write the options even if they are empty, as etcd does: their two bytes are on disk.
+        user = User(encode_name(name), options=auth_pb2.UserAddOptions() if options is None else options)
+        if not user.has_no_password:
             user.password = self._chosen_password(name, password, hashed_password)
         self._put_user(user)
         self._bump()
@@ -156,28 +160,29 @@ class AuthStore:
         if self.enabled and name == ROOT:
             raise InvalidAuthMgmtError
         user = self._existing_user(name)
-        self._backend.delete(schema.AUTH_USERS, name.encode())
+        self._backend.delete(schema.AUTH_USERS, encode_name(name))
         self._bump()
         self.tokens.invalidate_user(name)
-        return list(user.roles)
+        return list(map(_text, user.roles))
 
     def change_password(self, name: str, *, password: str = "", hashed_password: str = "") -> list[str]:
         """Change a password; returns the user's roles. Raises: UserNotFoundError, UnknownError."""
         user = self._existing_user(name)
-        if user.options.no_password:
+        if user.has_no_password:
             user.password = b""
         else:
             user.password = self._chosen_password(name, password, hashed_password)
         self._put_user(user)
         self._bump()
         self.tokens.invalidate_user(name)
-        return list(user.roles)
+        return list(map(_text, user.roles))
 
     def _chosen_password(self, name: str, password: str, hashed_password: str) -> bytes:
         if password and not hashed_password:
             # An entry of an older etcd has the plain password, which each member hashes with the same salt.
-            seed = hashlib.sha256(name.encode() + self.revision.to_bytes(8, "big")).digest()
-            return hash_password(password.encode(), new_salt(seed[:SALT_BYTES], self.bcrypt_cost))
+            seed = hashlib.sha256(encode_name(name) + self.revision.to_bytes(8, "big")).digest()
+            plain = password.encode("utf-8", "surrogateescape")
+            return hash_password(plain, new_salt(seed[:SALT_BYTES], self.bcrypt_cost))
         hashed = decode_hash(hashed_password)
         if hashed is None:
             raise UnknownError(NO_PASSWORD_USER)
@@ -189,11 +194,9 @@ class AuthStore:
         # The role root need not exist to be granted.
         if role != ROOT and self._role(role) is None:
             raise RoleNotFoundError
-        if role in user.roles:
+        if encode_name(role) in user.roles:
             return False
-        roles = sorted([*user.roles, role])
-        del user.roles[:]
-        user.roles.extend(roles)
+        user.roles = sorted([*user.roles, encode_name(role)])
         self._put_user(user)
         self._bump()
         return True
@@ -210,10 +213,10 @@ class AuthStore:
 
     def user_roles(self, name: str) -> list[str]:
         """The roles of a user. Raises: UserNotFoundError."""
-        return list(self._existing_user(name).roles)
+        return list(map(_text, self._existing_user(name).roles))
 
     def user_names(self) -> list[str]:
-        return [_text(user.name) for user in self._all(schema.AUTH_USERS, auth_pb2.User)]
+        return [_text(user.name) for user in self._all(schema.AUTH_USERS, decode_user)]
 
     # Roles.
 
@@ -224,7 +227,7 @@ class AuthStore:
         self.check_new_name(name)
         if self._role(name) is not None:
             raise RoleAlreadyExistError
-        self._put_role(auth_pb2.Role(name=name.encode()))
+        self._put_role(auth_pb2.Role(name=encode_name(name)))
         self._bump()
 
     def delete_role(self, name: str) -> None:
@@ -232,8 +235,8 @@ class AuthStore:
         if self.enabled and name == ROOT:
             raise InvalidAuthMgmtError
         self._existing_role(name)
-        self._backend.delete(schema.AUTH_ROLES, name.encode())
-        for user in self._all(schema.AUTH_USERS, auth_pb2.User):
+        self._backend.delete(schema.AUTH_ROLES, encode_name(name))
+        for user in self._all(schema.AUTH_USERS, decode_user):
             if _drop_role(user, name):
                 self._put_user(user)
         self._bump()
@@ -269,7 +272,7 @@ class AuthStore:
         return list(self._existing_role(name).keyPermission)
 
     def role_names(self) -> list[str]:
-        return [_text(role.name) for role in self._all(schema.AUTH_ROLES, auth_pb2.Role)]
+        return [_text(role.name) for role in self._all(schema.AUTH_ROLES, auth_pb2.Role.FromString)]
 
     # Login.
 
@@ -283,7 +286,7 @@ class AuthStore:
         user = self._user(name)
         if user is None:
             raise AuthFailedError
-        if user.options.no_password:
+        if user.has_no_password:
             raise UnknownError(NO_PASSWORD_USER)
         return user.password, self.revision
 
@@ -295,7 +298,7 @@ class AuthStore:
         if not self.enabled:
             raise AuthNotEnabledError
         user = self._user(name)
-        if user is None or user.options.no_password:
+        if user is None or user.has_no_password:
             raise AuthFailedError
         return self.tokens.assign(name, self.revision, prefix=prefix, index=index, now=now, unix_now=unix_now)
 
@@ -373,14 +376,15 @@ class AuthStore:
 
     def has_role(self, name: str, role: str) -> bool:
         user = self._user(name)
-        return user is not None and role in user.roles
+        return user is not None and encode_name(role) in user.roles
 
     def _grants_of(self, name: str) -> Grants | None:
         grants = self._grants.get(name)
         if grants is None and (user := self._user(name)) is not None:
-            roles = [role for role in map(self._role, user.roles) if role is not None]
-            permissions = [permission for role in roles for permission in role.keyPermission]
-            grants = self._grants[name] = Grants(permissions, is_root=ROOT in user.roles)
+            roles = [self._get(schema.AUTH_ROLES, role, auth_pb2.Role.FromString) for role in user.roles]
+            permissions = [permission for role in roles if role is not None for permission in role.keyPermission]
+            grants = Grants(permissions, is_root=_ROOT_ROLE in user.roles, orders_by_end=self._orders_by_end)
+            self._grants[name] = grants
         return grants
 
     def _forget_grants(self) -> None:
@@ -389,7 +393,7 @@ class AuthStore:
 
     def check_new_name(self, name: str) -> None:
         """Refuse the name of a user or role that is too long for a key of the db. Raises: InvalidAuthMgmtError."""
-        if len(name.encode()) > _NAME_BYTES_MAX:
+        if len(encode_name(name)) > _NAME_BYTES_MAX:
             raise InvalidAuthMgmtError
 
     # Rows of the backend.
@@ -399,37 +403,37 @@ class AuthStore:
         self._backend.put(schema.AUTH, schema.AUTH_REVISION, self.revision.to_bytes(8, "big"))
         self._forget_grants()
 
-    def _read(self, bucket: bytes, name: bytes, row: bytes, message: type[MessageT]) -> MessageT:
+    def _read(self, bucket: bytes, name: bytes, row: bytes, decode: Callable[[bytes], RowT]) -> RowT:
         try:
-            return message.FromString(row)
-        except DecodeError as error:
-            reason = f"bucket {bucket.decode()}, {name!r}: expected an authpb.{message.__name__}, found {row[:40]!r}"
+            return decode(row)
+        except (DecodeError, WireError) as error:
+            kind = "User" if bucket == schema.AUTH_USERS else "Role"
+            reason = f"bucket {bucket.decode()}, {name!r}: expected an authpb.{kind}, found {row[:40]!r}"
             raise StorageError(self._backend.path, reason) from error
 
-    def _get(self, bucket: bytes, name: str, message: type[MessageT]) -> MessageT | None:
+    def _get(self, bucket: bytes, key: bytes, decode: Callable[[bytes], RowT]) -> RowT | None:
         # There is no row with an empty name, and a bucket cannot have an empty key.
-        key = name.encode()
         row = self._backend.get(bucket, key) if key else None
-        return None if row is None else self._read(bucket, key, row, message)
+        return None if row is None else self._read(bucket, key, row, decode)
 
-    def _all(self, bucket: bytes, message: type[MessageT]) -> list[MessageT]:
-        rows = self._backend.scan(bucket, b"\0", _LAST)
-        return [self._read(bucket, name, row, message) for name, row in rows]
+    def _all(self, bucket: bytes, decode: Callable[[bytes], RowT]) -> list[RowT]:
+        rows = self._backend.scan(bucket, b"\0", None)
+        return [self._read(bucket, name, row, decode) for name, row in rows]
 
-    def _user(self, name: str) -> auth_pb2.User | None:
-        return self._get(schema.AUTH_USERS, name, auth_pb2.User)
+    def _user(self, name: str) -> User | None:
+        return self._get(schema.AUTH_USERS, encode_name(name), decode_user)
 
-    def _existing_user(self, name: str) -> auth_pb2.User:
+    def _existing_user(self, name: str) -> User:
         user = self._user(name)
         if user is None:
             raise UserNotFoundError
         return user
 
-    def _put_user(self, user: auth_pb2.User) -> None:
-        self._backend.put(schema.AUTH_USERS, user.name, user.SerializeToString())
+    def _put_user(self, user: User) -> None:
+        self._backend.put(schema.AUTH_USERS, user.name, user.encode())
 
     def _role(self, name: str) -> auth_pb2.Role | None:
-        return self._get(schema.AUTH_ROLES, name, auth_pb2.Role)
+        return self._get(schema.AUTH_ROLES, encode_name(name), auth_pb2.Role.FromString)
 
     def _existing_role(self, name: str) -> auth_pb2.Role:
         role = self._role(name)
@@ -441,13 +445,12 @@ class AuthStore:
         self._backend.put(schema.AUTH_ROLES, role.name, role.SerializeToString())
 
 
-def _drop_role(user: auth_pb2.User, role: str) -> bool:
+def _drop_role(user: User, role: str) -> bool:
     """Remove a role from a user; False if the user does not have it."""
-    kept = [held_role for held_role in user.roles if held_role != role]
+    kept = [held_role for held_role in user.roles if held_role != encode_name(role)]
     if len(kept) == len(user.roles):
         return False
-    del user.roles[:]
-    user.roles.extend(kept)
+    user.roles = kept
     return True
 
 

@@ -19,6 +19,7 @@ class Level:
 
     minor: int
     release: str  # plain x.y.z: members and Kubernetes accept nothing else
+    oldest_peer: str  # earlier patch releases apply some entries that later ones, and balsad, refuse
     snapshot_count: int = 10_000  # the default
     discovery_fallback: str = "exit"
 
@@ -58,15 +59,25 @@ class Level:
         return self.minor >= 6
 
     @property
+    def enforces_all_alarms(self) -> bool:
+        """Whether every raised alarm refuses requests, not only the one that was raised last."""
+        return self.minor >= 6
+
+    @property
+    def orders_grants_by_end(self) -> bool:
+        """Whether its tree of a user's permissions orders those with the same key by their end."""
+        return self.minor >= 7
+
+    @property
     def exposes_auth_status(self) -> bool:
         """Whether AuthStatus needs no login."""
         return self.minor >= 7
 
 
 AUTO: Final = "auto"
-LEVEL_3_5: Final = Level(5, "3.5.37", snapshot_count=100_000, discovery_fallback="proxy")
-LEVEL_3_6: Final = Level(6, "3.6.18")
-LEVEL_3_7: Final = Level(7, "3.7.5")
+LEVEL_3_5: Final = Level(5, "3.5.37", "3.5.36", snapshot_count=100_000, discovery_fallback="proxy")
+LEVEL_3_6: Final = Level(6, "3.6.18", "3.6.14")
+LEVEL_3_7: Final = Level(7, "3.7.5", "3.7.1")
 LEVELS: Final = {level.name: level for level in (LEVEL_3_5, LEVEL_3_6, LEVEL_3_7)}
 """The levels by name, oldest first. New clusters start at the oldest."""
 

@@ -471,6 +471,6 @@ def open_auth(config: ServerConfig, backend: Backend) -> AuthStore:
     except TokenOptionsError as error:
         log.warning("failed to create token provider", extra={"error": str(error)})
         raise StartError(str(error)) from None
-    auth = AuthStore(backend, tokens, bcrypt_cost=cost)
+    auth = AuthStore(backend, tokens, bcrypt_cost=cost, orders_by_end=config.level.orders_grants_by_end)
     auth.recover()
     return auth

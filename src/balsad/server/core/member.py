@@ -26,7 +26,7 @@ from balsad.server.core.log.proposals import Proposals
 from balsad.server.core.log.request_ids import RequestIds
 from balsad.server.core.maintenance import lease_checkpoints
 from balsad.server.core.maintenance import metrics as counts
-from balsad.server.core.maintenance.alarms import NOSPACE, Alarms
+from balsad.server.core.maintenance.alarms import CORRUPT, NOSPACE, Alarms
 from balsad.server.core.maintenance.auto_compaction import AutoCompaction, compact_if_due
 from balsad.server.core.maintenance.backend_commits import BackendCommits
 from balsad.server.core.maintenance.cluster_version import VersionMonitor
@@ -35,6 +35,7 @@ from balsad.server.core.maintenance.defrags import Defrags
 from balsad.server.core.maintenance.lease_expiry import INTERVAL_S as LEASE_INTERVAL_S
 from balsad.server.core.maintenance.lease_expiry import LeaseExpiry
 from balsad.server.core.maintenance.member_versions import MemberVersions
+from balsad.server.core.maintenance.newer_peers import NewerPeers
 from balsad.server.core.maintenance.publish import Publisher
 from balsad.server.core.maintenance.storage_version import StorageVersion
 from balsad.server.core.maintenance.unsynced_watchers import UnsyncedWatchers
@@ -54,7 +55,7 @@ from balsad.server.mvcc import Store
 from balsad.server.observe.metrics import Metrics
 from balsad.server.raft import Config as RaftConfig
 from balsad.server.raft import Message, RawNode, Snapshot
-from balsad.server.storage import schema
+from balsad.server.storage import DataDir, schema
 from balsad.server.storage.wal import AUTO, NO_SYNC, WalOptions
 
 if TYPE_CHECKING:
@@ -183,7 +184,7 @@ class Member:
         self.store.restore()
         backend.find_free_pages()
         log.info("kvstore restored", extra={"current-rev": self.store.current_revision})
-        self.alarms = Alarms(backend)
+        self.alarms = Alarms(backend, enforces_all=config.level.enforces_all_alarms)
         self.auth = open_auth(config, backend)
         self.late_watchers = UnsyncedWatchers(self.store, self.timers, self._flush)
         self.storage_version = StorageVersion(config.level, backend, booted.cluster)
@@ -247,7 +248,9 @@ class Member:
     def _open_requests(self, parts: Parts) -> None:
         """Make the parts that serve requests of v3 and v2."""
         config = self.config
-        self.member_versions = MemberVersions(self.booted.cluster, self.driver, self._peers)
+        newer_peers = NewerPeers(self.env.disk, DataDir(config.data_dir).member) if config.level.has_v2 else None
+        self.member_versions = MemberVersions(self.booted.cluster, self.driver, self._peers, newer_peers)
+        self.alarms.has_etcd_peers = lambda: self.member_versions.has_etcd_peers
         self.defrags = Defrags(
             self.booted.backend,
             self.commits,
@@ -449,7 +452,7 @@ class Member:
         config, service, every, now = self.config, self.service, self.timers.every, self.env.clock.monotonic
         every("raft tick", config.tick_s, self._tick)
         if self._expires:
-            every("lease expiry", LEASE_INTERVAL_S, lambda: self.lease_expiry.check(now()))
+            every("lease expiry", LEASE_INTERVAL_S, self._expire_leases)
             every("v2 expiry", SYNC_INTERVAL_S, self.v2.sync)
         if config.enable_lease_checkpoint:
             every(
@@ -464,14 +467,25 @@ class Member:
         compaction = self.auto_compaction
         if compaction is not None:
             compaction.start(now(), self.store.current_revision)
-            every(
-                "auto compaction",
-                1.0,
-                lambda: compact_if_due(compaction, now(), self.store, self.driver, self.proposals),
-            )
+            every("auto compaction", 1.0, self._compact_if_due)
+
+    @property
+    def _ignores_corruption(self) -> bool:
+        """Whether an alarm CORRUPT is suspended: not all members may refuse the changes that it forbids."""
+        return not self.alarms.corrupt and bool(self.alarms.get(CORRUPT))
+
+    def _expire_leases(self) -> None:
+        if not self._ignores_corruption:
+            self.lease_expiry.check(self.env.clock.monotonic())
+
+    def _compact_if_due(self) -> None:
+        if self.auto_compaction is not None and not self._ignores_corruption:
+            now, is_unsafe = self.env.clock.monotonic(), self.service.mixed_cluster.endangers_peers
+            compact_if_due(self.auto_compaction, now, self.store, self.driver, self.proposals, is_unsafe)
 
     def _tick(self) -> None:
         self.driver.tick()
+        self.member_versions.note_changes()
         self.access.poll()
         if not self.read_index.is_idle:
             self.read_index.tick(self.env.clock.monotonic())
@@ -482,6 +496,7 @@ class Member:
             return
         await self.hand_over()
         self._stopped = True
+        self.member_versions.note_changes()
         self.read_index.stop()
         self._stop_workers()
         try:

@@ -34,6 +34,9 @@ class PeerLinks(Protocol):
     def server_versions(self) -> Mapping[int, str]:
         """The release of etcd that each member reported, by id, for those that have sent a message."""
 
+    def balsad_peers(self) -> set[int]:
+        """Those of `server_versions` that run balsad."""
+
     def stop(self) -> None: ...
 
 
@@ -80,6 +83,9 @@ class NoPeers:
 
     def server_versions(self) -> Mapping[int, str]:
         return {}
+
+    def balsad_peers(self) -> set[int]:
+        return set()
 
     def stop(self) -> None:
         pass

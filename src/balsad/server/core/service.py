@@ -20,16 +20,16 @@ from balsad.errors import (
     RequestError,
     UnknownError,
 )
-from balsad.server.core.access import unless_refused
 from balsad.server.core.apply.alarm import check as check_alarm
-from balsad.server.core.kv.execute import check_revisions
-from balsad.server.core.kv.requests import KEY_COST, Txn, names_revision, put_cost
+from balsad.server.core.kv.hazards import find_hazards
+from balsad.server.core.kv.requests import KEY_COST, Txn, put_cost
 from balsad.server.core.log.propose import LARGE_TXN, PLAIN_PUT, PLAIN_TXN, Pending, Result
-from balsad.server.core.maintenance.alarms import NOSPACE
+from balsad.server.core.maintenance.alarms import NOSPACE, REFUSED_WHEN_CORRUPT
 from balsad.server.core.maintenance.downgrades import Downgrades
 from balsad.server.core.maintenance.lease_checkpoints import LeaseCheckpoints
 from balsad.server.core.maintenance.quota import LEASE_COST
 from balsad.server.core.member_changes import MemberChanges
+from balsad.server.core.mixed_cluster import MixedClusterChecks
 from balsad.server.core.passwords import PasswordRequests
 from balsad.server.proto import rpc_pb2
 
@@ -77,7 +77,10 @@ class Service:
         self._cluster = cluster
         self._auth = parts.auth
         self._quota = driver.applier.quota
+        self._alarms = parts.alarms
         self._ids = request_ids
+        self._versions = versions
+        self.mixed_cluster = MixedClusterChecks(parts, proposals, access, driver.applier.auth, versions)
         # Requests of one kind each.
         self.defrags = defrags
         self.downgrades = Downgrades(proposals, driver, cluster, versions)
@@ -102,39 +105,33 @@ class Service:
 
     def txn(self, call: Call, raw: bytes, request: Txn) -> None:
         """Serve a txn, as a put."""
-        if not self._fits_quota(request.cost, call):
+        if request.cost >= self._quota.bytes_left and not self._fits_quota(request.cost, call):
             return
         pending = Pending(0, call, None, PLAIN_TXN, request)
-        if (request.has_ranges or not request.is_flat) and not self._cluster.is_alone and names_revision(request):
-            self._check_and_propose_txn(call, raw, pending)
+        if (request.has_ranges or not request.is_flat or self._auth.enabled) and not self._cluster.is_alone:
+            hazards = find_hazards(request) if request.has_ranges or not request.is_flat else 0
+            self._propose_txn(call, raw, pending, hazards)
         else:
             self._propose_plain(b"\x32", raw, pending)
 
-    def large_txn(self, call: Call, raw: bytes, request: Txn, has_revision: bool) -> None:
-        """Serve a txn that is applied in slices. `has_revision`: the result of `names_revision`."""
-        if not self._fits_quota(request.cost, call):
-            return
-        pending = Pending(0, call, None, LARGE_TXN, request)
-        if has_revision and not self._cluster.is_alone:
-            self._check_and_propose_txn(call, raw, pending)
+    def large_txn(self, call: Call, raw: bytes, request: Txn, hazards: int) -> None:
+        """Serve a txn that is applied in slices. `hazards`: the result of `find_hazards`."""
+        if self._fits_quota(request.cost, call):
+            self._propose_txn(call, raw, Pending(0, call, None, LARGE_TXN, request), hazards)
+
+    def _propose_txn(self, call: Call, raw: bytes, pending: Pending, hazards: int) -> None:
+        """Propose a txn, unless it is a danger to members that run etcd."""
+        who = None if hazards else self.access.known(call.headers, call.certificate_name)
+        if who is not None and self.driver.applier.auth.may_read_ranges(who, pending.request):
+            call.user = who.username
+            self._propose_plain(b"\x32", raw, pending, who)
+        elif self._versions.may_have_etcd_peers:
+            self.mixed_cluster.check_txn(pending, raw, hazards, partial(self._propose_checked_txn, pending))
         else:
             self._propose_plain(b"\x32", raw, pending)
 
-    def _check_and_propose_txn(self, call: Call, raw: bytes, pending: Pending) -> None:
-        """Propose a txn unless it has a range at a compacted or future revision.
-
-        Members of etcd up to 3.6 skip ranges if no client waits for the response. There a txn that fails here would
-        succeed. A compaction between this check and the apply can still cause that.
-        """
-
-        def proceed(who: Identity) -> None:
-            if self._auth.enabled:
-                # A revision error shows which branch the comparisons selected, so it needs the txn's permissions.
-                self.driver.applier.auth.check_txn(who, pending.request)
-            check_revisions(self.parts.store, pending.request)
-            self._propose_plain(b"\x32", raw, pending)
-
-        self.proposals.linearize(unless_refused(call, partial(self.access.identify, call, proceed)))
+    def _propose_checked_txn(self, pending: Pending, raw: bytes, who: Identity) -> None:
+        self._propose_plain(b"\x32", raw, pending, who)
 
     def _propose_plain(self, tag: bytes, raw: bytes, pending: Pending, who: Identity | None = None) -> None:
         """Propose a request by its bytes, `raw`, in the name of the call's user."""
@@ -152,7 +149,12 @@ class Service:
             pending.identity = who
             pending.id, header = self._ids.next_field(who.fields)
         size = len(raw)
-        self.driver.propose(b"".join((tag, LAST[size] if size < 16384 else uvarint(size), raw, header)), pending)
+        data = b"".join((tag, LAST[size] if size < 16384 else uvarint(size), raw, header))
+        if self._alarms.is_suspended:
+            needs_space = pending.field == PLAIN_PUT or pending.request.cost > 0
+            self.mixed_cluster.check_alarms(pending, needs_space, partial(self.driver.propose, data, pending))
+        else:
+            self.driver.propose(data, pending)
 
     def delete_range(self, call: Call, request: rpc_pb2.DeleteRangeRequest) -> None:
         self.submit("delete_range", call, request)
@@ -183,7 +185,8 @@ class Service:
             else:
                 call.respond(result)
 
-        self.submit("compaction", call, request, respond, check=self._auth.check_admin)
+        propose = partial(self.submit, "compaction", call, request, respond, check=self._auth.check_admin)
+        self.mixed_cluster.check_compaction(call, request.revision, propose)
 
     def submit(
         self,
@@ -200,15 +203,22 @@ class Service:
         RequestError.
         """
         if not self._auth.enabled:
-            self.proposals.submit(Pending(0, call, done, field, request))
+            self._submit(Pending(0, call, done, field, request))
             return
 
         def proceed(who: Identity) -> None:
             if check is not None:
                 check(who)
-            self.proposals.submit(Pending(0, call, done, field, request, identity=who))
+            self._submit(Pending(0, call, done, field, request, identity=who))
 
         self.access.identify(call, proceed)
+
+    def _submit(self, pending: Pending) -> None:
+        if self._alarms.is_suspended and pending.field in REFUSED_WHEN_CORRUPT:
+            needs_space = pending.field == "lease_grant"
+            self.mixed_cluster.check_alarms(pending, needs_space, partial(self.proposals.submit, pending))
+        else:
+            self.proposals.submit(pending)
 
     # Space.
 

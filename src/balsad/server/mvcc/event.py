@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from balsad.base.wire import uvarint
+from balsad.server.mvcc.key_value import create_and_version
 
 if TYPE_CHECKING:
     from balsad.server.mvcc.store import Store
@@ -52,7 +53,18 @@ class Event:
         return encoded
 
 
+class _Creation(Event):
+    """A put that creates its key. It has no previous KeyValue, even if its own txn has deleted one."""
+
+    __slots__ = ()
+
+    def encoded_with_prev(self, store: Store) -> bytes:
+        return self.encoded
+
+
 def put_event(key: bytes, kv: bytes, mod_revision: int) -> Event:
+    if create_and_version(kv)[0] == mod_revision:
+        return _Creation(False, key, kv, mod_revision)
     return Event(False, key, kv, mod_revision)
 
 

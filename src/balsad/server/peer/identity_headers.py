@@ -22,6 +22,8 @@ MIN_VERSION: Final = "X-Min-Cluster-Version"
 PEER_URLS: Final = "X-Peerurls"
 RAFT_TO: Final = "X-Raft-To"
 """In the spelling that Go uses for header names."""
+BALSAD_VERSION: Final = "X-Balsad-Version"
+"""Sent in both directions when a stream is opened. etcd ignores it."""
 
 INCOMPATIBLE_VERSION: Final = "incompatible version"
 CLUSTER_ID_MISMATCH: Final = "cluster ID mismatch"

@@ -5,13 +5,14 @@ Source: etcd rafthttp peer_status.go, urlpick.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol
 
 from balsad.server.config import Url, parse_urls
 from balsad.server.membership import format_id
 from balsad.server.observe.logs import get_logger
+from balsad.server.peer.identity_headers import BALSAD_VERSION, SERVER_VERSION
 
 if TYPE_CHECKING:
     from balsad.server.env import Clock
@@ -75,7 +76,7 @@ class UrlPicker:
 class PeerStatus:
     """Whether a member is active, and since when."""
 
-    __slots__ = ("_clock", "_name", "active_since", "disconnects", "is_active", "server_version")
+    __slots__ = ("_clock", "_name", "active_since", "disconnects", "is_active", "runs_balsad", "server_version")
 
     def __init__(self, member_id: int, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -86,6 +87,12 @@ class PeerStatus:
         self.disconnects = 0
         self.server_version = ""
         """The release in its last message."""
+        self.runs_balsad = False
+
+    def note_program(self, headers: Mapping[str, str]) -> None:
+        """Record what the member runs, from the headers (lower-case names) with which a stream is opened."""
+        self.server_version = headers.get(SERVER_VERSION.lower(), "")
+        self.runs_balsad = BALSAD_VERSION.lower() in headers
 
     def activate(self) -> None:
         if not self.is_active:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from balsad import __version__
 from balsad.base.go.timestamps import format_ns
 from balsad.base.wire import WireError
 from balsad.errors import RequestError
@@ -15,6 +16,7 @@ from balsad.server.membership import format_id, parse_id
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.exchange import PeerResponder, Route
 from balsad.server.peer.identity_headers import (
+    BALSAD_VERSION,
     CLUSTER_ID,
     RAFT_TO,
     SERVER_VERSION,
@@ -126,7 +128,8 @@ class RaftHandlers:
             log.warning("ignored streaming request; ID mismatch", extra=fields)
             responder.fail(412, "to field mismatch")
             return
-        self._transport.note_version(sender, request.headers.get(SERVER_VERSION.lower(), ""))
+        self._transport.note_program(sender, request.headers)
+        responder.headers[BALSAD_VERSION] = __version__
         stream = responder.start_stream()
         if stream is not None:
             self._transport.attach(sender, kind, stream)

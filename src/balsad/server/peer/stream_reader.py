@@ -12,12 +12,13 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad import __version__
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.codec import AppDecoder, FrameError, MessageDecoder
 from balsad.server.peer.identity_headers import (
+    BALSAD_VERSION,
     CLUSTER_ID_MISMATCH,
     INCOMPATIBLE_VERSION,
-    SERVER_VERSION,
     BadIdentityError,
     speaks_streams,
 )
@@ -170,7 +171,7 @@ class StreamReader:
         self._status = link.status
         self._counts = link.counts
         self._receive = link.transport.receive
-        self._headers = link.identity.stream_headers(link.peer_id)
+        self._headers = {**link.identity.stream_headers(link.peer_id), BALSAD_VERSION: __version__}
         self._fields: dict[str, object] = {
             "stream-reader-type": kind.name,
             "local-member-id": link.identity.member_id_text,
@@ -244,7 +245,7 @@ class StreamReader:
             raise StreamRefusedError(str(error)) from error
         status = response_reader.status
         if status == 200:
-            self._status.server_version = response_reader.headers.get(SERVER_VERSION.lower(), "")
+            self._status.note_program(response_reader.headers)
             return
         if status == 410:
             self._link.transport.backend.on_removed()

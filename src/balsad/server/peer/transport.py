@@ -208,11 +208,14 @@ class PeerTransport:
         """The release of each peer, by id, for those that reported it."""
         return {peer.id: peer.status.server_version for peer in self._peers.values() if peer.status.server_version}
 
-    def note_version(self, member_id: int, server_version: str) -> None:
-        """Record the release that a peer reports."""
+    def balsad_peers(self) -> set[int]:
+        return {peer.id for peer in self._peers.values() if peer.status.runs_balsad}
+
+    def note_program(self, member_id: int, headers: dict[str, str]) -> None:
+        """Record what a peer runs, from its request for a stream."""
         peer = self._peers.get(member_id)
         if peer is not None:
-            peer.status.server_version = server_version
+            peer.status.note_program(headers)
 
     # Outgoing messages.
 

@@ -193,13 +193,21 @@ def decode_alarm(key: bytes) -> tuple[int, int]:
     return member_id, alarm
 
 
+_SUSPENDED: Final = b"suspended"
+"""The value of an alarm's row while it is raised but not enforced. etcd writes empty values, and never reads them."""
+
+
 def read_alarms(store: Buckets) -> list[tuple[int, int]]:
     """(member id, alarm type) of every raised alarm, by key."""
     return [decode_alarm(key) for key, _ in store.scan(ALARM, b"", None)]
 
 
-def write_alarm(store: Buckets, member_id: int, alarm: int) -> None:
-    store.put(ALARM, encode_alarm(member_id, alarm), b"")
+def is_alarm_suspended(store: Buckets, member_id: int, alarm: int) -> bool:
+    return store.get(ALARM, encode_alarm(member_id, alarm)) == _SUSPENDED
+
+
+def write_alarm(store: Buckets, member_id: int, alarm: int, *, is_suspended: bool = False) -> None:
+    store.put(ALARM, encode_alarm(member_id, alarm), _SUSPENDED if is_suspended else b"")
 
 
 def delete_alarm(store: Buckets, member_id: int, alarm: int) -> None:

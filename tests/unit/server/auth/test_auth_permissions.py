@@ -115,12 +115,19 @@ def test_a_new_permission_is_placed_last_among_equal_keys() -> None:
     assert names(kept) == [b"a-b", b"a-c", b"c-"]
 
 
-def test_order_of_seven_or_more_permissions_matches_the_gap_pass_of_go_sort() -> None:
-    """sort.Sort of Go 1.16: the one six places before goes to the end, and comes back behind its equals."""
+def test_up_to_twelve_permissions_keep_the_order_of_equal_keys() -> None:
     kept = [permission(READ, b"b", end) for end in (b"p", b"q", b"r")] + [
         permission(READ, key) for key in (b"c", b"d", b"e")
     ]
 
     insert_permission(kept, permission(READ, b"a"))
 
-    assert names(kept) == [b"a-", b"b-q", b"b-r", b"b-p", b"c-", b"d-", b"e-"]
+    assert names(kept) == [b"a-", b"b-p", b"b-q", b"b-r", b"c-", b"d-", b"e-"]
+
+
+def test_a_reversed_range_is_denied_if_a_permission_between_its_ends_is_searched_first() -> None:
+    first, second = permission(READ, b"b", b"c"), permission(READ, b"e", b"f")
+
+    assert not Grants([first, second]).may_read(b"e", b"a")
+    assert Grants([first, second]).may_read(b"e", b"d")
+    assert Grants([second, first]).may_read(b"e", b"a")

@@ -39,3 +39,39 @@ def test_malformed_alarm_rows_raise_a_storage_error(key: bytes) -> None:
     backend.put(schema.ALARM, key, b"")
     with pytest.raises(StorageError, match="bucket alarm"):
         Alarms(backend)
+
+
+def enforced(alarms: Alarms) -> tuple[bool, bool]:
+    return alarms.nospace, alarms.corrupt
+
+
+def test_at_level_3_5_only_the_last_change_of_a_kind_counts() -> None:
+    alarms = Alarms(memory_backend(), enforces_all=False)
+    alarms.activate(1, CORRUPT)
+    alarms.activate(1, NOSPACE)
+    alarms.activate(2, CORRUPT)
+    assert enforced(alarms) == (True, False)
+    alarms.deactivate(1, NOSPACE)
+    assert enforced(alarms) == (False, False) and alarms.is_suspended
+    alarms.deactivate(1, CORRUPT)
+    alarms.deactivate(2, CORRUPT)
+    assert not alarms.is_suspended
+
+
+@pytest.mark.parametrize("has_etcd_peers", [False, True])
+def test_a_restart_ends_a_suspension_only_beside_etcd(has_etcd_peers: bool) -> None:
+    backend = memory_backend()
+    alarms = Alarms(backend, enforces_all=False)
+    alarms.has_etcd_peers = lambda: has_etcd_peers
+    alarms.activate(1, CORRUPT)
+    alarms.activate(1, NOSPACE)
+
+    assert enforced(Alarms(backend, enforces_all=False)) == (True, has_etcd_peers)
+
+
+def test_a_stored_suspension_is_read_at_level_3_5_only() -> None:
+    backend = memory_backend()
+    backend.put(schema.ALARM, b"\x08\x01\x10\x02", b"suspended")
+
+    assert enforced(Alarms(backend, enforces_all=False)) == (False, False)
+    assert enforced(Alarms(backend)) == (False, True)

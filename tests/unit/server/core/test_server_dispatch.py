@@ -273,7 +273,7 @@ def test_nospace_alarm_rejects_requests_that_need_space(tmp_path: Path, way: str
 @pytest.mark.parametrize("way", ["plain", "decoded", "bytes"])
 def test_corrupt_alarm_rejects_everything_and_takes_precedence_over_nospace(tmp_path: Path, way: str) -> None:
     async def scenario() -> None:
-        async with still(tmp_path, way=way) as feed:
+        async with still(tmp_path, way=way, etcd_level="3.6") as feed:
             for kind in (NOSPACE, CORRUPT):
                 feed.apply("alarm", rpc.AlarmRequest(action=ACTIVATE, memberID=3, alarm=kind))  # type: ignore[arg-type]
             for field, request in (
@@ -447,7 +447,7 @@ def alarm_list(result: Any) -> list[tuple[int, int]]:
 
 def test_alarms_are_raised_once_and_stay_until_cleared_for_all_members(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with still(tmp_path) as feed:
+        async with still(tmp_path, etcd_level="3.6") as feed:
 
             def alarm(action: int, member_id: int = 0, kind: int = 0) -> Any:
                 request = rpc.AlarmRequest(action=action, memberID=member_id, alarm=kind)  # type: ignore[arg-type]

@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 from balsad.base.slices import in_slices
 from balsad.errors import RequestError
 from balsad.server.api.v3.interceptor import decode
+from balsad.server.core.kv.hazards import find_hazards
 from balsad.server.core.kv.read import known_bytes, read_txn
-from balsad.server.core.kv.requests import Txn, names_revision, txn_of
+from balsad.server.core.kv.requests import Txn, txn_of
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
@@ -55,19 +56,19 @@ class LargeTxns:
         self._service.driver.flush()
 
     def _serve(self, call: Call, raw: bytes) -> Generator[bytes, None, None]:
-        raw, txn, has_revision = yield from in_slices(lambda: self._parse(raw))
+        raw, txn, hazards = yield from in_slices(lambda: self._parse(raw))
         call.prepared = txn  # for the log of slow calls
         if txn.is_readonly:
             self._serve_read(call, raw, txn)
         else:
-            self._service.large_txn(call, raw, txn, has_revision)
+            self._service.large_txn(call, raw, txn, hazards)
 
-    def _parse(self, raw: bytes) -> tuple[bytes, Txn, bool]:
-        """The bytes for the log, the checked txn, and whether it names a revision. Raises: RequestError."""
+    def _parse(self, raw: bytes) -> tuple[bytes, Txn, int]:
+        """The bytes for the log, the checked txn, and its hazards. Raises: RequestError."""
         txn = read_txn(raw, 0, True)
         if txn is None:
             request = decode(rpc_pb2.TxnRequest, raw)
             txn = txn_of(request)
             raw = known_bytes(request)
         self._check(txn)
-        return raw, txn, names_revision(txn)
+        return raw, txn, find_hazards(txn)

@@ -3,8 +3,7 @@
 Every member checks permission again when it applies an entry, by the name and the auth
 revision in the entry's header: the permissions at that position in the log apply.
 
-Source: etcd server/etcdserver/apply_auth.go of 3.5.1; nested txns, and puts
-within a txn, are checked as later patch releases do, so that a missing permission cannot be bypassed.
+Source: etcd server/etcdserver/apply_auth.go.
 """
 
 from __future__ import annotations
@@ -14,6 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.slices import checkpoint
+from balsad.errors import RequestError
 from balsad.server.auth import ROOT, Identity
 from balsad.server.config.versions import LEVEL_3_5, Level
 from balsad.server.core.kv.requests import DELETE, GET, KEEP, PUT, RANGE, TXN, Operation, Txn
@@ -88,6 +88,26 @@ class AuthApplier:
             self.store.check_delete_range(who, key, end)
             if wants_previous:
                 self.store.check_range(who, key, end)
+
+    def may_read_ranges(self, who: Identity, txn: Txn) -> bool:
+        """Whether the ranges of the txn, without nested ones, are certain to be permitted when it is applied."""
+        store = self.store
+        if not store.enabled:
+            return True  # if it is enabled by then, every member refuses the writes, which have no user
+        try:
+            grants = store.grants(who)
+        except RequestError:
+            return False
+        if grants is None or who.revision != store.revision:
+            return False
+        if not grants.is_root:
+            for operation in txn.success + txn.failure:
+                kind = operation[0]
+                if kind == GET and not grants.may_read(operation[1], b""):
+                    return False
+                if kind == RANGE and not grants.may_read(operation[1], operation[6].range_end):
+                    return False
+        return True
 
     def check_revoke(self, who: Identity, request: rpc_pb2.LeaseRevokeRequest) -> None:
         self.check_renewal(who, request.ID)

@@ -28,6 +28,7 @@ from balsad.server.auth import ANONYMOUS, Identity
 from balsad.server.core.apply import alarm
 from balsad.server.core.apply.auth import AuthApplier
 from balsad.server.core.apply.cluster import ClusterApplier
+from balsad.server.core.apply.invalid_text import Originals, replace_invalid_text, with_originals
 from balsad.server.core.apply.long_writes import LongWrite, LongWrites, Work
 from balsad.server.core.apply.put_entry import PUT_TAG, TXN_TAG, WriteReader
 from balsad.server.core.apply.tally import Tally, go_name
@@ -37,6 +38,7 @@ from balsad.server.core.kv.read import LARGE_BYTES, read_txn, txn_in
 from balsad.server.core.kv.requests import COST_MAX, Operation, Txn, delete_of, put_cost, put_of, txn_of
 from balsad.server.core.kv.responses import delete_response
 from balsad.server.core.log.propose import LARGE_TXN, PLAIN, PLAIN_PUT, PLAIN_TXN, ResolveLater
+from balsad.server.core.maintenance.alarms import REFUSED_WHEN_CORRUPT
 from balsad.server.core.maintenance.quota import LEASE_COST, Quota
 from balsad.server.proto import raft_internal_pb2, rpc_pb2
 from balsad.server.raft import ConfChange, ConfChangeV2, ConfState, Entry, Snapshot, codec
@@ -53,9 +55,6 @@ _WITHOUT_EFFECT: Final = frozenset(("range", "auth_user_get", "auth_role_get", "
 # First bytes of puts, deletes and transactions: those that the backend holds already need not be decoded. At a start
 # these may be a hundred thousand.
 _IN_THE_BACKEND: Final = b"\x22\x2a\x32"
-_REFUSED_WHEN_CORRUPT: Final = frozenset(
-    ("put", "range", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke")
-)
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -86,6 +85,7 @@ class Applier:
         self.quota = Quota(booted.backend, parts.alarms, parts.config.quota_backend_bytes)
         self.cluster = ClusterApplier(parts.config, booted, clock, listener)
         self.auth = AuthApplier(parts.auth, parts.lessor, clock, parts.config.level)
+        self._minor = parts.config.level.minor
         self.header = parts.header
         self.consistent_index, self.consistent_term = schema.read_consistent_index(booted.backend)
         self.applied_index = booted.snapshot_index
@@ -257,7 +257,7 @@ class Applier:
                     response = execute.apply(store, lessor, request, header_at, counts, None, pending is not None)
             except RequestError as refusal:
                 refused += 1
-                response = refusal
+                response = refusal if is_put else execute.first_error(store, lessor, request, refusal, self._minor)
             if pending is not None:
                 pending.resolve(response)
         if at > start:
@@ -323,23 +323,35 @@ class Applier:
             return
         if not is_new and data[0] in _IN_THE_BACKEND:
             return  # A request that still waits for this entry times out, as in etcd.
+        deep_txn: Txn | None = None
+        originals: Originals | None = None
         try:
             request = raft_internal_pb2.InternalRaftRequest.FromString(data)
         except DecodeError:
-            self._apply_deep_txn(entry, is_new, waiting)
-            return
+            # etcd accepts more than the protobuf library: deeper txns, and strings that are not UTF-8.
+            try:
+                data, originals = replace_invalid_text(data)
+                request, deep_txn = read_deep_entry(data)
+            except (DecodeError, WireError) as error:
+                raise AssertionError(f"entry {entry.index} cannot be read: {error}") from error
         if request.HasField("v2"):
             self._apply_v2(request.v2.SerializeToString(), is_new, waiting)
             return
         request_id = request.ID or request.header.ID
         pending = waiting.pop(request_id, None)
+        header = with_originals(request.header, "header", originals) if originals else request.header
+        who = Identity(header.username, header.auth_revision)
+        if deep_txn is not None:
+            self._apply_request("txn", deep_txn, who, is_new, pending)
+            return
         for descriptor, message in request.ListFields():
             field = descriptor.name
             if field in ("header", "ID"):
                 continue
             if pending is None and field in _WITHOUT_EFFECT:
                 return
-            who = Identity(request.header.username, request.header.auth_revision)
+            if originals:
+                message = with_originals(message, field, originals)
             if field == "put":
                 message = put_of(message)
             elif field == "txn":
@@ -351,16 +363,6 @@ class Applier:
                     message = txn or txn_of(message)
             self._apply_request(field, message, who, is_new, pending)
             return
-
-    def _apply_deep_txn(self, entry: Entry, is_new: bool, waiting: dict[int, Pending]) -> None:
-        """Apply an entry that the protobuf library cannot decode. It is either a deeply nested txn, or corrupt."""
-        try:
-            request, txn = read_deep_entry(entry.data)
-        except (DecodeError, WireError) as error:
-            raise AssertionError(f"entry {entry.index} cannot be read: {error}") from error
-        assert txn is not None, f"entry {entry.index} cannot be read"
-        who = Identity(request.header.username, request.header.auth_revision)
-        self._apply_request("txn", txn, who, is_new, waiting.pop(request.ID or request.header.ID, None))
 
     def _apply_request(self, field: str, request: Any, who: Identity, is_new: bool, pending: Pending | None) -> None:
         result: Result | None
@@ -402,7 +404,7 @@ class Applier:
             return cluster_effect
         if not is_new:
             return None
-        if self.alarms.corrupt and field in _REFUSED_WHEN_CORRUPT:
+        if self.alarms.corrupt and field in REFUSED_WHEN_CORRUPT:
             return CorruptError()
         if field == "put":
             return self._put(request, who)
@@ -445,7 +447,10 @@ class Applier:
         if self.auth.store.enabled:
             self.auth.check_txn(who, request)
         fits = self.quota.fits(request.cost)
-        response = execute.apply(self.store, self.lessor, request, self.header.at, self.counts, None, is_awaited)
+        try:
+            response = execute.apply(self.store, self.lessor, request, self.header.at, self.counts, None, is_awaited)
+        except RequestError as refusal:
+            return execute.first_error(self.store, self.lessor, request, refusal, self._minor)
         return response if fits else NoSpaceError()
 
     def _delete_range(self, request: rpc_pb2.DeleteRangeRequest, who: Identity) -> Result:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.base.slices import checkpoint
 from balsad.base.wire import uvarint
-from balsad.errors import KeyNotFoundError, LeaseNotFoundError
+from balsad.errors import CompactedError, FutureRevError, KeyNotFoundError, LeaseNotFoundError, RequestError
 from balsad.server.core.kv.ranges import execute_range
 from balsad.server.core.kv.requests import (
     DELETE,
@@ -71,6 +71,31 @@ def check_revisions(store: Store, txn: Txn) -> None:
     flat: list[Operation] = []
     _choose(store, [(TXN, b"", b"", b"", 0, False, txn)], flat)
     _check_revisions(store, flat)
+
+
+def first_error(store: Store, lessor: Lessor, txn: Txn, found: RequestError, minor: int) -> RequestError:
+    """The error that etcd 3.`minor` reports for a txn that was refused with `found`, and may have further errors.
+
+    3.5 checks all puts before the ranges, later releases check in order. 3.7 checks a put's lease before its key.
+    """
+    if not isinstance(found, (KeyNotFoundError, LeaseNotFoundError, CompactedError, FutureRevError)):
+        return found
+    flat: list[Operation] = []
+    _choose(store, [(TXN, b"", b"", b"", 0, False, txn)], flat)
+    try:
+        for operation in flat:
+            kind, lease = operation[0], operation[4]
+            if minor >= 6:
+                _check_revisions(store, [operation])
+            if lease and minor >= 7:
+                check_lease(lessor, lease)
+            if kind == KEEP and store.meta(operation[1]) is None:
+                return KeyNotFoundError()
+            if lease:
+                check_lease(lessor, lease)
+    except RequestError as error:
+        return error
+    return found
 
 
 def read(store: Store, txn: Txn, header: Callable[[int], bytes], tally: Tally) -> bytes:

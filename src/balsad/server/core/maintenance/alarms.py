@@ -1,10 +1,20 @@
 """Raised alarms, by kind and member.
 
-Source: etcd server/etcdserver/api/v3alarm.
+At level 3.5 a raised alarm can be suspended: it is listed, but entries are applied as if it were not raised.
+
+    the first alarm of a kind is raised     only this kind is enforced
+    the last alarm of a kind is disarmed    no kind is enforced
+    etcd restarts, or receives a snapshot   all raised kinds are enforced
+
+The last rule makes etcd's members diverge. Beside them a member follows it too, so that all agree after a restart of
+the whole cluster. Without them it stores the suspension. It never proposes what a raised alarm forbids.
+
+Source: etcd server/etcdserver/api/v3alarm; server/etcdserver/apply.go (Alarm) of 3.5.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from balsad.server.proto import rpc_pb2
@@ -13,16 +23,25 @@ from balsad.server.storage import Backend, StorageError, schema
 NONE: Final = 0
 NOSPACE: Final = 1
 CORRUPT: Final = 2
+REFUSED_WHEN_CORRUPT: Final = frozenset(
+    ("put", "range", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke")
+)
+"""Fields of InternalRaftRequest."""
 
 
 class Alarms:
     """The raised alarms, kept in the `alarm` bucket."""
 
-    def __init__(self, backend: Backend) -> None:
+    def __init__(self, backend: Backend, *, enforces_all: bool = True) -> None:
         self._backend = backend
+        self._enforces_all = enforces_all
         self._raised: dict[int, list[int]] = {}
+        self._suspended: set[int] = set()
+        self.has_etcd_peers: Callable[[], bool] = lambda: False
+        # Whether each kind is enforced, and whether one is raised but is not.
         self.nospace = False
         self.corrupt = False
+        self.is_suspended = False
         self.recover()
 
     def recover(self) -> None:
@@ -33,11 +52,30 @@ class Alarms:
                 self._raised.setdefault(kind, []).append(member_id)
         except ValueError as error:
             raise StorageError(self._backend.path, f"bucket alarm: {error}") from error
+        self._suspended = {
+            kind
+            for kind, members in self._raised.items()
+            if not self._enforces_all
+            and all(schema.is_alarm_suspended(self._backend, member_id, kind) for member_id in members)
+        }
         self._refresh()
 
     def _refresh(self) -> None:
-        self.nospace = bool(self._raised.get(NOSPACE))
-        self.corrupt = bool(self._raised.get(CORRUPT))
+        self.nospace = bool(self._raised.get(NOSPACE)) and NOSPACE not in self._suspended
+        self.corrupt = bool(self._raised.get(CORRUPT)) and CORRUPT not in self._suspended
+        self.is_suspended = bool(self._suspended)
+
+    def _enforce_only(self, enforced: int) -> None:
+        """Suspend the other kinds, at level 3.5."""
+        if not self._enforces_all:
+            self._suspended = {kind for kind, members in self._raised.items() if members and kind != enforced}
+            for kind in sorted(self._suspended):
+                for member_id in self._raised[kind]:
+                    self._write(member_id, kind)
+
+    def _write(self, member_id: int, kind: int) -> None:
+        is_suspended = kind in self._suspended and not self.has_etcd_peers()
+        schema.write_alarm(self._backend, member_id, kind, is_suspended=is_suspended)
 
     def get(self, kind: int = NONE) -> list[rpc_pb2.AlarmMember]:
         """The alarms of one kind; NONE means all kinds."""
@@ -53,7 +91,9 @@ class Alarms:
         members = self._raised.setdefault(kind, [])
         if member_id not in members:
             members.append(member_id)
-            schema.write_alarm(self._backend, member_id, kind)
+            if len(members) == 1:
+                self._enforce_only(kind)
+            self._write(member_id, kind)
             self._refresh()
         return member
 
@@ -65,5 +105,7 @@ class Alarms:
         members.remove(member_id)
         member = rpc_pb2.AlarmMember(memberID=member_id, alarm=kind)  # type: ignore[arg-type]
         schema.delete_alarm(self._backend, member_id, kind)
+        if not members:
+            self._enforce_only(NONE)
         self._refresh()
         return member

@@ -17,11 +17,13 @@ from __future__ import annotations
 
 import logging
 from collections import deque
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from balsad.base.go.durations import SECOND, format_seconds
 from balsad.errors import RequestError
 from balsad.server.config import compaction_retention
+from balsad.server.core.mixed_cluster import UnsafeCompactionError
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
@@ -154,9 +156,14 @@ class RevisionCompaction(AutoCompaction):
 
 
 def compact_if_due(
-    machine: PeriodicCompaction | RevisionCompaction, now: float, store: Store, driver: Driver, proposals: Proposals
+    machine: PeriodicCompaction | RevisionCompaction,
+    now: float,
+    store: Store,
+    driver: Driver,
+    proposals: Proposals,
+    is_unsafe: Callable[[int], bool] | None = None,
 ) -> None:
-    """Propose a compaction when it is due, and report a failure to `machine`."""
+    """Propose a compaction when it is due, and report a failure to `machine`. Revisions that `is_unsafe` fail."""
     revision = machine.tick(now, store.current_revision, driver.is_leader)
     if revision is None:
         return
@@ -169,4 +176,7 @@ def compact_if_due(
         else:
             log.info("completed auto compaction", extra={"revision": revision})
 
-    proposals.propose("compaction", rpc_pb2.CompactionRequest(revision=revision), done)
+    if is_unsafe is not None and is_unsafe(revision):
+        done(UnsafeCompactionError())
+    else:
+        proposals.propose("compaction", rpc_pb2.CompactionRequest(revision=revision), done)

@@ -14,10 +14,12 @@ import logging
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.membership import MIN_CLUSTER_VERSION, Version
+from balsad.server.config.versions import level_for
+from balsad.server.membership import MIN_CLUSTER_VERSION, Version, format_id
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
+    from balsad.server.core.maintenance.newer_peers import NewerPeers
     from balsad.server.core.peer_links import Peers
     from balsad.server.membership import Cluster
     from balsad.server.v2store import Store as V2Store
@@ -38,12 +40,57 @@ def is_below(text: str | None, limit: Version) -> bool:
         return False
 
 
+def _warn_if_outdated(member_id: int, text: str) -> None:
+    try:
+        minimum = level_for(Version.parse(text).minor).oldest_peer
+    except ValueError:
+        return
+    if is_below(text, Version.parse(minimum)):
+        log.warning(
+            "a peer runs an etcd release that applies requests which newer releases and this member refuse, for lack "
+            "of permission or during an alarm; the members' data can diverge until that peer is updated",
+            extra={"remote-peer-id": format_id(member_id), "remote-peer-version": text, "minimum-version": minimum},
+        )
+
+
 class MemberVersions:
-    def __init__(self, cluster: Cluster, driver: Driver, peers: Peers | None = None) -> None:
+    def __init__(
+        self, cluster: Cluster, driver: Driver, peers: Peers | None = None, newer_peers: NewerPeers | None = None
+    ) -> None:
         self._cluster = cluster
         self._driver = driver
         self._peers = peers
+        self._newer_peers = newer_peers
+        self._noted: dict[int, str] = {}
         self._warned = False
+
+    def note_changes(self) -> None:
+        """React to the releases that members have reported since the last call."""
+        versions = self._driver.links.server_versions()
+        if versions == self._noted:
+            return
+        for member_id, text in versions.items():
+            if text != self._noted.get(member_id):
+                _warn_if_outdated(member_id, text)
+                if self._newer_peers is not None:
+                    self._newer_peers.record(member_id, is_newer=not is_below(text, WITHOUT_V2_SINCE))
+        self._noted = dict(versions)
+
+    @property
+    def has_etcd_peers(self) -> bool:
+        """Whether another member is known to run etcd."""
+        links = self._driver.links
+        return not links.balsad_peers().issuperset(links.server_versions())
+
+    @property
+    def may_have_etcd_peers(self) -> bool:
+        """Whether another member runs etcd, or is not connected: it may return as etcd, and apply today's entries."""
+        links = self._driver.links
+        balsad_peers = links.balsad_peers()
+        return not all(other in balsad_peers and links.active_since(other) for other in self._other_ids())
+
+    def _other_ids(self) -> list[int]:
+        return [member_id for member_id in self._cluster.member_ids() if member_id != self._cluster.local_id]
 
     def ask(self, done: Callable[[list[str | None]], None]) -> None:
         """Ask all members for their server version; `done` gets None for those that do not respond."""
@@ -55,9 +102,7 @@ class MemberVersions:
     def others(self) -> list[str | None]:
         """The server versions of the other members, None for unknown ones."""
         versions = self._driver.links.server_versions()
-        return [
-            versions.get(member_id) for member_id in self._cluster.member_ids() if member_id != self._cluster.local_id
-        ]
+        return [versions.get(member_id) for member_id in self._other_ids()]
 
     @property
     def is_settled(self) -> bool:
@@ -80,8 +125,13 @@ class MemberVersions:
         cluster = self._cluster
         if cluster.version is not None and cluster.version >= WITHOUT_V2_SINCE:
             return True
-        newer = cluster.server_version >= WITHOUT_V2_SINCE
-        return newer or any(text is not None and not is_below(text, WITHOUT_V2_SINCE) for text in self.others())
+        if cluster.server_version >= WITHOUT_V2_SINCE:
+            return True
+        recorded = self._newer_peers
+        return any(
+            recorded is not None and member_id in recorded if text is None else not is_below(text, WITHOUT_V2_SINCE)
+            for member_id, text in zip(self._other_ids(), self.others(), strict=True)
+        )
 
     def warn_of_v2_content(self, tree: V2Store) -> None:
         """Warn once that there are v2 keys, and a member of 3.6 or later that cannot take them over."""
