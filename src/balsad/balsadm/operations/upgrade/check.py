@@ -26,6 +26,7 @@ from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_seri
 from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_obstacles, find_unsupported
 from balsad.balsadm.output.printer import Output
 from balsad.errors import RequestError
+from balsad.server.config.versions import level_for
 
 _OLDEST, _NEWEST = (3, 4), (3, 7)
 _MINIMUM_BEFORE: Final[dict[tuple[int, ...], str]] = {(3, 6): "3.5.32", (3, 7): "3.6.11"}
@@ -46,7 +47,7 @@ class UpgradeCheck:
 
     def findings(self, selected: Sequence[SurveyedMember], *, will_translate: bool) -> list[Finding]:
         """The findings for a change of these members. With `will_translate`, replaceable settings are not reported."""
-        found = [*self._readiness(), *self._version_path()]
+        found = [*self._readiness(), *self._version_path(), *self._mixed_cluster(selected)]
         for member in selected:
             found += self._installation(member)
             found += self._destination(member)
@@ -89,6 +90,30 @@ class UpgradeCheck:
         if pending and wanted != pending:
             remedy = self.session.etcdctl("downgrade", "cancel")
             yield _error("upgrade-downgrading", "", remedy, version=series_name(pending))
+
+    def _mixed_cluster(self, selected: Sequence[SurveyedMember]) -> Iterator[Finding]:
+        """Old patch releases of etcd apply requests that balsad refuses, so the two must not run side by side."""
+        if len(self.members) < 2:
+            return
+        target = self.target
+        if not target.balsad:
+            # A warning only: the way back to etcd stays open.
+            has_balsad = any(member.release.balsad for member in self.members)
+            if has_balsad and len(numbers(target.version)) > 2 and (minimum := _missing_patch(target.version)):
+                yield Finding(id="upgrade-to-old-patch", remedy="", facts={"found": target.version, "minimum": minimum})
+            return
+        switched = {member.name for member in selected}
+        for member in self.members:
+            if member.version and not member.release.balsad and (minimum := _missing_patch(member.version)):
+                # A switch of all members from 3.4 mixes the releases no longer than any upgrade to 3.5 does.
+                is_upgrade = series_of(member.version) < (3, 5) and member.name in switched
+                yield Finding(
+                    id="upgrade-old-peer",
+                    about=member.name,
+                    severity="warning" if is_upgrade else "error",
+                    remedy=f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz",
+                    facts={"found": member.version, "minimum": minimum},
+                )
 
     def _installation(self, member: SurveyedMember) -> Iterator[Finding]:
         installer, installed = member.inspected.installer, member.installed
@@ -210,6 +235,12 @@ class UpgradeCheck:
             problem = self.session.problem_of(error)
             cause = self.output.text(f"problem.{problem.id}", **problem.facts)
         return _error("upgrade-unchecked", member.name, "", state=state, reason=cause)
+
+
+def _missing_patch(version: str) -> str:
+    """The oldest etcd release that may run beside balsad, if `version` is older; otherwise empty."""
+    minimum = level_for(series_of(version)[1]).oldest_peer
+    return minimum if numbers(version) < numbers(minimum) else ""
 
 
 def _error(finding_id: str, about: str, remedy: str, /, **facts: object) -> Finding:

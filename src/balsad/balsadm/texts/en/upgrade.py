@@ -33,6 +33,8 @@ TEXTS: Final[dict[str, str]] = {
     "upgrade.may-roll-back": "To return all members to their previous release: balsadm upgrade --rollback",
     "finding.upgrade-unsupported": "balsadm cannot change a cluster from {found} to {wanted}. It upgrades from 3.4 up to 3.7, and downgrades as far as 3.5.",
     "finding.upgrade-skips": "etcd cannot go from {found} to {wanted} in one step. First bring all members to {following}:",
+    "finding.upgrade-old-peer": "{about} runs etcd {found}, which applies some requests that balsad refuses for lack of permission or during an alarm. The members' data could diverge. Install {minimum} or later on every member first:",
+    "finding.upgrade-to-old-patch": "etcd {found} applies some requests that balsad refuses for lack of permission or during an alarm. While members run both, their data could diverge. Prefer {minimum} or later.",
     "finding.upgrade-patch-first": "{about} runs {found}, but this upgrade requires {minimum} or later on every member. Install a newer patch release first:",
     "finding.upgrade-downgrading": "A downgrade to {version} is in progress. Complete it with `balsadm upgrade --rollback`, or cancel it:",
     "finding.upgrade-auth": "Authentication is enabled, and etcd does not support a rolling upgrade from 3.4 to 3.5 with it. Disable it until the upgrade is finalized:",

@@ -33,6 +33,8 @@ TEXTS: Final[dict[str, str]] = {
     "upgrade.may-roll-back": "如需让所有成员回到之前的版本：balsadm upgrade --rollback",
     "finding.upgrade-unsupported": "balsadm 无法将集群从 {found} 切换到 {wanted}。支持从 3.4 逐级升级到 3.7，最低可降级到 3.5。",
     "finding.upgrade-skips": "etcd 不能从 {found} 一步切换到 {wanted}。请先将所有成员切换到 {following}：",
+    "finding.upgrade-old-peer": "{about} 运行的是 etcd {found}，它会执行 balsad 因权限不足或存在告警而拒绝的某些请求，各成员的数据可能因此不一致。请先在所有成员上安装 {minimum} 或更高版本：",
+    "finding.upgrade-to-old-patch": "etcd {found} 会执行 balsad 因权限不足或存在告警而拒绝的某些请求。两者同时运行期间，各成员的数据可能不一致。建议使用 {minimum} 或更高版本。",
     "finding.upgrade-patch-first": "{about} 运行的是 {found}，但此次升级要求所有成员不低于 {minimum}。请先安装较新的补丁版本：",
     "finding.upgrade-downgrading": "正在降级到 {version}。请用 `balsadm upgrade --rollback` 完成降级，或将其取消：",
     "finding.upgrade-auth": "认证已启用，而 etcd 不支持在启用认证时从 3.4 滚动升级到 3.5。请在升级完成前关闭认证：",
