@@ -104,6 +104,10 @@ PARTS: Final = (
         "tests/interop/balsadm/performance/test_interop_slow_cluster.py",
         "tests/unit/balsadm/performance/test_performance_store.py",
     ), workers=1),
+    Part("differential", "100,000 random requests to each kind of mixed cluster; the etcd bugs that they avoid", 15, (
+        "tests/interop/server/core/test_interop_apply_differential.py",
+        "tests/interop/server/core/test_interop_etcd_bugs.py",
+    ), workers=1),
     Part("kills", "200 rounds of kill -9 and SIGSTOP on a member under load", 20, (
         "tests/nemesis/test_nemesis_single.py",
     ), workers=1),
