@@ -13,7 +13,7 @@ import grpc
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.auth_calls import RESPONSES
 from tests.kit.clients.v3 import V3
-from tests.kit.clusters.clusters import STABLE_LEADER, Cluster, cluster
+from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.differential.generator import PASSWORD, Request
 from tests.kit.processes.servers import Program, balsad, newest
 from tests.kit.waiting import wait_until
@@ -159,7 +159,7 @@ class Members:
 @contextlib.contextmanager
 def members_of(directory: Path, line: str, kinds: tuple[str, ...], *flags: str) -> Iterator[Members]:
     programs = {f"{kind}{number}": program_of(kind, line) for number, kind in enumerate(kinds)}
-    with cluster(directory, programs, STABLE_LEADER, *flags) as started:
+    with cluster(directory, programs, *flags) as started:
         members = Members(started)
         try:
             yield members

@@ -6,7 +6,7 @@ import pytest
 
 from balsad.base.wire import bytes_field
 from balsad.server.proto import rpc_pb2 as rpc
-from tests.kit.clusters.clusters import STABLE_LEADER, cluster
+from tests.kit.clusters.clusters import cluster
 from tests.kit.differential.generator import PASSWORD, Request
 from tests.kit.differential.members import members_of, program_of
 from tests.kit.processes.servers import Program, balsad
@@ -28,7 +28,7 @@ def test_a_peer_of_an_old_patch_release_is_logged(tmp_path):
 
 def test_v2_writes_stay_refused_after_a_restart_while_a_newer_peer_is_down(tmp_path):
     programs = {"a": balsad(), "b": balsad(), "c": program_of("balsad", "3.6")}
-    with cluster(tmp_path, programs, STABLE_LEADER) as started:
+    with cluster(tmp_path, programs) as started:
 
         def write():
             return started.members["a"].http("PUT", "/v2/keys/k", b"value=1", FORM)[1]
