@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 import sys
@@ -48,6 +49,23 @@ def all_expired(cluster: TlsCluster) -> None:
     assert finding_ids(cluster.balsadm("certs", code=1)) == {"cert-expired"}
     with cluster.changed_files() as changed:
         cluster.balsadm("certs", "renew", "--yes")
+    assert_only_certificates_changed(cluster, changed)
+
+
+def unrecorded_member_is_renewed(cluster: TlsCluster) -> None:
+    """Another machine has added the last member, so neither the cluster file nor the record has it."""
+    config, record = cluster.folder / "clusters.toml", cluster.folder / "clusters.members.json"
+    cluster.balsadm("status")
+    original, recorded = config.read_text(), json.loads(record.read_text())
+    for entry in recorded["clusters"]["prod"]:
+        entry |= {"members": entry["members"][:-1], "index": 1}
+    record.write_text(json.dumps(recorded))
+    config.write_text(original.replace(f', "{cluster.urls[-1]}"', ""))
+    assert config.read_text() != original
+    cluster.write_certificates(days=-1)
+    with cluster.changed_files() as changed:
+        cluster.balsadm("certs", "renew", "--yes")
+    config.write_text(original)
     assert_only_certificates_changed(cluster, changed)
 
 

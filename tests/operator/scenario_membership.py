@@ -22,6 +22,8 @@ HOSTS = {
     "grow_and_shrink": (1, 4),
     "grow_and_shrink_killed": (1, 4),
     "add_and_remove": (1, 1),
+    "replaced_program_is_not_copied": (1, 1),
+    "move_to_another_server_is_undone": (1, 1),
     "majority_lost": (3, 2),
     "majority_lost_killed": (3, 2),
     "failed_learner": (3, 1),
@@ -263,6 +265,37 @@ def replaced_program_is_refused(cluster: TlsCluster) -> None:
     assert cluster.pids() == pids
     host.run(f"mv {program}.old {program}")
     host.drop_address(new)
+
+
+def replaced_program_is_not_copied(cluster: TlsCluster) -> None:
+    """As after a package update, the only member has another release series on its disk. Needs etcd 3.5 or 3.6."""
+    host, program, before = cluster.hosts[0], server_command(cluster.server)[0], members(cluster)
+    host.run(f"mv {program} {program}.old && ln -s {server_command('3.7')[0]} {program}")
+    command = ("member", "add", "etcd02", "--host", cluster.spares[0].address, "--yes")
+    assert "restart-other-series" in finding_ids(cluster.balsadm(*command, code=3))
+    assert members(cluster) == before
+    host.run(f"mv {program}.old {program}")
+
+
+def move_to_another_server_is_undone(cluster: TlsCluster) -> None:
+    """A member that listens on all addresses is to move, by a typo, to a host on which another server listens."""
+    host, other, before = cluster.hosts[0], cluster.spares[0], members(cluster)
+    listen = ("--set=listen-peer-urls=https://0.0.0.0:2380", "--set=listen-client-urls=https://0.0.0.0:2379")
+    cluster.balsadm("restart", *listen, "--yes")
+    config = cluster.folder / "clusters.toml"
+    original = config.read_text()
+    alias = next_address(host)  # `ssh` does not follow a move unless it is the member's own address
+    own = host.address
+    host.add_address(alias)
+    host.address = own
+    config.write_text(f'{original}\n[clusters.prod.hosts.etcd01]\nssh = "{alias}"\n')
+    other.run(
+        f"systemd-run {server_command(cluster.server)[0]} --data-dir=/tmp/other --listen-peer-urls=http://0.0.0.0:2380"
+    )
+    output = cluster.balsadm("member", "move", "etcd01", "--to", other.address, "--yes", code=1)
+    assert "address-of-other-server" in finding_ids(output)
+    assert members(cluster) == before
+    config.write_text(original)
 
 
 def renumber(host: SystemdHost) -> None:

@@ -10,7 +10,8 @@ import random
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from balsad.balsadm.operations.recover.survivors import choose, commit_whole_log, read_survivor
+from balsad.balsadm.operations.engine.positions import read_log_end
+from balsad.balsadm.operations.recover.survivors import choose, commit_whole_log
 from balsad.server.storage import DataDir
 from balsad.sim.disk import SimDisk
 from balsad.sim.loop import Process
@@ -31,7 +32,7 @@ def rebuild(world: World, rnd: random.Random) -> None:
     survivors = rnd.sample(machines, len(machines) // 2 + 1)
     chosen = choose(
         [
-            read_survivor(disks[survivor.name], survivor.name, DataDir(survivor.config.data_dir).wal)
+            read_log_end(disks[survivor.name], survivor.name, DataDir(survivor.config.data_dir).wal)
             for survivor in survivors
         ]
     )

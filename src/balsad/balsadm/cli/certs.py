@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Any
 
 from cryptography import x509
@@ -22,7 +23,7 @@ from balsad.balsadm.operations.certs.defects import file_defects
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, take_inventory
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
-from balsad.balsadm.operations.certs.renewal import Renewal, RenewalPlan, Replacement
+from balsad.balsadm.operations.certs.renewal import CertificatesGoal, Renewal, RenewalPlan, Replacement
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 
@@ -76,14 +77,19 @@ def renew(context: Context) -> None:
         inventory = _editable(context, connect(context.session, may_be_down=True), task)
         _write_requests(context, inventory, os.path.abspath(directory), options)
     else:
-        _replace(context, task, lambda inventory: planning.renewals(inventory, options), timeout_s)
+        within_s = None if options.within is None else options.within.total_seconds()
+        goal = CertificatesGoal(within_s=within_s, includes_cas=options.extends_ca)
+        _replace(context, task, lambda inventory: planning.renewals(inventory, options), lambda: goal, timeout_s)
 
 
 def install(context: Context) -> None:
     timeout_s = parse_duration(context.flags.text("timeout"))
-    _replace(
-        context, Task.RENEW, lambda found: planning.installations(context.output, found, context.args[0]), timeout_s
-    )
+
+    def make_goal() -> CertificatesGoal:
+        return CertificatesGoal(supplied=tuple(map(pem.encode, planning.read_directory(context.args[0]).values())))
+
+    select = partial(planning.installations, context.output, directory=context.args[0])
+    _replace(context, Task.RENEW, select, make_goal, timeout_s)
 
 
 def _inspect(context: Context, cluster: ClusterClient) -> Inventory:
@@ -108,7 +114,13 @@ def _report_failures(context: Context, inventory: Inventory) -> None:
             context.output.find("certs-unknown", severity="error", about=member.name, reason=reason)
 
 
-def _replace(context: Context, task: Task, select: Callable[[Inventory], list[Replacement]], timeout_s: float) -> None:
+def _replace(
+    context: Context,
+    task: Task,
+    select: Callable[[Inventory], list[Replacement]],
+    make_goal: Callable[[], CertificatesGoal],
+    timeout_s: float,
+) -> None:
     runner, cluster = start(context), connect(context.session, may_be_down=True)
     may_restart = task is Task.RENEW_CA or context.name == "certs install"
 
@@ -120,7 +132,7 @@ def _replace(context: Context, task: Task, select: Callable[[Inventory], list[Re
         )
 
     with runner.prepared() as journal:
-        if not runner.carry_out(cluster, journal, Renewal, make_plan):
+        if not runner.carry_out(cluster, journal, Renewal, make_plan, make_goal()):
             context.output.result["files"] = []
             context.output.say("certs.nothing")
 

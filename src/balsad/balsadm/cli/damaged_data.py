@@ -22,8 +22,10 @@ UNAPPLIED: Final = "unapplied.jsonl"
 _SHOWN: Final = 20
 
 
-def salvage_member(context: Context, host: HostWork, journal: Journal) -> str:
-    """Copy and salvage a member's data, and print the report. Returns the db file. Raises Problem.
+def salvage_member(context: Context, host: HostWork, journal: Journal) -> tuple[str, bool]:
+    """Copy and salvage a member's data, and print the report. Raises Problem.
+
+    Returns the db file, and whether no loss was found.
 
     A loss needs a confirmation at the terminal or `--accept-loss`: `--yes` was given before it was known.
     """
@@ -45,7 +47,7 @@ def salvage_member(context: Context, host: HostWork, journal: Journal) -> str:
         arguments = ["recover", "data", *context.given("from", "members", "only", "gone"), "--yes", "--accept-loss"]
         command = context.session.for_this_cluster(command_line("balsadm", *arguments))
         raise Problem("salvage-loss", code=REFUSED, member=host.name, command=command)
-    return path
+    return path, not result.loss
 
 
 def _report(context: Context, member: str, result: Salvaged) -> None:

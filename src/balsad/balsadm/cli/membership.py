@@ -13,11 +13,11 @@ from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.keys import KeyFile, parse_key_file
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
-from balsad.balsadm.operations.membership.add import AddMember, AddRequest, plan_add
+from balsad.balsadm.operations.membership.add import AddGoal, AddMember, AddRequest, plan_add
 from balsad.balsadm.operations.membership.addresses import parse_address, parse_destination, parse_member_name
-from balsad.balsadm.operations.membership.create import CreateCluster, CreatePlan, check_plan, parse_hosts
-from balsad.balsadm.operations.membership.move import MoveMember, plan_move
-from balsad.balsadm.operations.membership.remove import RemoveMember, plan_remove
+from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan, check_plan, parse_hosts
+from balsad.balsadm.operations.membership.move import MoveGoal, MoveMember, plan_move
+from balsad.balsadm.operations.membership.remove import RemoveGoal, RemoveMember, plan_remove
 
 
 def add(context: Context) -> None:
@@ -31,9 +31,8 @@ def add(context: Context) -> None:
     )
     runner, cluster = start(context), _connect(context)
     with runner.prepared() as journal:
-        runner.carry_out(
-            cluster, journal, AddMember, lambda: plan_add(context.session, context.output, cluster, journal, request)
-        )
+        plan = partial(plan_add, context.session, context.output, cluster, journal, request)
+        runner.carry_out(cluster, journal, AddMember, plan, AddGoal(name=request.name, address=request.address))
 
 
 def remove(context: Context) -> None:
@@ -41,7 +40,7 @@ def remove(context: Context) -> None:
     runner, cluster = start(context, supersedes=is_gone), _connect(context)
     with runner.prepared(supersedes=is_gone) as journal:
         plan = partial(plan_remove, context.session, context.output, context.args[0], is_gone=is_gone)
-        runner.carry_out(cluster, journal, RemoveMember, plan)
+        runner.carry_out(cluster, journal, RemoveMember, plan, RemoveGoal(member=context.args[0]))
 
 
 def move(context: Context) -> None:
@@ -51,7 +50,7 @@ def move(context: Context) -> None:
         plan = partial(
             plan_move, context.session, context.output, context.args[0], address, _ca_keys(context), timeout_s
         )
-        runner.carry_out(cluster, journal, MoveMember, plan)
+        runner.carry_out(cluster, journal, MoveMember, plan, MoveGoal(member=context.args[0], address=address))
 
 
 def create(context: Context) -> None:
@@ -74,7 +73,8 @@ def create(context: Context) -> None:
         return plan
 
     with runner.prepared() as journal:
-        runner.carry_out(connect(context.session, may_be_down=True), journal, CreateCluster, make_plan)
+        goal = CreateGoal(name=name, members=tuple(host.name for host in plan.hosts))
+        runner.carry_out(connect(context.session, may_be_down=True), journal, CreateCluster, make_plan, goal)
 
 
 def _connect(context: Context) -> ClusterClient:

@@ -36,6 +36,7 @@ from balsad.balsadm.operations.recover.rebuild import (
     refuse_serving,
     wanted_members,
 )
+from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import reached_revision
 
 
@@ -62,7 +63,7 @@ def data(context: Context) -> None:
     refuse_serving(context.session, cluster)
     with runner.prepared() as journal:
         planner = _planner(context, cluster, journal)
-        runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, planner.from_damaged_data))
+        runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, planner.from_damaged_data), _goal(context))
 
 
 def _start(context: Context) -> Runner:
@@ -84,7 +85,7 @@ def _from_survivors(context: Context, runner: Runner, cluster: ClusterClient) ->
     with runner.prepared() as journal:
         planner = _planner(context, cluster, journal)
         if not wanted or wanted in planner.find_members().names:
-            runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, planner.from_survivor))
+            runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, planner.from_survivor), _goal(context))
             return
     rebuild(context, wanted)
 
@@ -115,7 +116,12 @@ def _from_snapshot(context: Context, snapshot: str, name: str) -> None:
     with runner.prepared() as journal:
         planner = _planner(context, cluster, journal)
         choose_source = partial(planner.from_snapshot, snapshot, name, in_snapshot)
-        runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, choose_source))
+        runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, choose_source), _goal(context))
+
+
+def _goal(context: Context) -> RebuildGoal:
+    wanted = context.flags.texts("only") or members_flag(context).names
+    return RebuildGoal(wanted=tuple(wanted), gone=tuple(context.flags.texts("gone")))
 
 
 def _request(context: Context) -> RebuildRequest:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import cache
@@ -25,36 +26,47 @@ from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost, hostname_of
-from balsad.balsadm.hosts.inspection import find_host, host_for_script
+from balsad.balsadm.hosts.inspection import find_host, host_for_script, reinspect
 from balsad.balsadm.hosts.installers import ClusterNames, Task
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.hosts.release import series_name
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.gate import oldest_series, probe_after_election, report_finalizing
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
-from balsad.balsadm.operations.engine.installed_program import ProgramTooOld
+from balsad.balsadm.operations.engine.installed_program import ProgramTooOld, require_not_newer
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.journal import Journal, refuse_second, unfinished
-from balsad.balsadm.operations.engine.leftovers import Leftover, of_journals, on_host
+from balsad.balsadm.operations.engine.leftovers import Leftover, journaled_stamps, of_journals, on_host
 from balsad.balsadm.operations.engine.member_hosts import (
     has_data,
     inspect_member,
+    list_members,
     refuse_host_of_another,
     report_data_dir,
 )
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.engine.steps import plan_of
 from balsad.balsadm.operations.recover.clean import removal
-from balsad.balsadm.operations.recover.free_space import BACKUP, FreeSpace, SpacePlan, plan_space, save_history
-from balsad.balsadm.operations.recover.move_leader import MoveLeader, plan_leader_move
+from balsad.balsadm.operations.recover.free_space import (
+    BACKUP,
+    FreeSpace,
+    SpaceGoal,
+    SpacePlan,
+    plan_space,
+    save_history,
+)
+from balsad.balsadm.operations.recover.move_leader import LeaderGoal, MoveLeader, plan_leader_move
 from balsad.balsadm.operations.recover.replace_member import (
+    MemberGoal,
     MemberPlan,
     ReplaceMember,
     find_member,
     old_version,
     reinstall_commands,
 )
+from balsad.balsadm.operations.upgrade.records import upgraded_to
 from balsad.ctl.go_text import humanize_bytes
 
 _ALL: Final = "all"
@@ -66,9 +78,11 @@ def member(context: Context) -> None:
     runner = start(context)
     context.session.check_cluster()
     cluster = connect(context.session)
+    script_dir = context.flags.text("print") and os.path.abspath(context.flags.text("print"))
+    goal = MemberGoal(member=context.args[0], peer_url=context.flags.text("peer-url"), script_dir=script_dir)
     with runner.prepared() as journal:
         try:
-            runner.carry_out(cluster, journal, ReplaceMember, lambda: _plan_member(context, cluster, journal))
+            runner.carry_out(cluster, journal, ReplaceMember, lambda: _plan_member(context, cluster, journal), goal)
         except ProgramTooOld as problem:
             raise problem.suggest(*_advise_on_old_program(context, plan_of(MemberPlan, journal))) from None
 
@@ -125,11 +139,27 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> 
         print=os.path.abspath(script_dir) if script_dir else "",
         data_version=series_name(oldest_series(others)),
         was_healthy=old.is_healthy,
+        upgraded_to=upgraded_to(context.session.connection.title, old.name),
         old_hosts=_old_hosts(context, others),
     )
+    if not script_dir:
+        _require_established_program(context, plan, members)
     report_finalizing(context.output, cluster, old, others)
     _report_member(context, old, others, host)
     return plan
+
+
+def _require_established_program(context: Context, plan: MemberPlan, members: Sequence[MemberStatus]) -> None:
+    """A package update may have replaced the program, and the repair would then be an upgrade without any checks."""
+    versions = [peer.status.version for peer in members if peer.is_alive and peer.status is not None]
+    try:
+        require_not_newer(reinspect(plan.host), [*versions, plan.upgraded_to])
+    except Problem as problem:
+        if problem.id == "program-too-new":
+            problem.suggest(*reinstall_commands(plan)[:1])
+            if both := " && ".join(map(context.session.for_this_cluster, reinstall_commands(plan))):
+                context.output.note("member.reinstall", name=plan.member, command=both)
+        raise
 
 
 def _unlisted(context: Context, members: Sequence[MemberStatus]) -> Problem:
@@ -207,7 +237,9 @@ def space(context: Context) -> None:
         return replace(plan, source=source, backup=journal.path(BACKUP), revision=revision)
 
     with runner.prepared() as journal:
-        runner.carry_out(cluster, journal, FreeSpace, make_plan)
+        runner.carry_out(
+            cluster, journal, FreeSpace, make_plan, SpaceGoal(keeps_history=context.flags.text("keep") == _ALL)
+        )
     report_removed_pods(context)
 
 
@@ -231,14 +263,17 @@ def leader(context: Context) -> None:
     name = context.args[0]
     runner, cluster = start(context), connect(context.session)
     with runner.prepared() as journal:
-        if not runner.carry_out(cluster, journal, MoveLeader, lambda: plan_leader_move(cluster, name)):
+        goal = LeaderGoal(member=name)
+        if not runner.carry_out(cluster, journal, MoveLeader, lambda: plan_leader_move(cluster, name), goal):
             context.output.say("leader.elsewhere", name=name)
 
 
 def resume(context: Context) -> None:
     runner, timeout = make_runner(context), context.flag("timeout")
     if (journal := runner.interrupted) is not None:
-        runner.resume(journal, timeout_s=parse_duration(timeout) if timeout else None)
+        runner.resume(
+            journal, timeout_s=parse_duration(timeout) if timeout else None, is_dry_run=context.flags.on("dry-run")
+        )
     else:
         _report_none(context)
 
@@ -263,18 +298,28 @@ def _report_none(context: Context) -> None:
 
 
 def clean(context: Context) -> None:
-    """Raises Problem while a repair of the cluster is unfinished: it may need that data."""
+    """An interrupted operation keeps its own files. It may be waiting for the space that earlier ones take."""
+    journal = make_runner(context).interrupted
+    if journal is None:
+        _clean(context, None)
+        return
+    with closing(journal):
+        journal.resume(accepts_damage=True)  # so that it is not resumed meanwhile
+        _clean(context, journal)
+
+
+def _clean(context: Context, interrupted: Journal | None) -> None:
     repairs, now = state_dir(os.environ, "repairs"), datetime.now(UTC)
-    start(context)
     age = context.flags.text("older-than")
     keep = timedelta(seconds=0 if age == "0s" else parse_duration(age))
-    context.session.check_cluster()
+    owner = Owner.unique() if interrupted is None else Owner.of(interrupted)
+    hosts = locked_hosts(interrupted) if interrupted else []
+    members: Sequence[KnownMember | MemberHost] = hosts or list_members(
+        context.session, connect(context.session, may_be_down=True)
+    )
     leftovers = of_journals(repairs, context.session.connection.title)
-    leftovers += [
-        leftover
-        for per_member in on_all(context.session.probe(), lambda seen: _leftovers(context, seen))
-        for leftover in per_member
-    ]
+    for found in on_all(members, lambda member: _leftovers(context, member, owner)):
+        leftovers += [leftover for leftover in found if leftover.stamp != owner.stamp]
     old = [leftover for leftover in leftovers if now - leftover.at >= keep]
     context.output.result["leftovers"] = [
         {"host": leftover.place, "path": leftover.path, "bytes": leftover.size, "is_old": leftover in old}
@@ -300,23 +345,21 @@ def clean(context: Context) -> None:
     context.confirm([context.text("step.clean", count=len(old), size=total)])
     action = removal(old)
     # An operation may have been interrupted during the prompt. Taking over its locks would prevent its resumption.
-    refuse_second(repairs, context.session.connection.title)
-    on_all(action.hosts, lambda host: HostLock(host, Owner.unique()).refuse_marked())
-    run_action(context.session, action)
+    if interrupted is None:
+        refuse_second(repairs, context.session.connection.title)
+    on_all(action.hosts, lambda host: HostLock(host, owner).refuse_marked())
+    run_action(context.session, action, interrupted)
     context.output.say("clean.done", size=total)
 
 
-def _leftovers(context: Context, seen: MemberStatus) -> list[Leftover]:
+def _leftovers(context: Context, member: KnownMember | MemberHost, owner: Owner) -> list[Leftover]:
     """A host that cannot be asked keeps what it has, and is named; so does one that another user repairs."""
-    settings = {
-        "stop": "true",
-        "start": "true",
-        **context.session.connection.host_settings(seen.name),
-    }  # nothing is stopped
+    # Nothing is stopped, so no supervisor is needed.
+    settings = {"stop": "true", "start": "true", **context.session.connection.host_settings(member.name)}
     try:
-        host = find_host(seen.name, seen.member.peerURLs, settings)
-        HostLock(host, Owner.unique()).refuse_marked()
-        return on_host(host)
+        host = member if isinstance(member, MemberHost) else find_host(member.name, member.peer_urls, settings)
+        HostLock(host, owner).refuse_marked()
+        return on_host(host, journaled_stamps(state_dir(os.environ, "repairs")))
     except Problem as problem:
         context.output.note(f"problem.{problem.id}", **problem.facts)
         return []

@@ -130,6 +130,13 @@ POINT: Final = {
     },
     "delivered": {"revision": int, "evidence": str, **dict.fromkeys(("backup", "time", "timeline"), Maybe(str))},
 }
+LOST_WRITES: Final = {
+    "state": str,
+    "count": int,
+    "is_open": bool,
+    "unexamined": [str],
+    "members": [{"member": str, "cluster_id": str, "count": int, "first_revision": int, "last_revision": int}],
+}
 REPAIR: Final = {"plan": [str], "repair": str, "path": str, "done": [str]}
 TEXT: Final = bytes
 """A key or a value: a string, or {"base64": ...} where it is not valid UTF-8."""
@@ -149,6 +156,7 @@ REBUILT: Final = {
     **POINT,
     **DIFFS,
     "timeline": str,
+    "lost_writes": LOST_WRITES,
     "survivors": [{"name": str, "cluster_id": str, "term": int, "index": int}],
     "source": str,
     "tail": int,
@@ -296,10 +304,10 @@ RESULTS: Final[dict[str, Any]] = {
     "certs renew": {**REPAIR, **RENEWED, "requests": [str]},
     "certs install": {**REPAIR, **RENEWED},
     "member add": {**REPAIR, "member": str, "id": str, "client_urls": [str], "voters": int},
-    "member remove": {**REPAIR, "member": str, "id": str, "aside": str, "voters": int},
+    "member remove": {**REPAIR, "member": str, "id": str, "aside": str, "voters": int, "lost_writes": LOST_WRITES},
     "member move": {**REPAIR, **DIFFS, "member": str, "id": str, "peer_urls": [str], "client_urls": [str]},
     "cluster create": {**REPAIR, "name": str, "id": str, "endpoints": [str], "pki": str},
-    "recover member": {**REPAIR, **REPLACED},
+    "recover member": {**REPAIR, **REPLACED, "lost_writes": LOST_WRITES},
     "recover quorum": {**REPAIR, **REBUILT},
     "recover data": {**REPAIR, **REBUILT},
     "recover reset": {**REPAIR, **REBUILT},

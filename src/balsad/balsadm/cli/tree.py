@@ -206,7 +206,7 @@ def _recover() -> Command:
             _subcommand("data", "rebuild:data", text("from"), switch("accept-loss"), *_cluster_flags()),
             _subcommand("space", "recover:space", text("keep"), *change_flags()),
             _subcommand("leader NAME", "recover:leader", *change_flags()),
-            _subcommand("resume", "recover:resume", text("timeout"), text("observe"), switch("yes")),
+            _subcommand("resume", "recover:resume", text("timeout"), text("observe"), *change_flags()),
             _subcommand("abandon", "recover:abandon", *change_flags()),
             _subcommand("clean", "recover:clean", text("older-than", default="7d"), *change_flags()),
         ],

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import tempfile
+from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
@@ -14,6 +15,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.upgrade.check import UpgradeCheck
+from balsad.balsadm.operations.upgrade.goal import UpgradeGoal
 from balsad.balsadm.operations.upgrade.plan import Action, UpgradePlan
 from balsad.balsadm.operations.upgrade.planner import pending_switch, plan_finalize, plan_upgrade, select
 from balsad.balsadm.operations.upgrade.records import read_records, upgrades_in_effect
@@ -89,7 +91,9 @@ def _upgrade(context: Context, timeout_s: float) -> None:
             context.output.result["release"] = str(check.target)
             return plan_upgrade(check, journal, context.flags.texts("only"), timeout_s)
 
-        if not runner.carry_out(cluster, journal, Rollout, make_plan):
+        wanted = replace(release, version=context.flags.text("level")) if release.balsad else release
+        goal = UpgradeGoal(action=Action.UPGRADE, names=tuple(context.flags.texts("only")), release=wanted)
+        if not runner.carry_out(cluster, journal, Rollout, make_plan, goal):
             context.output.result["switched"] = []
             context.output.say("upgrade.up-to-date", release=context.output.result["release"])
 
@@ -104,7 +108,7 @@ def _finalize(context: Context, timeout_s: float) -> None:
                 context.session, context.output, cluster, survey(context.session, cluster), journal, timeout_s
             )
 
-        if not runner.carry_out(cluster, journal, Rollout, make_plan):
+        if not runner.carry_out(cluster, journal, Rollout, make_plan, UpgradeGoal(action=Action.FINALIZE)):
             context.output.result["switched"] = []
             context.output.say("upgrade.nothing-pending")
 
@@ -124,7 +128,8 @@ def _roll_back(context: Context, timeout_s: float) -> None:
         return plan_rollback(context.output, cluster, members, upgrades[-1], context.flags.texts("only"), timeout_s)
 
     with runner.prepared(supersedes=supersedes) as journal:
-        runner.carry_out(cluster, journal, Rollout, make_plan)
+        goal = UpgradeGoal.of_rollback(upgrades[-1], context.flags.texts("only"))
+        runner.carry_out(cluster, journal, Rollout, make_plan, goal)
 
 
 def _connect(context: Context) -> ClusterClient:

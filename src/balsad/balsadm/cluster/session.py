@@ -168,7 +168,17 @@ class ClusterSession:
 
         cluster, found = self.connection.cluster, membership_of(seen, self._command)
         if cluster is not None and (is_new or self.recorded_id in ("", found.cluster_id)):
-            note(notes_path(cluster.path), cluster.name, found, is_new=is_new)
+            note(notes_path(cluster.path), cluster.name, found, is_new=is_new or self._replaces_record(found))
+
+    def _replaces_record(self, found: Membership) -> bool:
+        """Whether these are the members of a reinstalled cluster, and not one member that has left the others."""
+        peer_urls = {url for member in found.members for url in member.peer_urls}
+        missing = (
+            old for record in self.recorded[-1:] for old in record.members if peer_urls.isdisjoint(old.peer_urls)
+        )
+        left = {url.rpartition("://")[2] for member in missing for url in member.client_urls}
+        endpoints = self.connection.cluster.endpoints if self.connection.cluster else ()
+        return bool(self.recorded_id) or left.isdisjoint(url.rpartition("://")[2] for url in endpoints)
 
     def check_cluster(self, found: str = "") -> None:
         """Compare the cluster's id with the recorded one: addresses may belong to another by now. Raises Problem."""

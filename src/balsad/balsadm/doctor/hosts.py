@@ -17,7 +17,7 @@ from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.linux import without_prompts
 from balsad.balsadm.hosts.machine import HostUnreachable, SshMissing, on_all
-from balsad.balsadm.hosts.rejoining import require_rejoins
+from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.printer import Output
 
@@ -69,6 +69,8 @@ def _check_repairable(
     output: Output,
 ) -> None:
     host = installation.require_control(Task.REPLACE_MEMBER)
+    if not host.pod and member.responds:
+        require_intact_files(installation)
     host.supervisor.require_startable()
     host.supervisor.require_movable_data()
     if not host.pod:  # a check must not start helper pods

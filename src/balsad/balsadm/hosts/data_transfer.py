@@ -30,7 +30,7 @@ df -Pk "$p" 2> /dev/null | awk 'NR == 2 {{ print $4 }}'; true"""
 
 @dataclass(frozen=True, slots=True)
 class HostWork:
-    """A member's host. `stamp`, the time of the repair, is in the names of what is moved aside.
+    """A member's host. `stamp`, the ID of the operation, is in the names of what is moved aside.
 
     All calls raise Problem, OSError.
     """
@@ -63,15 +63,6 @@ class HostWork:
         # An operator's own `stop` command may fail for a member that does not run.
         if not self.is_replaced() and (not self.host.stop or self.host.supervisor.pid()):
             self.stop()
-
-    def replace(self, archive: str) -> None:
-        """Move the old data aside, put the new there, and start. Done again, it only starts."""
-        self.host.supervisor.place_data(archive, self.stamp)
-        self.host.supervisor.start()
-
-    def retire(self) -> None:
-        """Move its data aside, and ensure that etcd does not start there."""
-        self.host.supervisor.retire(self.stamp)
 
     def serves_at(self) -> tuple[str, ...]:
         """The client URLs of its etcd, by the process that runs; empty until it does."""

@@ -206,3 +206,9 @@ def undo_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "
     if old is None or _digest(old) != change.old_sha256:
         raise Problem("file-changed", code=REFUSED, host=machine.place, path=kept)
     write_file(machine, path, old, stamp, kept=kept)
+
+
+def require_content(machine: Machine, change: FileChange, *, is_applied: bool) -> None:
+    """Require that the file is as after the change, or as before it."""
+    if _digest(read_file(machine, change.path)) != (change.new_sha256 if is_applied else change.old_sha256):
+        raise Problem("file-changed", host=machine.place, path=change.path)

@@ -24,7 +24,26 @@ is_open() {
     return 1
 }
 """
+CHANGED: Final = "the data has changed since it was checked"
+# Every write changes the last segment of the log, and every commit of the db one of its first two pages.
+_FINGERPRINT: Final = """
+fingerprint() {
+    command -v cksum > /dev/null || { echo "cksum is not installed" >&2; exit 1; }
+    last=
+    for last in "${wal:-$data/member/wal}"/*.wal; do :; done
+    if [ -f "$last" ] || [ -f "$db" ]; then
+        echo "${last##*/} $(cksum 2> /dev/null < "$last") $(head -c 131072 "$db" 2> /dev/null | cksum)"
+    fi
+}
+"""
+_REQUIRE_UNCHANGED: Final = f"""
+require_unchanged() {{
+    if is_open || [ "$(fingerprint)" != "$expected" ]; then echo "{CHANGED}" >&2; exit 1; fi
+}}
+"""
 FUNCTIONS: Final = """
+require_unchanged() { :; }
+
 # A link keeps data on another disk. It stays, and its target is replaced.
 followed() {
     if [ -L "$1" ] && target=$(readlink -f "$1") && { [ -e "$target" ] || [ -e "$target.$stamp" ]; }; then
@@ -129,6 +148,7 @@ place_data() {
     sync
     if [ ! -e "$aside" ]; then
         if is_open; then echo "etcd was started on $data meanwhile" >&2; exit 1; fi
+        require_unchanged
         move_aside
     fi
     place_linked snap
@@ -140,7 +160,7 @@ place_data() {
 
 retire_data() {
     # A file replaces the member directory, so that an etcd started here cannot serve the old data.
-    if [ ! -e "$aside" ] && [ -e "$data/member" ]; then move_aside; fi
+    if [ ! -e "$aside" ] && [ -e "$data/member" ]; then require_unchanged; move_aside; fi
     if [ ! -e "$data/member" ]; then
         echo "$name is in no cluster now. Its data is in $aside. To add it: balsadm recover member" > "$data/member"
     fi
@@ -180,8 +200,14 @@ def require_movable(host: MemberHost) -> None:
         raise Problem("data-unmovable", code=REFUSED, member=host.name, host=host.place, path=paths[0])
 
 
-def place(host: MemberHost, archive: str, stamp: str) -> None:
-    host.machine.run(_script(host, stamp, _RECEIVE.format(size=os.path.getsize(archive))), send=archive)
+def fingerprint(host: MemberHost) -> str:
+    """A text that changes with every write to the member's files; empty if it has none."""
+    return host.machine.run(_script(host, "", "fingerprint"))
+
+
+def place(host: MemberHost, archive: str, stamp: str, expected: str | None = None) -> None:
+    """Fails with CHANGED, and moves nothing, unless the old data has the `expected` fingerprint."""
+    host.machine.run(_script(host, stamp, _RECEIVE.format(size=os.path.getsize(archive)), expected), send=archive)
 
 
 def is_placed(host: MemberHost, stamp: str) -> bool:
@@ -189,10 +215,16 @@ def is_placed(host: MemberHost, stamp: str) -> bool:
     return bool(host.machine.run(_script(host, stamp, 'if [ -e "$aside" ] && [ ! -e "$new" ]; then echo yes; fi')))
 
 
-def retire(host: MemberHost, stamp: str) -> None:
-    host.machine.run(_script(host, stamp, 'mkdir -m 700 -p "$data"; retire_data'))
+def is_moved_aside(host: MemberHost, stamp: str) -> bool:
+    return bool(host.machine.run(_script(host, stamp, 'if [ -e "$aside" ]; then echo yes; fi')))
 
 
-def _script(host: MemberHost, stamp: str, command: str) -> str:
+def retire(host: MemberHost, stamp: str, expected: str | None = None) -> None:
+    host.machine.run(_script(host, stamp, 'mkdir -m 700 -p "$data"; retire_data', expected))
+
+
+def _script(host: MemberHost, stamp: str, command: str, expected: str | None = None) -> str:
     assert host.data_dir
-    return "\n".join(["set -eu", variables(host, stamp=stamp), IS_OPEN, FUNCTIONS, command])
+    values = variables(host, stamp=stamp, expected=expected or "")
+    check = "" if expected is None else _REQUIRE_UNCHANGED
+    return "\n".join(["set -eu", values, IS_OPEN, _FINGERPRINT, FUNCTIONS, check, command])

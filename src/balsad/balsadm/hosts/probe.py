@@ -11,6 +11,7 @@ import shlex
 from collections import defaultdict
 from typing import Final
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.machine import Machine
 
 _FUNCTIONS: Final = """
@@ -44,7 +45,10 @@ class Probe:
         boundary = secrets.token_hex(12)
         body = "\n".join(scripts)
         script = f"boundary={boundary}{_FUNCTIONS}echo begin\n{{\n{body}\n}} 2> /dev/null\nsection end"
-        for section in self.machine.run(script).split(f"\n{boundary} ")[1:]:
+        sections = self.machine.run(script).split(f"\n{boundary} ")[1:]
+        if not sections:  # which would look like a host without any server
+            raise Problem("host-ran-nothing", host=self.machine.place, member=self.machine.member)
+        for section in sections:
             heading, _, text = section.partition("\n")
             kind, _, name = heading.partition(" ")
             self.sections[kind][name] = text

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.host import MemberHost, is_loopback
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.probe import Probe
@@ -19,6 +21,10 @@ _Address = tuple[str, int]
 _SOCKETS: Final = (
     "section fd; ls -ln /proc/{pid}/fd; section tcp; grep -h ' 0A ' /proc/{pid}/net/tcp /proc/{pid}/net/tcp6"
 )
+# After a defragmentation or a snapshot, the previous db file may still be open beside the current one.
+_DELETED: Final = """open=$(ls -ln /proc/{pid}/fd 2> /dev/null | grep -o '/member/snap/db.*' | sort -u)
+if ! ls {wal}/*.wal > /dev/null 2>&1; then echo wal
+elif [ ! -f {db} ] || [ "$open" = '/member/snap/db (deleted)' ]; then echo db; fi"""
 _DEFAULTS: Final = {"listen-client-urls": "http://localhost:2379", "listen-peer-urls": "http://localhost:2380"}
 
 
@@ -35,6 +41,20 @@ def require_rejoins(
     if member.running is not None and not may_move:
         defaults = _DEFAULTS if stored.settings.is_direct else {}
         _require_listeners(member.host, member.running.pid, defaults | values, endpoints)
+
+
+def require_intact_files(member: Installation) -> None:
+    """Raises Problem if a running member's db file or log was deleted. It serves until it is stopped."""
+    if member.running is None:
+        return
+    host = member.host
+    paths = {"db": f"{host.data_dir}/member/snap/db", "wal": host.wal_dir or f"{host.data_dir}/member/wal"}
+    values = {name: shlex.quote(path) for name, path in paths.items()}
+    if missing := host.machine.run(_DELETED.format(pid=shlex.quote(member.running.pid), **values)):
+        # A defragmentation writes the open database to a new file.
+        arguments = ("space", "--keep", "all") if missing == "db" else ("member", host.name)
+        facts = {"member": host.name, "host": host.place, "path": paths[missing]}
+        raise Problem("files-deleted", code=REFUSED, command=command_line("balsadm", "recover", *arguments), **facts)
 
 
 def _require_listeners(host: MemberHost, pid: str, values: Mapping[str, str], endpoints: Sequence[str]) -> None:

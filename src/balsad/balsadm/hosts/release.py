@@ -11,7 +11,7 @@ from typing import Final
 from balsad.balsadm.hosts.machine import Machine
 from balsad.balsadm.hosts.settings import SERVER_NAME
 
-_INSTALLED: Final = re.compile(r"/etcd-\d{8}-\d{6}/etcd$")
+_INSTALLED: Final = re.compile(r"/etcd-\d{8}-\d{6}(_[0-9a-f]{8})?/etcd$")
 _PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=", re.MULTILINE)
 """An executable, or one of the scripts that balsad's wheel installs."""
 # /proc/PID/exe still leads to a program that has been deleted or renamed. It will be run as root, so it must be an etcd

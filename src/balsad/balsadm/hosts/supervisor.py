@@ -104,13 +104,16 @@ class Supervisor(ABC):
         """Where the previous version of a changed file is kept."""
         return kept_path(path, stamp)
 
-    def place_data(self, archive: str, stamp: str) -> None:
-        """Move the data of the stopped member aside, and unpack a local archive in its place."""
-        placement.place(self.host, archive, stamp)
+    def place_data(self, archive: str, stamp: str, expected: str | None = None) -> None:
+        """Move the data of the stopped member aside, and unpack a local archive in its place.
 
-    def retire(self, stamp: str) -> None:
+        Only the data gate calls this and `retire`. `expected` is the fingerprint of the data that it has checked.
+        """
+        placement.place(self.host, archive, stamp, expected)
+
+    def retire(self, stamp: str, expected: str | None = None) -> None:
         """Move the data of the stopped member aside, so that no server can start with it."""
-        placement.retire(self.host, stamp)
+        placement.retire(self.host, stamp, expected)
 
     def running(self) -> EtcdServer | None:
         """The member's process."""

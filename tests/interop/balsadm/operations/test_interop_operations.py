@@ -29,7 +29,7 @@ from balsad.balsadm.operations.engine.leftovers import Leftover
 from balsad.balsadm.operations.engine.runner import KINDS, Runner
 from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.engine.timing import TIMING
-from balsad.balsadm.operations.membership.create import CreateCluster, CreatePlan
+from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan
 from balsad.client.sync import Client
 from balsad.errors import MemberNotFoundError, RequestError
 from balsad.server.offline.db_store import open_buckets
@@ -149,7 +149,8 @@ def create_cluster_on(host):
     runner = Runner(session=Mock(), output=Mock(), command=[], confirm=pytest.fail, make_claim=Mock(), observe_s=0)
     hosts = (MemberHost(name="new", data_dir=str(host.data_dir)),)
     plan = CreatePlan(name="new", cluster_file="", hosts=hosts, timeout_s=1)
-    runner.carry_out(cluster, Journal(str(host.folder / "20261218-151200-new")), CreateCluster, lambda: plan)
+    goal = CreateGoal(name="new", members=("new",))
+    runner.carry_out(cluster, Journal(str(host.folder / "20261218-151200-new")), CreateCluster, lambda: plan, goal)
 
 
 def test_the_hosts_are_locked_while_there_is_no_quorum(single, before):

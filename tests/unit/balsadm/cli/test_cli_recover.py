@@ -48,7 +48,7 @@ def test_history_cannot_be_kept_by_duration_without_timestamps() -> None:
 
 
 def test_all_old_data_is_removed_unless_the_host_is_under_repair(tmp_path: Path) -> None:
-    aside, lock = tmp_path / "data" / "member.20201218-151200", tmp_path / "data" / "repair.lock"
+    aside, lock = tmp_path / "data" / "member.20201218-151200_042a1b2c", tmp_path / "data" / "repair.lock"
     aside.mkdir(parents=True)
     lock.symlink_to("alice@ops1 2020-12-18 15:12:00 UTC")
     with Member(name="m1") as member:

@@ -334,6 +334,14 @@ def test_no_advice_conflicts_with_an_unfinished_repair() -> None:
     assert {finding.remedy for finding in findings} == {"balsadm recover resume"}
 
 
+def test_resuming_is_not_described_as_a_dry_run() -> None:
+    facts = replace(with_member(3, **SILENT), repair=OpenRepair(id="20261218-prod", is_running=False))
+
+    (finding,) = diagnose(facts, ["member-down"])
+
+    assert (finding.remedy, finding.facts.get("variant")) == ("balsadm recover resume", None)
+
+
 def test_no_advice_resumes_a_repair_that_is_running() -> None:
     facts = with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=())
     findings = diagnose(replace(facts, repair=OpenRepair(id="20261218-prod", is_running=True)))

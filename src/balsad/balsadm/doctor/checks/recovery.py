@@ -77,4 +77,5 @@ def beside_repair(facts: Facts, finding: Finding) -> Finding:
     commands = (finding.remedy, finding.otherwise)
     if facts.repair is None or not any(map(_OF_MEMBERS.search, commands)):
         return finding
-    return replace(finding, remedy=_WATCH if facts.repair.is_running else _RESUME, otherwise="")
+    fields = {name: value for name, value in finding.facts.items() if name != "variant"}  # it describes the remedy
+    return replace(finding, remedy=_WATCH if facts.repair.is_running else _RESUME, otherwise="", facts=fields)

@@ -87,15 +87,15 @@ class PodSupervisor(Supervisor):
         helpers_for(self._statefulset).delete_others(self._pod_name)
         self._rearm_hook()
 
-    def place_data(self, archive: str, stamp: str) -> None:
+    def place_data(self, archive: str, stamp: str, expected: str | None = None) -> None:
         was_placed = placement.is_placed(self.host, stamp)
         try:
-            super().place_data(archive, stamp)
+            super().place_data(archive, stamp, expected)
         except HostFailed:
             if (pod := self._pod()) is None or is_held(pod):
                 raise
             self.stop()  # the pod was replaced during the transfer, and has opened the old data
-            super().place_data(archive, stamp)
+            super().place_data(archive, stamp, expected)
         if bitnami.is_chart(self.host):
             bitnami.adopt_data(self.host, stamp)
         if not was_placed:

@@ -167,7 +167,7 @@ def write_request(path: str, file: CertificateFile) -> None:
 
 def installations(output: Output, inventory: Inventory, directory: str) -> list[Replacement]:
     """Match the certificates in a directory to the cluster's by their keys, and refuse any that would not work."""
-    chains, now = _read_directory(directory), datetime.now(UTC)
+    chains, now = read_directory(directory), datetime.now(UTC)
     replacements: dict[x509.Certificate, Replacement] = {}
     bundled = {ca for file in inventory.files if not file.key_path for ca in file.certificates}
     for ca in (certificate for chain in chains.values() for certificate in chain):
@@ -204,7 +204,7 @@ def installations(output: Output, inventory: Inventory, directory: str) -> list[
     return list(replacements.values())
 
 
-def _read_directory(directory: str) -> dict[str, tuple[x509.Certificate, ...]]:
+def read_directory(directory: str) -> dict[str, tuple[x509.Certificate, ...]]:
     chains = {}
     with os_errors_as("unreadable", code=USAGE, path=directory):
         for path in sorted(Path(directory).iterdir()):

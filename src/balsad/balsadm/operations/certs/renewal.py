@@ -8,9 +8,10 @@ member reads its certificate at every handshake. etcd reads CA files only at sta
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from functools import partial
 from typing import Final
 
@@ -24,10 +25,19 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import HostUnreachable, Machine, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.handshake import connect
-from balsad.balsadm.operations.certs.inventory import Role, read_certificates
+from balsad.balsadm.operations.certs.inventory import (
+    CertificateFile,
+    Inventory,
+    Role,
+    read_certificates,
+    take_inventory,
+)
 from balsad.balsadm.operations.certs.issuing import Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import TIMEOUT_S, Intent, MemberChange
+from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step
@@ -107,6 +117,66 @@ class RenewalPlan:
         return content
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CertificatesGoal(Goal[RenewalPlan]):
+    """No member, and no client of balsadm's, has a certificate that the command was to replace."""
+
+    within_s: float | None = None
+    """Only those that expire within this time; None for all."""
+    includes_cas: bool = False
+    supplied: tuple[str, ...] | None = None
+    """The PEM of each certificate that `certs install` was given. It replaces those with the same key."""
+
+    def require(self, survey: Survey, plan: RenewalPlan | None) -> None:
+        inventory = take_inventory(inspect_members(survey.session, survey.cluster), survey.session.connection)
+        for name, problem in inventory.failures.items():
+            raise Problem(
+                "goal-certs-unknown", member=name, reason=survey.output.text.reason(problem.id, problem.facts)
+            )
+        new = {own for item in (plan.replacements if plan else ()) if item.new for own in pem.parse(item.new)}
+        for file in inventory.leaves:
+            if self._is_due(file.certificates[0], new):
+                raise Problem("goal-cert-remains", file=str(file))
+        if self.includes_cas or self.supplied is not None:
+            self._require_cas(inventory, new)
+        on_all(inventory.leaves, partial(_require_presented, inventory))
+
+    def _is_due(self, certificate: x509.Certificate, new: Collection[x509.Certificate]) -> bool:
+        if self.supplied is not None:
+            fitting = [own for text in self.supplied for own in pem.parse(text) if pem.have_same_key(own, certificate)]
+            return bool(fitting) and certificate not in fitting
+        remaining_s = (pem.expiry(certificate) - datetime.now(UTC)).total_seconds()
+        return certificate not in new and (self.within_s is None or remaining_s < self.within_s)
+
+    def _require_cas(self, inventory: Inventory, new: Collection[x509.Certificate]) -> None:
+        """The CAs that have signed the cluster's certificates are extended in every file, and loaded."""
+        used = [ca for file in inventory.leaves for ca in inventory.cas_above(file)]
+        newer = [own for text in self.supplied or () for own in pem.parse(text)]
+        for file in (file for file in inventory.files if not file.key_path):
+            for ca in file.certificates:
+                if self.supplied is None:
+                    is_due = any(_is_version_of(ca, other) for other in used) and self._is_due(ca, new)
+                else:
+                    is_due = any(_is_version_of(ca, own) and pem.expiry(own) > pem.expiry(ca) for own in newer)
+                if is_due:
+                    raise Problem("goal-cert-remains", file=str(file))
+        for name in outdated_cas(inventory):
+            raise Problem("goal-not-restarted", member=name)
+
+
+def _is_version_of(ca: x509.Certificate, other: x509.Certificate) -> bool:
+    return ca.subject == other.subject and pem.have_same_key(ca, other)
+
+
+def _require_presented(inventory: Inventory, file: CertificateFile) -> None:
+    """A member that does not respond presents nothing. The other checks report that."""
+    for use in file.uses:
+        if use.role in (Role.SERVER, Role.PEER) and use.urls and inventory.is_running(use.member):
+            presented = connect(KeyFile(file.ssh, file.key_path), file.certificates, use.urls[0]).presented
+            if presented not in (None, file.certificates[0]):
+                raise NotPresentedError("cert-not-presented", file=str(file), url=use.urls[0])
+
+
 class NotPresentedError(Problem):
     """A member presents another certificate than the one in its file."""
 
@@ -114,6 +184,10 @@ class NotPresentedError(Problem):
 class Renewal(RollingOperation[RenewalPlan]):
     KIND = "certificates"
     PLAN = RenewalPlan
+    GOAL = CertificatesGoal
+
+    def implied_goal(self) -> CertificatesGoal:
+        return CertificatesGoal(supplied=tuple(item.new for item in self.plan.replacements if item.new))
 
     def intent(self) -> Intent:
         together = (MemberChange(host=host) for host in self.plan.restart_together)
@@ -209,7 +283,8 @@ class Renewal(RollingOperation[RenewalPlan]):
             is_touched = f"certs-replace:{target.ssh}" in self.journal.begun
             if is_touched and self._current(target) == pem.encode(self.plan.content(target)):
                 write_file(target.machine, target.path, target.old, self.journal.stamp, retain=f"{pem.SED_RANGE}d")
-        self.runtime.output.note("certs.undone")
+        if all(self._current(target) != pem.encode(self.plan.content(target)) for target in self.plan.targets):
+            self.runtime.output.note("certs.undone")
 
     def _current(self, target: Target) -> str:
         try:

@@ -2,6 +2,11 @@
 
 runner.py             plan, confirm, lock, plan again, run the steps, verify; resuming
 steps.py, intent.py   what an operation declares
+goal.py               the user's request, as a condition on a fresh survey
+roster.py             who the members are, from live lists and from their files
+data_gate.py          the only code that moves data aside; the plan's statement about lost writes
+lost_writes.py        which of a member's writes the surviving data lacks
+positions.py          a member's cluster, log, revision and member list, from its files; remote_db.py reads the db
 journal.py            one synced line before and after each step
 lock.py               the cluster's lock, made of lease_lock.py, host_lock.py and the claim in the backup target
 gate.py               whether the quorum survives a step
@@ -13,7 +18,7 @@ abandon.py            gives up an interrupted operation
 timing.py             all waiting times
 cluster_client.py     the cluster's API: the leader, snapshots, waiting for a member
 cluster_record.py     updates the cluster file and the recorded members
-member_hosts.py       finds the members and their hosts, also while the cluster is down
+member_hosts.py       finds the members' hosts, also while the cluster is down
 host_checks.py        whether the members that an operation stops would start again
 installed_program.py  whether a member's program can open its data
 same_keys.py          compares a member's keys with the leader's

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.rejoining import require_rejoins
+from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
 from balsad.balsadm.operations.engine.installed_program import require_can_open
 from balsad.balsadm.operations.engine.intent import Intent
 
@@ -25,4 +25,6 @@ def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> No
     if intent.data_version:
         require_can_open(member, intent.data_version)
     is_joining = any(joined.name == host.name for joined in intent.joined)
+    if change is not None:
+        require_intact_files(member)
     require_rejoins(member, change.settings if change else {}, endpoints, may_move=is_joining)

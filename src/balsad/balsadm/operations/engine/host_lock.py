@@ -23,7 +23,7 @@ from typing import Final, NamedTuple
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.operations.engine.journal import Journal, new_stamp, time_of
+from balsad.balsadm.operations.engine.journal import STAMP, Journal, new_stamp, time_of
 from balsad.balsadm.operations.engine.timing import TIMING
 
 _UNRENEWED_TTL_S: Final = 60
@@ -120,8 +120,8 @@ class HostLock:
         return not holder
 
     def refuse_marked(self) -> None:
-        """Raises LockedError even for an expired lock: an interrupted operation may still need its old data."""
-        if text := self._read().text:
+        """Raises LockedError even for another owner's expired lock: that operation may still need its old data."""
+        if (text := self._read().text) and not self._is_own(text):
             raise self._refusal(text)
 
     def is_marked(self) -> bool:
@@ -130,7 +130,7 @@ class HostLock:
 
     def has_later_repair(self) -> bool:
         """Whether an operation that began after this one has moved the member's data aside."""
-        stamps = re.findall(r"(?m)^member\.(\d{8}-\d{6})$", self._run("test ! -d {directory} || ls {directory}"))
+        stamps = re.findall(rf"(?m)^member\.({STAMP})$", self._run("test ! -d {directory} || ls {directory}"))
         return any(stamp > self.owner.stamp for stamp in stamps)
 
     def renew(self) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shlex
+from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -51,6 +52,14 @@ def require_can_open(member: Installation, data_version: str) -> None:
     if installed is not None and not installed.balsad and installed.series < series_of(data_version):
         facts = {"member": host.name, "host": host.place, "found": installed.version}
         raise ProgramTooOld("program-too-old", code=REFUSED, version=series_name(series_of(data_version)), **facts)
+
+
+def require_not_newer(member: Installation, versions: Sequence[str]) -> None:
+    """Raises Problem if the member's program is of a later series than all these. An image is the operator's choice."""
+    host, installed, newest = member.host, _installed_release(member), max(map(series_of, versions), default=())
+    if installed is not None and not (installed.balsad or installed.image) and () < newest < installed.series:
+        facts = {"member": host.name, "host": host.place, "found": installed.version}
+        raise Problem("program-too-new", code=REFUSED, version=series_name(newest), **facts)
 
 
 def _installed_release(installation: Installation) -> Release | None:

@@ -67,6 +67,15 @@ class Intent:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ProcessMark:
+    """What tells one process of a member from the next. Its host may not show it, and its metrics may be off."""
+
+    pid: str = ""
+    started_at: float = 0.0
+    has_responded: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Baseline:
     """The cluster when the operation began. The journal stores it."""
 
@@ -76,6 +85,21 @@ class Baseline:
     """Member IDs."""
     hosts: tuple[MemberHost, ...] = ()
     """All hosts that could be inspected, including those that do not change."""
+    cluster_id: str = ""
+    versions: Mapping[str, str] = field(default_factory=dict)
+    """By name, of the members that responded."""
+    db_bytes: Mapping[str, int] = field(default_factory=dict)
+    processes: Mapping[str, ProcessMark] | None = None
+    """By name, of the members that are to be restarted. None in the journals of earlier releases."""
+
+
+def observe_process(cluster: ClusterClient, host: MemberHost, member: MemberStatus | None) -> ProcessMark:
+    """Raises Problem."""
+    pid = host.supervisor.pid()
+    if member is None or not member.is_alive:
+        return ProcessMark(pid=pid)
+    started_at = cluster.metrics(member).value("process_start_time_seconds") or 0.0
+    return ProcessMark(pid=pid, started_at=started_at, has_responded=True)
 
 
 def take_baseline(cluster: ClusterClient, connection: Connection, output: Output, intent: Intent) -> Baseline:
@@ -97,7 +121,15 @@ def take_baseline(cluster: ClusterClient, connection: Connection, output: Output
     # The operation does not change these hosts, so it does not depend on access to them.
     if skipped := [found.name for found in installations if found.host not in inspected]:
         output.find("hosts-not-inspected", severity="info", members=", ".join(skipped))
+    alive = {member.name: member for member in members if member.is_alive}
+    statuses = {name: member.status for name, member in alive.items() if member.status is not None}
+    restarted = [change.host for change in intent.restarted]
+    marks = on_all(restarted, lambda host: observe_process(cluster, host, alive.get(host.name)))
     return Baseline(
+        cluster_id=f"{members[0].cluster_id:x}" if members else "",
+        versions={name: status.version for name, status in statuses.items()},
+        db_bytes={name: status.dbSize for name, status in statuses.items()},
+        processes={host.name: mark for host, mark in zip(restarted, marks, strict=True)},
         members=tuple(map(known_member, members)),
         healthy=tuple(f"{member.member.ID:x}" for member in members if member.is_healthy),
         hosts=(*intent.hosts, *inspected),

@@ -1,8 +1,8 @@
 """The journal of a repair: a synced line before each step, and one after it with what the step learned.
 
-    repairs/20261218-151200-prod/journal.jsonl    {"step": "plan", "state": "done", "facts": {"kind": "space", ...}}
-                                                  {"step": "compact", "state": "begun", "facts": {}}
-                                 before.db, ...   snapshots and copies, which stay
+    repairs/STAMP-prod/journal.jsonl    {"step": "plan", "state": "done", "facts": {"kind": "space", ...}}
+                                        {"step": "compact", "state": "begun", "facts": {}}
+                       before.db, ...   snapshots and copies, which stay
 
 Facts are what cannot be looked up later; `steps.py` reads them as a plan. A repair is finished when its journal has
 `end`. No secrets are in it.
@@ -14,6 +14,7 @@ import fcntl
 import json
 import os
 import re
+import secrets
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -25,17 +26,24 @@ from balsad.balsadm.base.state_dir import new_dir, remove_stale, state_dir
 FILE: Final = "journal.jsonl"
 PLAN: Final = "plan"
 END: Final = "end"
-_STAMP: Final = "%Y%m%d-%H%M%S"
+STAMP: Final = r"\d{8}-\d{6}(?:_[0-9a-f]{8})?"
+"""Matches 20261218-151200_042a1b2c. Earlier releases used only the time."""
+_TIME: Final = "%Y%m%d-%H%M%S"
 
 
 def new_stamp() -> str:
-    """The time that names a repair and what it moves aside: 20261218-151200."""
-    return f"{datetime.now(UTC):{_STAMP}}"
+    """The unique name of an operation and of what it moves aside: its time, its millisecond, and random digits."""
+    now = datetime.now(UTC)
+    return f"{now:{_TIME}}_{now.microsecond // 1000:03}{secrets.token_hex(3)[:5]}"
 
 
 def time_of(stamp: str) -> datetime:
     """Raises ValueError."""
-    return datetime.strptime(stamp, _STAMP).replace(tzinfo=UTC)
+    return datetime.strptime(stamp.partition("_")[0], _TIME).replace(tzinfo=UTC)
+
+
+class OutdatedError(Problem):
+    """The cluster has changed during an interruption, so that the operation can only be abandoned."""
 
 
 class Journal:
@@ -61,8 +69,9 @@ class Journal:
 
     @property
     def stamp(self) -> str:
-        """Its time, as `time_of` reads it."""
-        return self.id[: len("20261218-151200")]
+        """Its ID without the cluster's name."""
+        match = re.match(STAMP, self.id)
+        return match[0] if match else self.id
 
     @property
     def cluster(self) -> str:

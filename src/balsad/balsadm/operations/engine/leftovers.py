@@ -1,10 +1,10 @@
 """Leftovers of finished repairs: old data on the hosts, snapshots and copies beside their journals.
 
-    on a host    DATA_DIR/member.20261218-151200, DATA_DIR/repair.20261218-151200, WAL_DIR.20261218-151200
-    here         repairs/20261218-151200-prod/: all but the journal itself
+    on a host    DATA_DIR/member.STAMP, DATA_DIR/repair.STAMP, WAL_DIR.STAMP
+    here         repairs/STAMP-prod/: all but the journal itself
 
-Only directories with the time of a repair in their names are listed, so nothing that another user moved aside is
-removed.
+Nothing that an operator moved aside is listed. The stamp of an earlier release is only a time, which an operator may
+use too, so it counts only if a journal on this machine has it.
 """
 
 from __future__ import annotations
@@ -12,17 +12,18 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.operations.engine.journal import END, FILE, Journal, time_of
+from balsad.balsadm.operations.engine.journal import END, FILE, STAMP, Journal, time_of
 
 if TYPE_CHECKING:
     from balsad.balsadm.hosts.host import MemberHost
 
-_OF_REPAIR: Final = re.compile(r"\.(\d{8}-\d{6})$")
+_OF_REPAIR: Final = re.compile(rf"\.({STAMP})$")
 _LIST: Final = """for live in {paths}; do
     if [ -L "$live" ]; then live=$(readlink -f "$live") || continue; fi
     for path in "$live".*; do if [ -d "$path" ]; then du -sk "$path"; fi; done
@@ -36,6 +37,7 @@ class Leftover:
     host: MemberHost | None = None
     path: str
     size: int
+    stamp: str
     at: datetime
 
     @property
@@ -61,8 +63,12 @@ class Leftover:
                 os.unlink(path)
 
 
-def on_host(host: MemberHost) -> list[Leftover]:
-    """Raises Problem."""
+def journaled_stamps(repairs: str) -> set[str]:
+    return {Journal(name).stamp for name in os.listdir(repairs)}
+
+
+def on_host(host: MemberHost, journaled: Collection[str] = ()) -> list[Leftover]:
+    """`journaled` are the stamps of the operations that this machine knows. Raises Problem."""
     member = f"{host.data_dir}/member"
     paths = [
         f"{host.repair_dir}/member",
@@ -74,9 +80,10 @@ def on_host(host: MemberHost) -> list[Leftover]:
     leftovers = []
     for line in output.splitlines():
         size, _, path = line.partition("\t")
-        if stamp := _OF_REPAIR.search(path):
+        if (match := _OF_REPAIR.search(path)) and ("_" in match[1] or match[1] in journaled):
             with suppress(ValueError):  # no time of a repair
-                leftovers.append(Leftover(host=host, path=path, size=1024 * int(size), at=time_of(stamp[1])))
+                at = time_of(match[1])
+                leftovers.append(Leftover(host=host, path=path, size=1024 * int(size), stamp=match[1], at=at))
     return leftovers
 
 
@@ -89,7 +96,8 @@ def of_journals(repairs: str, cluster: str) -> list[Leftover]:
             is_over = END in journal.read().done and journal.cluster == cluster
             size = sum(_size(os.path.join(journal.directory, file)) for file in _files(journal.directory))
             if is_over and size:
-                leftovers.append(Leftover(path=journal.directory, size=size, at=time_of(journal.stamp)))
+                at = time_of(journal.stamp)
+                leftovers.append(Leftover(path=journal.directory, size=size, stamp=journal.stamp, at=at))
     return leftovers
 
 

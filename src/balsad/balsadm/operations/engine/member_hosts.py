@@ -1,8 +1,4 @@
-"""The members of a cluster with their hosts and servers. Works while no member responds.
-
-The member list comes from the first source that has one: a running member, the recorded membership, or the settings
-on the hosts of the endpoints.
-"""
+"""The members of a cluster with their hosts and servers. Works while no member responds."""
 
 from __future__ import annotations
 
@@ -20,6 +16,7 @@ from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.roster import take_roster
 from balsad.balsadm.output.printer import Output
 
 
@@ -37,14 +34,13 @@ def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | N
 
 
 def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[KnownMember]:
-    """The members that have started at least once. Raises Problem."""
+    """The members that have started at least once; without any data, those in the settings. Raises Problem."""
     endpoints = session.connection.endpoints
-    live = newest(cluster.memberships(endpoints), session.recorded_id)
-    if live is not None:
+    roster = take_roster(session, cluster)
+    if live := newest(roster.responses, roster.membership.cluster_id):
         session.check_cluster(live.cluster_id)
-        return [member for member in live.members if member.name]
-    if session.recorded:
-        return session.recorded[-1].members
+    if roster.membership.members:
+        return [*roster.membership.members, *(member for member, _ in roster.unexamined if member.peer_urls)]
     configured = [member for found in on_all(endpoints, lambda url: _configured_at(session, url)) for member in found]
     if not configured:
         raise Problem("members-not-found", endpoints=", ".join(endpoints))

@@ -19,18 +19,22 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Final, TypeVar
+from typing import ClassVar, Final, TypeVar
 
 from balsad.balsadm.backup.drill import Drill
 from balsad.balsadm.backup.source import LiveHash
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.files import require_content
+from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable
+from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.engine import observation
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, check_ready
+from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.observation import await_healthy
@@ -108,6 +112,8 @@ def transfer_leadership(cluster: ClusterClient, name: str, *, preferred: Sequenc
 class RollingOperation(Operation[P]):
     """An operation that restarts members. While it runs, guards neither act nor alert on the planned restarts."""
 
+    CHANGES_PROGRAM: ClassVar[bool] = False
+
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         super().__init__(cluster, journal)
         self._rolled: dict[str, MemberChange] = {}
@@ -140,7 +146,7 @@ class RollingOperation(Operation[P]):
         return super().fail(problem)
 
     def backup_step(self) -> Step:
-        return Step("roll-backup", self._back_up, {"path": self.journal.path(BACKUP)})
+        return Step("roll-backup", self._back_up, {"path": self.journal.path(BACKUP)}, saves=self.journal.path(BACKUP))
 
     def roll_steps(self, changes: Sequence[MemberChange], *, phase: str = "") -> list[Step]:
         """One step for each member, in this order. `phase` distinguishes several rolls of one repair."""
@@ -173,6 +179,8 @@ class RollingOperation(Operation[P]):
     def undo(self, change: MemberChange) -> None:
         """Restore a member's old files, restart it, and wait until it is healthy. Raises Problem."""
         self._reconfigure(change, undo=True)
+        for file in change.files:
+            require_content(change.host.machine, file, is_applied=bool(change.reverses))
         await_healthy(self.cluster, MemberChange(host=change.host, timeout_s=change.timeout_s))
 
     def _back_up(self) -> None:
@@ -209,6 +217,8 @@ class RollingOperation(Operation[P]):
 
     def _roll(self, change: MemberChange, step_id: str, finished: Sequence[str], *, is_observed: bool) -> None:
         name, members, runtime = change.host.name, self.cluster.probe_if_up(), self.runtime
+        if self.journal.facts.get(_RESTARTING) != step_id:
+            self._require_restartable(change, members)
         runtime.claim.restarting(name, duration_s=2 * change.timeout_s + 300, outage=not _survives_restart(members))
         if any(member.name == name and member.role == "leader" for member in members):
             transfer_leadership(self.cluster, name, preferred=finished)
@@ -228,6 +238,19 @@ class RollingOperation(Operation[P]):
             self._recover_from(change)
             raise self.fail(problem) from None
         observation.await_dependents(change.host)  # before the next host's are stopped too
+
+    def _require_restartable(self, change: MemberChange, members: Sequence[MemberStatus]) -> None:
+        """The plan has checked this too, but may be days old. A refusal ends the operation."""
+        status = next((member.status for member in members if member.name == change.host.name), None)
+        try:
+            require_intact_files(reinspect(change.host))
+            if status is not None and not self.CHANGES_PROGRAM:
+                with self.runtime.output.muted():
+                    check_installed_program(self.runtime.output, change.host, status.version)
+        except Problem as problem:
+            if problem.code != REFUSED:
+                raise
+            raise self.fail(problem) from None
 
     def _revive(self, changes: Sequence[MemberChange]) -> None:
         for change in changes:

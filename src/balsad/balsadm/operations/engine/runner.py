@@ -1,9 +1,9 @@
 """The runner of every operation. An operation declares its steps and its intent; the runner does the rest.
 
-    plan -> confirm -> lock -> plan again -> journal -> (gate -> step)... -> verify -> unlock
+    plan -> lost writes -> confirm -> lock -> plan again -> journal -> (gate -> step)... -> verify the goal -> unlock
 
     with runner.prepared() as journal:       a working directory, removed unless the operation begins
-        runner.carry_out(cluster, journal, Kind, make_plan)
+        runner.carry_out(cluster, journal, Kind, make_plan, goal)
 
 To add a kind of operation, subclass `steps.Operation` and add a row to `KINDS`. `run_action` runs the changes
 that need no journal.
@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pkgutil import resolve_name
 from typing import Any, Final, TypeVar
 
@@ -33,14 +34,17 @@ from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.cluster_record import record_cluster, record_progress
+from balsad.balsadm.operations.engine.data_gate import DataGate
 from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.host_checks import check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
-from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, refuse_second, unfinished
+from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, OutdatedError, refuse_second, unfinished
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.steps import (
     COMMAND_LINE,
+    GOAL,
     Action,
     Operation,
     Runtime,
@@ -110,9 +114,15 @@ class Runner:
             journal.close()
 
     def carry_out(
-        self, cluster: ClusterClient, journal: Journal, kind: type[Operation[P]], make_plan: Callable[[], P | None]
+        self,
+        cluster: ClusterClient,
+        journal: Journal,
+        kind: type[Operation[P]],
+        make_plan: Callable[[], P | None],
+        goal: Goal[P],
     ) -> bool:
-        """Returns False if there is nothing to do. `make_plan` changes nothing, and is called twice."""
+        """Returns False if there is nothing to do, and the goal holds. `make_plan` changes nothing, and runs twice."""
+        assert isinstance(goal, kind.GOAL)
         earlier = journal.supersedes
         cluster_lock = lock.ClusterLock(cluster, Owner.of(journal), Owner.of(earlier) if earlier else None)
 
@@ -120,7 +130,8 @@ class Runner:
             planned = make_plan()
             if planned is None:
                 return None
-            journal.facts = {"kind": kind.KIND, "cluster": self.session.connection.title, **facts_of(planned)}
+            title = self.session.connection.title
+            journal.facts = {"kind": kind.KIND, "cluster": title, GOAL: to_plain(goal), **facts_of(planned)}
             operation = kind(cluster, journal)
             _check_hosts(self.output, operation.intent(), self.session.connection.endpoints)
             return operation
@@ -129,42 +140,74 @@ class Runner:
         cluster_lock.await_free_lease()
         operation = plan()
         if operation is None:
+            verification.verify_unchanged(self.session, cluster, self.output, lambda survey: goal.require(survey, None))
             return False
         cluster_lock.await_free_hosts(operation.intent().hosts)
         if earlier is not None:
             self.output.find("abandons-operation", about=earlier.id)
+        data_gate = DataGate(cluster, journal, self.output)
+        if (displacement := operation.displacement()) is not None:
+            data_gate.announce(displacement)
         self.confirm([self._describe(step) for step in operation.steps()])
         claim = self._claim(journal)
         with _releasing(cluster_lock, journal):
             baseline = take_baseline(cluster, self.session.connection, self.output, operation.intent())
             lock.acquire(cluster_lock, baseline.hosts, claim)
             operation = plan_again(self.output, operation, plan)
+            if (displacement := operation.displacement()) is not None:
+                data_gate.require_unchanged(displacement)
+            journal.facts = journal.facts | data_gate.facts
             self._begin(operation, cluster_lock, baseline)
             with self._reporting_interruption(operation):
-                self._perform(operation, cluster_lock, claim, baseline)
+                self._perform(operation, cluster_lock, claim, baseline, data_gate)
         return True
 
-    def resume(self, journal: Journal, *, timeout_s: float | None = None) -> None:
-        """Run the remaining steps, without a second confirmation. `timeout_s` replaces the plan's --timeout."""
+    def resume(self, journal: Journal, *, timeout_s: float | None = None, is_dry_run: bool = False) -> None:
+        """Run the remaining steps. `timeout_s` replaces the plan's --timeout.
+
+        Asks again only if they would stop a cluster that serves, or lose more writes than the operator has confirmed.
+        """
         with closing(journal):
             journal.resume()
             kind = kind_of(journal)
-            if timeout_s is not None:
+            if timeout_s is not None and not is_dry_run:
                 set_timeout(journal, timeout_s)
             self.output.retry_command = "balsadm recover resume"
             operation = kind(connect(self.session, may_be_down=True), journal)
             intent, claim = operation.intent(), self._claim(journal)
             cluster_lock = lock.ClusterLock(operation.cluster, Owner.of(journal))
+            data_gate = DataGate(operation.cluster, journal, self.output)
             _refuse_overtaken(journal)
-            self.output.say("recover.resumes", id=journal.id)
+            self.output.say("recover.remaining" if is_dry_run else "recover.resumes", id=journal.id)
+            with self._reporting_interruption(operation):
+                _require_same_cluster(operation)
+                outdated = operation.outdated_steps()
+                journal.done.difference_update(outdated)
+                displacement = operation.displacement()
+                needs_confirmation = displacement is not None and data_gate.announce(displacement)
+            if needs_confirmation or is_dry_run:
+                self._confirm_remaining(operation)
             with _releasing(cluster_lock, journal), self._reporting_interruption(operation):
                 if _BASELINE in journal.facts:
                     baseline = of_plain(Baseline, journal.facts[_BASELINE])
                 else:
                     baseline = take_baseline(operation.cluster, self.session.connection, self.output, intent)
                 lock.acquire(cluster_lock, baseline.hosts, claim)
-                operation.check_resumable()
-                self._perform(operation, cluster_lock, claim, baseline)
+                for step_id in outdated:
+                    journal.write(step_id, StepState.BEGUN)
+                if displacement is not None:
+                    data_gate.require_unchanged(displacement)
+                    data_gate.record()
+                self._perform(operation, cluster_lock, claim, baseline, data_gate)
+
+    def _confirm_remaining(self, operation: Operation[Any]) -> None:
+        journal = operation.journal
+        try:
+            self.confirm([self._describe(step) for step in operation.steps() if step.id not in journal.done])
+        except Problem as problem:
+            self.output.note("recover.asks-again")
+            raise problem.suggest("balsadm recover abandon", "balsadm recover resume --yes") from None
+        _refuse_overtaken(journal)
 
     def abandon(self, journal: Journal) -> None:
         """Report what is half done, and give the operation up after a confirmation."""
@@ -222,7 +265,12 @@ class Runner:
         journal.begin(**journal.facts, **recorded)
 
     def _perform(
-        self, operation: Operation[Any], cluster_lock: lock.ClusterLock, claim: TargetClaim, baseline: Baseline
+        self,
+        operation: Operation[Any],
+        cluster_lock: lock.ClusterLock,
+        claim: TargetClaim,
+        baseline: Baseline,
+        data_gate: DataGate,
     ) -> None:
         journal, output, began = operation.journal, self.output, 0.0
         interrupted = set(journal.begun)
@@ -253,6 +301,7 @@ class Runner:
             pass_gate=pass_gate,
             refuse_overtaken=cluster_lock.refuse_overtaken,
             observe_s=self.observation_s(journal),
+            data_gate=data_gate,
         )
         with _releasing_members(cluster_lock, journal), operation.running():
             steps = operation.steps()
@@ -267,7 +316,8 @@ class Runner:
         output.report(*outcome.findings)
         try:
             record_cluster(self.session, output, outcome, operation.cluster)
-            verification.verify(operation.cluster, output, operation.intent(), baseline)
+            require_goal = partial(operation.goal.require, plan=operation.plan)
+            verification.verify(self.session, operation.cluster, output, operation.intent(), baseline, require_goal)
         except FAILURES as error:
             output.note("operation.unverified")
             raise operation.fail(self.session.problem_of(error)) from error
@@ -299,8 +349,8 @@ class Runner:
                 # Repeating a completed restore would discard the writes since then.
                 is_complete = all(step.id in journal.done for step in operation.steps())
                 self.output.retry_command = "balsadm doctor" if is_complete else operation.command_line
-            elif isinstance(problem, lock.OvertakenError):
-                problem.code = PARTLY
+            elif isinstance(problem, lock.OvertakenError | OutdatedError):
+                problem.code = REFUSED if isinstance(problem, OutdatedError) else PARTLY
                 problem.suggest("balsadm recover abandon")
             else:
                 self.output.note("recover.partly")
@@ -311,17 +361,20 @@ class Runner:
             raise problem from problem.__cause__
 
 
-def run_action(session: ClusterSession, action: Action) -> None:
-    """Lock, act, and verify with a new connection. Raises Problem, RequestError, OSError."""
-    cluster = connect(session)
-    cluster_lock = lock.ClusterLock(cluster, Owner.unique())
+def run_action(session: ClusterSession, action: Action, interrupted: Journal | None = None) -> None:
+    """Lock, act, and verify with a new connection. Raises Problem, RequestError, OSError.
+
+    It takes the locks in the name of an `interrupted` operation, which can therefore still be resumed.
+    """
+    cluster = connect(session, may_be_down=bool(action.hosts or interrupted))
+    cluster_lock = lock.ClusterLock(cluster, Owner.of(interrupted) if interrupted else Owner.unique())
     try:
         lock.acquire(cluster_lock, action.hosts)
         action.do(cluster)
         with cluster.reconnected() as fresh:
             action.verify(fresh)
     finally:
-        cluster_lock.release()
+        cluster_lock.release(is_interrupted=interrupted is not None)
 
 
 def _check_hosts(output: Output, intent: Intent, endpoints: Sequence[str]) -> None:
@@ -375,6 +428,15 @@ def _is_down(cluster: ClusterClient, disruption: Disruption, baseline: Baseline)
     members = cluster.probe_if_up()
     is_planned_outage = len(baseline.members) < 3 and not cluster_health(members).has_quorum
     return is_planned_outage or gate.is_out_of_service(disruption.host, members)
+
+
+def _require_same_cluster(operation: Operation[Any]) -> None:
+    """Raises OutdatedError if the cluster was reinstalled or restored during the interruption."""
+    cluster = operation.cluster
+    if expected := operation.journal.facts.get(_BASELINE, {}).get("cluster_id"):
+        found = [response.cluster_id for response in cluster.memberships(cluster.client.endpoints)]
+        if expected not in found and 2 * len(found) > len(cluster.client.endpoints):
+            raise OutdatedError("cluster-replaced", found=found[0], expected=expected)
 
 
 def _refuse_overtaken(journal: Journal) -> None:

@@ -1,4 +1,4 @@
-"""Comparison of a member's keys with the leader's.
+"""Comparison of a member's keys with the leader's, or with those of a db file.
 
 Their hashes at one revision are compared, with the history. Where that history was just compacted and there are no
 writes, etcd gives the hash from before the compaction, which a new member cannot have: then all keys are read from
@@ -15,12 +15,16 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.paging import get_page
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.client.client import Client
-from balsad.client.messages import HashKVResponse
+from balsad.client.messages import HashKVResponse, KeyValue
 from balsad.errors import CompactedError
+from balsad.server.offline.db_store import FileBuckets
+from balsad.server.proto.kv_pb2 import KeyValue as StoredKeyValue
+from balsad.server.storage import schema
+from balsad.server.storage.bolt import View
 
 _QUIET_S: Final = 5.0
 """Time to wait for a write, which makes hashes comparable."""
-_PAGE_KEYS: Final = 200
+_PAGE_KEYS: Final = 1000
 
 
 def check_same_keys(cluster: ClusterClient, one: MemberStatus) -> None:
@@ -45,7 +49,7 @@ def check_same_keys(cluster: ClusterClient, one: MemberStatus) -> None:
         leader = cluster.leader()
         revision = min(leader.revision, one.revision)
         own, other = (
-            cluster.at(member.endpoint, lambda client: _read_all(client, revision)) for member in (one, leader)
+            cluster.at(member.endpoint, lambda client: read_digest(client, revision)) for member in (one, leader)
         )
         return _Compared(own == other, leader.name, revision)
 
@@ -67,13 +71,31 @@ def _hash(cluster: ClusterClient, seen: MemberStatus, revision: int) -> HashKVRe
     return cluster.at(seen.endpoint, lambda client: client.maintenance.hash_kv(revision, timeout=LONG_S))
 
 
-async def _read_all(client: Client, revision: int) -> bytes:
-    """A hash of all keys with their values and revisions. Raises CompactedError."""
-    digest, key, more = hashlib.sha256(), b"\0", True
+async def read_digest(client: Client, revision: int) -> str:
+    """A hash of all keys with their values, revisions and leases. Raises CompactedError."""
+    total, key, more = 0, b"\0", True
     while more:
         page = await get_page(client, key, b"\0", _PAGE_KEYS, revision=revision, serializable=True, timeout_s=LONG_S)
-        for kv in page.kvs:
-            digest.update(repr((kv.key, kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)).encode())
+        total += sum(map(_key_digest, page.kvs))
         more = page.more
         key = page.kvs[-1].key + b"\0" if page.kvs else key
-    return digest.digest()
+    return f"{total:x}"
+
+
+def file_digest(view: View) -> str:
+    """What `read_digest` returns for the newest revision of a db file."""
+    digests: dict[bytes, int] = {}
+    buckets, start = FileBuckets("", view), b""
+    while rows := buckets.scan(schema.KEY, start, None, _PAGE_KEYS):
+        for row, value in rows:
+            if value:  # a restore marks its new revision with an empty row
+                stored = StoredKeyValue.FromString(value)
+                digests[stored.key] = 0 if schema.decode_revision(row)[2] else _key_digest(stored)
+        start = rows[-1][0] + b"\0"
+    return f"{sum(digests.values()):x}"
+
+
+def _key_digest(kv: KeyValue | StoredKeyValue) -> int:
+    """The digests of all keys are added, because a file has them in another order."""
+    head = b"%d %d %d %d %d " % (kv.create_revision, kv.mod_revision, kv.version, kv.lease, len(kv.key))
+    return int.from_bytes(hashlib.sha256(head + kv.key + kv.value).digest()[:16])

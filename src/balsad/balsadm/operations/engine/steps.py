@@ -2,7 +2,7 @@
 
 plan      a frozen dataclass: what cannot be looked up once the operation has begun, and what its steps learn
 Step      one idempotent action; after an interruption it is repeated from its start
-Operation a plan and its steps; each kind of operation is a subclass
+Operation a plan, its steps and its goal; each kind of operation is a subclass
 Action    a single change without a journal
 perform   runs the remaining steps in order and journals each
 Outcome   the JSON fields and the messages of the result
@@ -12,6 +12,8 @@ The journal stores the plan as JSON. `facts_of` writes it and `plan_of` reads it
 
 from __future__ import annotations
 
+import os
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
@@ -26,7 +28,9 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.data_gate import DataGate, Displacement
 from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.intent import Baseline, Intent
 from balsad.balsadm.operations.engine.journal import END, Journal
 from balsad.balsadm.operations.engine.lock import TargetClaim
@@ -36,6 +40,7 @@ from balsad.balsadm.texts import Note
 P = TypeVar("P")
 Facts = Mapping[str, Any]
 COMMAND_LINE: Final = "command_line"
+GOAL: Final = "goal"
 
 
 class StepState(StrEnum):
@@ -55,6 +60,8 @@ class Step:
     """The member that it takes out of service. The runner asks the quorum gate first."""
     text_id: str = ""
     """Replaces `step.ID`. The ID itself cannot change, because journals store it."""
+    saves: str = ""
+    """The snapshot that it writes. The operation does not continue without that file."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,6 +101,7 @@ class Runtime:
     refuse_overtaken: Callable[[], None]
     """For a step that changes a host after a long wait. Raises Problem if another operation has run meanwhile."""
     observe_s: float
+    data_gate: DataGate
 
 
 class UnreadablePlanError(Problem):
@@ -103,12 +111,13 @@ class UnreadablePlanError(Problem):
         super().__init__("repair-of-earlier", code=REFUSED, repair=journal.id, path=journal.directory)
 
 
-class Operation(Generic[P]):
+class Operation(ABC, Generic[P]):
     """An operation whose plan is in the journal."""
 
     KIND: ClassVar[str]
     """Its name in journals."""
     PLAN: ClassVar[type]
+    GOAL: ClassVar[type[Goal[Any]]]
     runtime: Runtime
 
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
@@ -128,14 +137,32 @@ class Operation(Generic[P]):
         """The command that began it. Earlier releases did not record one that can be run."""
         return str(self.journal.facts.get(COMMAND_LINE) or "balsadm doctor")
 
-    def intent(self) -> Intent:
-        raise NotImplementedError
+    @property
+    def goal(self) -> Goal[P]:
+        """Raises UnreadablePlanError."""
+        if GOAL not in self.journal.facts:
+            return self.implied_goal()
+        try:
+            return of_plain(self.GOAL, self.journal.facts[GOAL])
+        except ValueError as error:
+            raise UnreadablePlanError(self.journal) from error
 
-    def steps(self) -> list[Step]:
-        raise NotImplementedError
+    @abstractmethod
+    def implied_goal(self) -> Goal[P]:
+        """The goal for a journal of an earlier release, which stored only the plan."""
 
-    def outcome(self) -> Outcome:
-        raise NotImplementedError
+    @abstractmethod
+    def intent(self) -> Intent: ...
+
+    @abstractmethod
+    def steps(self) -> list[Step]: ...
+
+    @abstractmethod
+    def outcome(self) -> Outcome: ...
+
+    def displacement(self) -> Displacement | None:
+        """The data that the remaining steps move aside."""
+        return None
 
     def assumptions(self) -> object:
         """What the operator was told besides the steps and the intent. The second plan must agree with it."""
@@ -145,8 +172,9 @@ class Operation(Generic[P]):
         """Entered for as long as the steps and the verification run."""
         return nullcontext()
 
-    def check_resumable(self) -> None:
-        """Raises Problem if the remaining steps have become unsafe during an interruption."""
+    def outdated_steps(self) -> Sequence[str]:
+        """The IDs of the steps that an interruption has made worthless. Raises Problem if they cannot be repeated."""
+        return ()
 
     def listed_as(self, name: str) -> str:
         """The name or ID that selects a member at this point of the operation; empty if it is not listed."""
@@ -173,6 +201,8 @@ def perform(journal: Journal, steps: Sequence[Step], report: Callable[[StepState
             plan = step.do()
         except OSError as error:  # as on a full disk: the operation is interrupted, not over
             raise Problem("system", path=error.filename or journal.directory, reason=reason(error)) from error
+        if step.saves and not os.path.exists(step.saves):
+            raise Problem("snapshot-not-saved", path=step.saves)
         journal.write(step.id, StepState.DONE, **({} if plan is None else facts_of(plan)))
         report(StepState.DONE, number, step)
 

@@ -2,14 +2,16 @@
 
 members     the member list is the intended one; changed members, and all that were healthy, are healthy
 writes      no alarm is active, a write commits, and the database has space for more
-processes   restarted members run the intended version and settings, and their dependent services run
+processes   restarted members have new processes, and their dependent services run
 peers       the members reach the peer ports of those that changed, and the reverse
 old members no other cluster serves at the addresses of members that were left behind
+goal        the user's request holds (goal.py)
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
@@ -17,21 +19,31 @@ from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, log_in
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine import peer_ports
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.goal import Survey
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
-from balsad.balsadm.operations.engine.observation import await_dependents, require_applied
+from balsad.balsadm.operations.engine.observation import await_dependents
 from balsad.balsadm.output.printer import Output
+from balsad.errors import RequestError
 
 _FULL_SHARE: Final = 0.95
 _ALMOST_FULL_SHARE: Final = 0.8
 
 
-def verify(cluster: ClusterClient, output: Output, intent: Intent, baseline: Baseline) -> None:
+def verify(
+    session: ClusterSession,
+    cluster: ClusterClient,
+    output: Output,
+    intent: Intent,
+    baseline: Baseline,
+    require_goal: Callable[[Survey], None],
+) -> None:
     with cluster.reconnected() as fresh:
 
         def check() -> list[MemberStatus]:
@@ -43,17 +55,33 @@ def verify(cluster: ClusterClient, output: Output, intent: Intent, baseline: Bas
 
         members = fresh.settled(check)
         require_silent(fresh, intent.left_behind)
-        if intent.is_manual:
-            return  # an alarm lasts until the operator has replaced the data
-        healthy = [member for member in members if member.is_healthy]
-        fresh.follow([member.endpoint for member in healthy if not member.member.isLearner])
-        _require_writes(fresh, members)
-        _require_space(fresh, output, healthy, baseline.hosts, is_goal=intent.clears_alarm == "NOSPACE")
+        survey = Survey(session=session, output=output, cluster=fresh, members=members, baseline=baseline)
+        if not intent.is_manual:  # an alarm lasts until the operator has replaced the data
+            _require_service(survey, intent)
+        require_goal(survey)
+
+
+def verify_unchanged(
+    session: ClusterSession, cluster: ClusterClient, output: Output, require_goal: Callable[[Survey], None]
+) -> None:
+    """For a planner that has found nothing to do."""
+    with cluster.reconnected() as fresh:
+        with suppress(RequestError):  # the goal decides whether it needs a response
+            fresh.run(log_in(fresh.client))
+        require_goal(Survey(session=session, output=output, cluster=fresh, members=fresh.probe_if_up()))
+
+
+def _require_service(survey: Survey, intent: Intent) -> None:
+    cluster, output, hosts = survey.cluster, survey.output, survey.baseline.hosts
+    healthy = [member for member in survey.members if member.is_healthy]
+    cluster.follow([member.endpoint for member in healthy if not member.member.isLearner])
+    _require_writes(cluster, survey.members)
+    _require_space(cluster, output, healthy, hosts, is_goal=intent.clears_alarm == "NOSPACE")
     for change in intent.restarted:
-        require_applied(change, next(member for member in members if member.name == change.host.name))
+        survey.require_restarted(survey.healthy(change.host.name))
     on_all([host for host in intent.hosts if host.name in intent.started], await_dependents)
     urls = {member.name: tuple(member.member.peerURLs) for member in healthy}
-    peer_ports.require_peer_ports(output, baseline.hosts, urls, intent.started)
+    peer_ports.require_peer_ports(output, hosts, urls, intent.started)
 
 
 def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:

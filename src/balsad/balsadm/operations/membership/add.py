@@ -30,17 +30,19 @@ from balsad.balsadm.operations.engine import peer_ports
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.gate import Disruption, require_healthy
+from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.engine.observation import await_healthy
+from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
-from balsad.balsadm.operations.membership.addresses import is_host_specific, with_host
+from balsad.balsadm.operations.membership.addresses import host_of, is_host_specific, with_host
 from balsad.balsadm.operations.membership.change import (
     MembershipChange,
     cluster_file_keys,
-    decommission,
     require_unused,
     tolerance_note,
     working_endpoints,
@@ -94,6 +96,9 @@ def plan_add(
             raise Problem("peer-url-local", code=REFUSED, member=member.name, url=member.member.peerURLs[0])
     inspected = inspect_members(session, cluster)
     model = _choose_model(output, inspected, request)
+    # The new member gets the program that is on the model's disk, which need not be the one that the model runs.
+    running = next((member.status.version for member in members if member.name == model.name and member.status), "")
+    check_installed_program(output, model.host, running)
     peer_urls = (with_host(model.host.peer_urls[0], request.address),)
     require_unused(members, request.name, peer_urls)
     everyone = {member.name: tuple(member.member.peerURLs) for member in members} | {request.name: peer_urls}
@@ -170,9 +175,31 @@ def _print_kubeadm_steps(output: Output, member: Installation, request: AddReque
         output.line(f"  {number}  {step}")
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AddGoal(Goal[AddPlan]):
+    """The member is a healthy voter at this address, with the leader's keys and the cluster's release."""
+
+    name: str
+    address: str
+
+    def require(self, survey: Survey, plan: AddPlan | None) -> None:
+        member = survey.healthy(self.name)
+        if member.member.isLearner:
+            raise Problem("goal-member-missing", member=self.name)
+        if self.address not in map(host_of, member.member.peerURLs):
+            raise Problem("goal-other-address", member=self.name, address=self.address)
+        survey.require_established_release(member)
+        check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID))
+
+
 class AddMember(MembershipChange[AddPlan]):
     KIND = "member-add"
     PLAN = AddPlan
+    GOAL = AddGoal
+
+    def implied_goal(self) -> AddGoal:
+        host = self.plan.installation.host
+        return AddGoal(name=host.name, address=host_of(host.peer_urls[0]))
 
     @property
     def endpoints(self) -> Sequence[str]:
@@ -292,8 +319,23 @@ class AddMember(MembershipChange[AddPlan]):
             self._require_listed()
             self._await_caught_up()  # it may have failed since an interrupted run
             self._require_peer_ports()
+            self._require_release()
             cluster.until("promote", attempt)
         record_progress(self.runtime.session, cluster)
+
+    def _require_release(self) -> None:
+        """A learner with another release can still be removed without a trace."""
+        runtime, members = self.runtime, self.cluster.probe()
+        survey = Survey(
+            session=runtime.session,
+            output=runtime.output,
+            cluster=self.cluster,
+            members=members,
+            baseline=runtime.baseline,
+        )
+        for member in members:
+            if self.plan.member_id == member.member.ID and member.is_alive:
+                survey.require_established_release(member)
 
     def _require_peer_ports(self) -> None:
         """Before the promotion, a member that the others cannot reach can still be removed without a risk."""
@@ -314,7 +356,7 @@ class AddMember(MembershipChange[AddPlan]):
                 self.remove_member(member.ID)
             host, output = self.plan.installation.host, self.runtime.output
             try:
-                decommission(host, self.journal.stamp)
+                self.decommission(host, self.plan.member_id)
             except (HostUnreachable, HostFailed):
                 output.note("membership.learner-remains", member=host.name, host=host.place)
             output.note("membership.learner-removed", member=host.name)

@@ -170,6 +170,11 @@ def require_assigned(machine: Machine, address: str) -> None:
         )
 
 
+def is_assigned(machine: Machine, address: str) -> bool:
+    """Whether an IP address or a name belongs to a network interface of the host."""
+    return not set(machine.run(_ASSIGNED).split()).isdisjoint(_resolve(machine, address))
+
+
 def listen_address_for(machine: Machine, address: str) -> str:
     """The IP address on which the host listens to be reached at `address`. Raises Problem if it has none."""
     resolved = next(iter(_resolve(machine, address)), address)

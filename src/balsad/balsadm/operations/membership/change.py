@@ -12,6 +12,7 @@ from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.hosts.host import DEFAULT_PROGRAM_DIR, MemberHost, hostname_of
 from balsad.balsadm.hosts.machine import ssh_to
 from balsad.balsadm.operations.engine.cluster_record import record_progress
+from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
@@ -48,14 +49,6 @@ def cluster_file_keys(host: MemberHost) -> dict[str, str]:
     return keys
 
 
-def decommission(host: MemberHost, stamp: str) -> None:
-    """Stop a removed member, keep it from starting again, and move its data aside."""
-    supervisor = host.supervisor
-    supervisor.stop()
-    supervisor.disable()
-    supervisor.retire(stamp)
-
-
 class MembershipChange(RollingOperation[P]):
     """A change to one member of a cluster that has a quorum."""
 
@@ -87,6 +80,12 @@ class MembershipChange(RollingOperation[P]):
 
         cluster.until("member remove", attempt)
         record_progress(self.runtime.session, cluster)
+
+    def decommission(self, host: MemberHost, member_id: int) -> None:
+        """Stop a removed member, keep it from starting again, and move its data aside."""
+        host.supervisor.stop()
+        host.supervisor.disable()
+        self.runtime.data_gate.set_aside(Displacement.of_member(self.cluster, host, member_id), {})
 
     def update_cluster_file(
         self, name: str, old: Sequence[str], new: Sequence[str], keys: Mapping[str, str] | None

@@ -29,6 +29,7 @@ from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.hosts.settings import variable_name
 from balsad.balsadm.operations.certs.issuing import CA_DAYS_MIN, LEAF_DAYS_MIN, Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.observation import await_healthy
@@ -170,9 +171,27 @@ def _listen_settings(address: str) -> dict[str, str]:
     }
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CreateGoal(Goal[CreatePlan]):
+    """These members are healthy, and the cluster file has their cluster under this name."""
+
+    name: str
+    members: tuple[str, ...]
+
+    def require(self, survey: Survey, plan: CreatePlan | None) -> None:
+        cluster_id = f"{survey.selected(self.members)[0].cluster_id:x}"
+        known = config.load(os.environ).clusters.get(self.name)
+        if known is None or known.text("id") != cluster_id:
+            raise Problem("goal-not-recorded", name=self.name, cluster_id=cluster_id)
+
+
 class CreateCluster(Operation[CreatePlan]):
     KIND = "cluster-create"
     PLAN = CreatePlan
+    GOAL = CreateGoal
+
+    def implied_goal(self) -> CreateGoal:
+        return CreateGoal(name=self.plan.name, members=tuple(host.name for host in self.plan.hosts))
 
     def intent(self) -> Intent:
         joined = tuple(KnownMember(name=host.name, peer_urls=host.peer_urls) for host in self.plan.hosts)

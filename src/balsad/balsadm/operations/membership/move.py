@@ -28,6 +28,7 @@ from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import WaitExpired
 from balsad.balsadm.operations.engine.gate import Disruption, probe_after_election, require_healthy
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.member_hosts import (
@@ -162,9 +163,29 @@ def _listens_on_address(member: Installation) -> bool:
     return any(map(addresses.is_host_specific, addresses.split_urls(listed)))
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MoveGoal(Goal[MovePlan]):
+    """The member is healthy, and both the member list and its process have the new address."""
+
+    member: str
+    """Its name or its ID."""
+    address: str
+
+    def require(self, survey: Survey, plan: MovePlan | None) -> None:
+        member = survey.healthy(select_member(survey.members, self.member).name)
+        process = survey.host_of(member).supervisor.running()
+        for urls in (member.member.peerURLs, process.peer_urls if process else ()):
+            if self.address not in map(addresses.host_of, urls):
+                raise Problem("goal-other-address", member=member.name, address=self.address)
+
+
 class MoveMember(MembershipChange[MovePlan]):
     KIND = "member-move"
     PLAN = MovePlan
+    GOAL = MoveGoal
+
+    def implied_goal(self) -> MoveGoal:
+        return MoveGoal(member=f"{self.plan.member_id:x}", address=addresses.host_of(self.plan.peer_urls[0]))
 
     @property
     def endpoints(self) -> Sequence[str]:
@@ -181,7 +202,12 @@ class MoveMember(MembershipChange[MovePlan]):
         host = plan.change.host
         disruption = Disruption(name=host.name, member_id=plan.member_id, may_pause=True, host=host)
         return [
-            Step("member-backup", self._save_snapshot, {"path": self.journal.path(BACKUP)}),
+            Step(
+                "member-backup",
+                self._save_snapshot,
+                {"path": self.journal.path(BACKUP)},
+                saves=self.journal.path(BACKUP),
+            ),
             *reissue_steps(plan.orders, self.journal.stamp),
             Step("move-restart", self._restart, places, disruption),
             Step("move-update", self._update, places),
@@ -215,6 +241,7 @@ class MoveMember(MembershipChange[MovePlan]):
         try:
             self._reconfigure(plan.change)
             self._await_reachable()
+            self._require_own_address()
         except Problem as problem:
             if isinstance(problem, HostUnreachable):
                 raise
@@ -240,6 +267,24 @@ class MoveMember(MembershipChange[MovePlan]):
             self.cluster.until("members", stays_reachable, plan.change.timeout_s)
         except WaitExpired as problem:
             raise Problem("peer-url-unreachable", url=url, host=source.place, member=plan.change.host.name) from problem
+
+    def _require_own_address(self) -> None:
+        """An address that the host does not have may be translated to it, or be a typo for another server."""
+        plan, host, url = self.plan, self.plan.change.host, self.plan.peer_urls[0]
+        if addresses.is_assigned(host.machine, addresses.host_of(url)):
+            return
+        host.supervisor.stop()
+        is_open = (plan.witness or host).machine.can_connect(url)
+        host.supervisor.start()
+        self._await_reachable()
+        # A proxy accepts connections even while the member is stopped.
+        if is_open and not any(
+            response.told_by == f"{plan.member_id:x}"
+            for response in self.cluster.memberships(
+                [addresses.with_host(own, addresses.host_of(url)) for own in plan.client_urls]
+            )
+        ):
+            raise Problem("address-of-other-server", member=host.name, url=url)
 
     def _update(self) -> None:
         plan, cluster, host = self.plan, self.cluster, self.plan.change.host

@@ -22,14 +22,15 @@ from balsad.balsadm.hosts.machine import HostUnreachable
 from balsad.balsadm.hosts.static_pods import is_stacked
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.cluster_client import connect
+from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.operations.engine.rolling import BACKUP, transfer_leadership
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership.change import (
     MembershipChange,
-    decommission,
     tolerance_note,
     working_endpoints,
 )
@@ -88,9 +89,33 @@ def _find_host(
     return host
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RemoveGoal(Goal[RemovePlan]):
+    """The member is not listed, and cannot start again unless its host is lost."""
+
+    member: str
+    """Its name or its ID."""
+
+    def require(self, survey: Survey, plan: RemovePlan | None) -> None:
+        if any(self.member in (member.member.name, f"{member.member.ID:x}") for member in survey.members):
+            raise Problem("goal-member-remains", member=self.member)
+        if plan is not None and plan.host is not None:
+            survey.require_retired(plan.host)
+
+
 class RemoveMember(MembershipChange[RemovePlan]):
     KIND = "member-remove"
     PLAN = RemovePlan
+    GOAL = RemoveGoal
+
+    def implied_goal(self) -> RemoveGoal:
+        return RemoveGoal(member=f"{self.plan.member_id:x}")
+
+    def displacement(self) -> Displacement | None:
+        plan = self.plan
+        if plan.host is None or "member-stop" in self.journal.done:
+            return None
+        return Displacement.of_member(self.cluster, plan.host, plan.member_id)
 
     @property
     def endpoints(self) -> Sequence[str]:
@@ -113,12 +138,17 @@ class RemoveMember(MembershipChange[RemovePlan]):
         host, places = self.plan.host, {"member": self.plan.member}
         disruption = Disruption(name=self.plan.member, member_id=self.plan.member_id, removes=True)
         steps = [
-            Step("member-backup", self._save_snapshot, {"path": self.journal.path(BACKUP)}),
+            Step(
+                "member-backup",
+                self._save_snapshot,
+                {"path": self.journal.path(BACKUP)},
+                saves=self.journal.path(BACKUP),
+            ),
             Step("member-remove", self._remove, places, disruption),
         ]
         if host is not None:
             places = places | {"host": host.place, "aside": self._aside}
-            steps.append(Step("member-stop", lambda: decommission(host, self.journal.stamp), places))
+            steps.append(Step("member-stop", lambda: self.decommission(host, self.plan.member_id), places))
         return [*steps, Step("member-verify-rest", self._verify)]
 
     def outcome(self) -> Outcome:

@@ -4,7 +4,8 @@ replace_member.py  one member: removed, added, and started on a prepared data di
 free_space.py      a full database: compact, defragment, clear the alarm
 clean.py           removes the old data that earlier repairs kept
 rebuild.py         plans a new cluster: its members, their hosts, and the source of its data
-search.py          finds the members and the newest data of a cluster that is down
+rebuild_goal.py    compares the new cluster with its source
+search.py          finds the newest intact data of a cluster that is down
 survivors.py       compares the members' logs
 source_choice.py   checks and reports the chosen survivor
 new_cluster.py     the steps that create the cluster

@@ -17,7 +17,8 @@ def removal(leftovers: Sequence[Leftover]) -> Action:
             leftover.remove()
 
     def verify(_: object) -> None:
-        remaining = {(host, found.path) for host in hosts for found in on_host(host)}
+        stamps = {leftover.stamp for leftover in leftovers}
+        remaining = {(host, found.path) for host in hosts for found in on_host(host, stamps)}
         for leftover in leftovers:
             if (leftover.host, leftover.path) in remaining or leftover.has_local_files:
                 raise Problem("leftover-remains", host=leftover.place, path=leftover.path)

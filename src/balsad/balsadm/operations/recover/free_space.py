@@ -20,9 +20,11 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, foreign_member_error
+from balsad.balsadm.cluster.probing import PROBE_KEY
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import Facts, Operation, Outcome, Step, StepState
@@ -79,11 +81,46 @@ def _unhealthy(member: MemberStatus) -> Problem:
     return Problem("member-silent-first", code=REFUSED, quoted=quote(member.name), **facts)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SpaceGoal(Goal[SpacePlan]):
+    """The history is dropped, and each voter that was healthy has released its free pages."""
+
+    keeps_history: bool = False
+
+    def require(self, survey: Survey, plan: SpacePlan | None) -> None:
+        assert plan is not None
+        for member in survey.members:
+            is_voter = not member.member.isLearner and f"{member.member.ID:x}" in survey.baseline.healthy
+            if not is_voter or member.status is None:
+                continue
+            if not self.keeps_history and plan.revision > 1:
+                _require_compacted(survey.cluster, member, plan.revision)
+            size, free = member.status.dbSize, member.status.dbSize - member.status.dbSizeInUse
+            # Clients keep writing, so only a file that has not shrunk at all shows a missing defragmentation.
+            if size >= survey.baseline.db_bytes.get(member.name, 0) and free > max(size // 2, _UNEVEN_BYTES):
+                raise Problem("goal-not-defragmented", member=member.name, size=humanize_bytes(free))
+
+
+def _require_compacted(cluster: ClusterClient, member: MemberStatus, revision: int) -> None:
+    try:
+        cluster.at(
+            member.endpoint,
+            lambda client: client.kv.get(PROBE_KEY, revision=revision - 1, count_only=True, timeout=cluster.timeout_s),
+        )
+    except CompactedError:
+        return
+    raise Problem("compaction-unobserved", revision=revision)
+
+
 class FreeSpace(Operation[SpacePlan]):
     """The repair; everything is looked up again, except the revision to compact at."""
 
     KIND = "space"
     PLAN = SpacePlan
+    GOAL = SpaceGoal
+
+    def implied_goal(self) -> SpaceGoal:
+        return SpaceGoal(keeps_history=not self.plan.revision)
 
     def intent(self) -> Intent:
         return Intent(clears_alarm="NOSPACE")
@@ -97,7 +134,7 @@ class FreeSpace(Operation[SpacePlan]):
         if not plan.revision:
             return last
         return [
-            Step("keep-backup", lambda: None, {"path": plan.backup, "member": plan.source}),
+            Step("keep-backup", lambda: None, {"path": plan.backup, "member": plan.source}, saves=plan.backup),
             Step("compact", self._compact, {"revision": plan.revision}),
             *last,
         ]

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
@@ -30,9 +31,24 @@ def plan_leader_move(cluster: ClusterClient, name: str) -> LeaderPlan | None:
     return LeaderPlan(member=name)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LeaderGoal(Goal[LeaderPlan]):
+    """Another member is the leader."""
+
+    member: str
+
+    def require(self, survey: Survey, plan: LeaderPlan | None) -> None:
+        if survey.cluster.leader().name == self.member:
+            raise Problem("goal-still-leader", member=self.member)
+
+
 class MoveLeader(Operation[LeaderPlan]):
     KIND = "leader"
     PLAN = LeaderPlan
+    GOAL = LeaderGoal
+
+    def implied_goal(self) -> LeaderGoal:
+        return LeaderGoal(member=self.plan.member)
 
     def intent(self) -> Intent:
         return Intent()

@@ -2,7 +2,7 @@
 
     a survivor   stop all -> fetch its data -> apply its whole log -> a data dir for each member, with a new token
     a snapshot   a data dir for each member, with a new token -> stop all
-                 -> old data aside, new data there, start -> all members have the same keys
+                 -> old data aside, new data there, start -> all members have the keys of the source
 
 The new token gives the members new IDs, so a forgotten old member cannot join. Revisions continue far above the old
 ones.
@@ -11,7 +11,7 @@ ones.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
@@ -23,28 +23,36 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.verifier import prepared_source
+from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.intent import Intent
-from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.same_keys import check_same_keys
+from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
+from balsad.balsadm.operations.engine.lost_writes import Kept, KeptLog, KeptSnapshot, SnapshotMark
+from balsad.balsadm.operations.engine.positions import DataPosition, read_copy, read_positions
+from balsad.balsadm.operations.engine.same_keys import file_digest
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_data import revision_of, storage_version, write_archives
+from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import choose, db_of, survey
 from balsad.balsadm.texts import Note
 from balsad.errors import AuthFailedError, RequestError
+from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import find_v2_content
 
 SNAPSHOT: Final = "source.db"
 SALVAGED: Final = "salvaged.db"
+_NEWEST: Final = "newest_member"
+"""The journal fact with the member that has acknowledged writes after the source was copied."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +68,7 @@ class ClusterPlan:
     is_fixed: bool = False
     """Whether the user chose the source; else it is looked up again once all have stopped."""
     cluster_id: str = ""
-    """The recorded ID, by which the right logs are known."""
+    """The ID by which the right logs are known."""
     known: tuple[KnownMember, ...] = ()
     """The members as they were, with the addresses at which they served."""
     gone: tuple[KnownMember, ...] = ()
@@ -70,6 +78,9 @@ class ClusterPlan:
     """The highest revision that the old cluster is known to have had."""
     revision: int = 0
     data_version: str = ""
+    source_mark: SnapshotMark | None = None
+    source_digest: str = ""
+    """Of all keys of the source."""
     made_id: str = ""
     """The id of the new cluster, once its data is made."""
     new_cluster_id: str = ""
@@ -83,13 +94,16 @@ class ClusterPlan:
     """What the hosts need to serve at the addresses of --members."""
 
 
-def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str) -> ClusterPlan:
+def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str, *, is_partial: bool = False) -> ClusterPlan:
     """Verify a source and write an archive for each new member; returns the updated plan. Raises Problem."""
     hosts = [host for host in plan.hosts if host.name in plan.members]
     quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=0)
     # A survivor's data was within reach of the quota before; a full cluster is better than none.
     with prepared_source(snapshot, name, 0 if plan.source else quota_bytes) as source:
         plan = replace(plan, data_version=storage_version(snapshot))
+        with open_view(snapshot) as original, open_view(source) as compacted:
+            mark = SnapshotMark.of(original, is_partial=is_partial)
+            plan = replace(plan, source_mark=mark, source_digest=file_digest(compacted))
         if plan.origin is not None and plan.origin.is_member:
             plan = replace(plan, origin=replace(plan.origin, revision=revision_of(source)))
         on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
@@ -102,6 +116,7 @@ class NewCluster(Operation[ClusterPlan]):
 
     KIND = "rebuild"
     PLAN = ClusterPlan
+    GOAL = RebuildGoal
 
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         super().__init__(cluster, journal)
@@ -119,29 +134,58 @@ class NewCluster(Operation[ClusterPlan]):
             left_behind=self.plan.gone,
         )
 
-    def check_resumable(self) -> None:
-        """Members that were started on their old data meanwhile may have acknowledged more writes."""
+    def implied_goal(self) -> RebuildGoal:
+        return RebuildGoal(wanted=self.plan.members)
+
+    def displacement(self) -> Displacement | None:
+        if "place-all" in self.journal.done:
+            return None
+        absent = tuple(member.name for member in self.plan.gone)
+        return Displacement(hosts=self.plan.hosts, kept=self._kept, absent=absent, stops_cluster=True)
+
+    def _kept(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         plan = self.plan
+        if not plan.source:
+            mark = plan.source_mark or SnapshotMark(revision=plan.origin.revision if plan.origin else 0)
+            return KeptSnapshot(mark, hosts, positions)
+        if "fetch-source" in self.journal.done:
+            return KeptLog(self._copy)
+        source = choose(positions, plan.source if plan.is_fixed else "", plan.cluster_id)
+        return KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
+
+    @property
+    def _copy(self) -> DataPosition:
+        return read_copy(self.plan.source, self.journal.path("copy"))
+
+    def outdated_steps(self) -> Sequence[str]:
+        """Members that were started on their old data meanwhile may have acknowledged more writes."""
+        plan, done = self.plan, self.journal.done
         verification.require_silent(self.cluster, plan.gone)
-        if not plan.source or "stop-all" not in self.journal.done or "place-all" in self.journal.done:
-            return
-        old = {work.name: work.host for work in self._all if not work.is_replaced()}
-        if len(old) < len(self._all):
-            verification.require_silent(self.cluster, [member for member in plan.known if member.name in old])
-        elif any(host.supervisor.pid() for host in old.values()):
-            for step_id in ("make-all", "apply-log", "fetch-source", "stop-all"):
-                self.journal.write(step_id, StepState.BEGUN)
+        if not plan.source or "stop-all" not in done or "place-all" in done:
+            return ()
+        old = [host for host in plan.hosts if not placement.is_moved_aside(host, plan.stamp)]
+        newer = self._newer_than_copy(old) if "fetch-source" in done else []
+        if len(old) == len(plan.hosts):
+            is_outdated = bool(newer) or any(host.supervisor.pid() for host in old)
+            return ("make-all", "apply-log", "fetch-source", "stop-all") if is_outdated else ()
+        names = [host.name for host in old]
+        verification.require_silent(self.cluster, [member for member in plan.known if member.name in names])
+        if newer:
+            self.journal.write("place-all", StepState.BEGUN, **{_NEWEST: choose(newer).name})
+            raise OutdatedError("copy-outdated", members=", ".join(position.name for position in newer))
+        return ()
+
+    def _newer_than_copy(self, hosts: Sequence[MemberHost]) -> list[DataPosition]:
+        """Those that could be the source, and have writes that the copy lacks."""
+        plan, copy = self.plan, self._copy
+        positions = read_positions([host for host in hosts if not plan.is_fixed or host.name == plan.source])
+        return [log for log in positions if log.cluster_id == copy.cluster_id and KeptLog(copy).lacks(log)]
 
     def way_forward(self) -> list[str]:
         """Once the source may have the new cluster's ID, a member with an older log would be chosen instead."""
-        plan = self.plan
-        if (
-            plan.source
-            and not plan.is_fixed
-            and "place-all" in self.journal.begun
-            and COMMAND_LINE in self.journal.facts
-        ):
-            return [f"{self.command_line} {command_line(f'--from={plan.source}')}"]
+        plan, facts = self.plan, self.journal.facts
+        if plan.source and not plan.is_fixed and "place-all" in self.journal.begun and COMMAND_LINE in facts:
+            return [f"{self.command_line} {command_line(f'--from={facts.get(_NEWEST, plan.source)}')}"]
         return super().way_forward()
 
     def steps(self) -> list[Step]:
@@ -184,7 +228,7 @@ class NewCluster(Operation[ClusterPlan]):
             result=result,
             sentences=(*sentences, Note(text_id, places)),
             findings=tuple(findings),
-            cluster_id=plan.new_cluster_id,
+            cluster_id=plan.new_cluster_id or plan.made_id,
             known=(*plan.known, *plan.relocation.former),
         )
 
@@ -194,6 +238,7 @@ class NewCluster(Operation[ClusterPlan]):
     def _fetch(self) -> ClusterPlan:
         """The whole data dir of the best survivor. A log may have grown until its member stopped."""
         plan, source = self.plan, self.plan.source
+        self.journal.discard(SNAPSHOT, *map(archive_name, plan.members))  # of an earlier copy
         if not plan.is_fixed:
             survivors = survey(self._all, self.journal.directory)
             # The best log that was known must still be readable: another one may lack what was acknowledged.
@@ -233,31 +278,21 @@ class NewCluster(Operation[ClusterPlan]):
 
     def _place(self) -> None:
         verification.require_silent(self.cluster, self.plan.gone)  # the last moment at which there is only one cluster
-        if (plan := self.plan).origin is not None:  # before an archiver can meet the new cluster
-            start_timeline(self.runtime.session, self.runtime.output, plan.origin, plan.made_id, plan.revision)
-        self._require_still_stopped()
-        on_all(self._all, HostWork.stop_again)
-        if others := [host for host in self._all if host not in self._hosts]:
-            on_all(others, lambda host: host.retire())
+        plan, displacement = self.plan, self.displacement()
+        assert displacement is not None
+        archives = {name: self.journal.path(archive_name(name)) for name in plan.members}
         # No member starts before all have their data: a StatefulSet creates a missing pod once the lower ones run.
-        hosts = [work.host for work in self._hosts]
-        on_all(hosts, lambda host: host.supervisor.place_data(self.journal.path(archive_name(host.name)), plan.stamp))
+        self.runtime.data_gate.set_aside(displacement, archives, self._start_timeline)
         # All at once: a service that counts as started only when it serves waits for the others.
-        on_all(hosts, lambda host: host.supervisor.start())
+        on_all(self._hosts, lambda work: work.host.supervisor.start())
 
-    def _require_still_stopped(self) -> None:
-        """A majority that a reboot or an eviction has started may have acknowledged writes. Resuming fetches them."""
-        if not self.plan.source:
-            return
-        pids = on_all(self._all, lambda work: work.host.supervisor.pid())
-        running = [work.name for work, pid in zip(self._all, pids, strict=True) if pid]
-        # A pod that was no member has no ID.
-        size = min(len(self._all), sum(bool(member.id) for member in self.plan.known) or len(self._all))
-        if 2 * len(running) > size and not any(on_all(self._all, HostWork.is_replaced)):
-            raise Problem("members-started-again", members=", ".join(running))
+    def _start_timeline(self) -> None:
+        """Before an archiver can meet the new cluster."""
+        if (plan := self.plan).origin is not None:
+            start_timeline(self.runtime.session, self.runtime.output, plan.origin, plan.made_id, plan.revision)
 
     def _compare(self) -> ClusterPlan:
-        """Raises Problem if not all serve the same keys."""
+        """Wait until all members serve. The goal then compares their keys."""
         cluster, names, made_id = self.cluster, set(self.plan.members), self.plan.made_id
         old_endpoints = list(cluster.client.endpoints)
 
@@ -287,10 +322,7 @@ class NewCluster(Operation[ClusterPlan]):
 
         cluster.until("clients", reach)
         members = cluster.until("members", all_serve)
-        for member in members:
-            if member.role != "leader":
-                check_same_keys(cluster, cluster.caught_up(member.member.ID))
-        # The source brought its alarms along. All have the same keys, so this one would only refuse every write.
+        # The source brought its alarms along. All have its keys, so this one would only refuse every write.
         was_corrupt = cluster.has_alarm("CORRUPT")
         cluster.clear_alarm("CORRUPT")
         self.journal.discard(SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))

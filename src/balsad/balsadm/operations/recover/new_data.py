@@ -7,7 +7,6 @@ data.
 
 from __future__ import annotations
 
-import json
 import os
 import shutil
 import tarfile
@@ -19,16 +18,16 @@ from typing import Final
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import REFUSED, Problem, reason
-from balsad.balsadm.cluster.member_records import KnownMember, Membership, member_of_json
+from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
+from balsad.balsadm.operations.engine.positions import stored_members
 from balsad.server.env.real import UnsyncedDisk, real_env
 from balsad.server.offline.db_file import last_revision, open_view, store_revision
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import Restored, RestoreOptions, snapshot_restore
-from balsad.server.raft.messages import ConfState
 from balsad.server.storage import Backend, schema
 
 REVISIONS_AHEAD: Final = 1_000_000_000
@@ -42,20 +41,12 @@ def membership_in(path: str) -> Membership:
 def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
     """The members in a db file, and those of its member list that raft's configuration lacks. Raises Problem."""
     try:
-        with open_buckets(path) as buckets:
-            listed = [member_of_json(json.loads(value)) for _, value in buckets.scan(schema.MEMBERS, b"", None)]
-            removed = {key.decode() for key, _ in buckets.scan(schema.MEMBERS_REMOVED, b"", None)}
-            index, _ = schema.read_consistent_index(buckets)
-            stored = buckets.get(schema.META, schema.CONF_STATE)  # from etcd 3.5 on
-            state = ConfState() if stored is None else schema.decode_conf_state(stored)
+        with open_view(path) as view:
+            stored = stored_members(view)
     except (OpsError, ValueError, KeyError, TypeError) as error:
         raise Problem("does-not-restore", code=REFUSED, member=path, reason=str(error)) from error
-    named = sorted((member for member in listed if member.name and member.peer_urls), key=lambda member: member.name)
-    in_raft = {f"{member_id:x}" for member_id in (*state.voters, *state.learners)}
-    is_comparable = any(member.id in in_raft for member in named)
-    zombies = [member for member in named if member.id in removed or (is_comparable and member.id not in in_raft)]
-    members = tuple(member for member in named if member not in zombies)
-    return Membership(index=index, members=members, source=path), zombies
+    members = tuple(member for member in stored.members if member.name)
+    return Membership(index=stored.index, members=members, source=path), [old for old in stored.zombies if old.name]
 
 
 def storage_version(path: str) -> str:

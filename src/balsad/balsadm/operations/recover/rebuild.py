@@ -1,6 +1,6 @@
 """Plans a new cluster for `recover quorum`, `recover reset`, `recover data` and `restore`. Changes nothing.
 
-members   --members, responding members, the recorded list, or the data on the hosts
+members   --members, or the roster
 hosts     all of them are stopped, except those of --gone
 source    the newest log whose data is complete, a snapshot, or salvaged data
 """
@@ -9,27 +9,30 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property, partial
+from functools import cached_property
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost, hostname_of
-from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.inspection import inspect_installation, reinspect
 from balsad.balsadm.hosts.installers import ClusterNames, Task
 from balsad.balsadm.hosts.machine import HostUnreachable, on_all
+from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import has_data, report_data_dir
+from balsad.balsadm.operations.engine.roster import Roster, take_roster
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data
-from balsad.balsadm.operations.recover.search import HostSearch, is_outdated, newest_log, with_strays
+from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.source_choice import show_logs, verified_survivor
 from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
 from balsad.balsadm.output.printer import Output
@@ -59,16 +62,14 @@ class RebuildPlanner:
     journal: Journal
     request: RebuildRequest
     check_certificates: Callable[[Sequence[MemberStatus]], None]
-    salvage: Callable[[HostWork], str]
-    """Reports what can be saved of a member's data, and returns the db file."""
+    salvage: Callable[[HostWork], tuple[str, bool]]
+    """Reports what can be saved of a member's data. Returns the db file, and whether it has every recorded write."""
 
     def __post_init__(self) -> None:
         self._search = HostSearch(self.journal.directory, self.journal.stamp, self.session.connection.host_settings)
         self._found = Membership()
         """What `find_members` first returned."""
-        self._planned = Membership()
-        """The members of the plan; the newest data may have corrected them."""
-        self._responses: Sequence[Membership] = ()
+        self._roster = Roster()
         self._first: ClusterPlan | None = None
 
     def plan(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
@@ -77,7 +78,7 @@ class RebuildPlanner:
         if self._first is None:
             self._first = plan = choose_source()
             self.output.say("rebuild.stays-down", name=title, members=", ".join(plan.members))
-            if 2 * len(plan.gone) > len(self._planned.members) or self._unlisted_majority(plan.hosts):
+            if 2 * len(plan.gone) > len(self._found.members) or self._unlisted_majority(plan.hosts):
                 self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
             return plan
         if self.request.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
@@ -86,8 +87,8 @@ class RebuildPlanner:
         if (found.cluster_id, found.places) != (self._found.cluster_id, self._found.places):
             raise Problem("plan-changed", code=REFUSED)
         if self.request.needs_outage:
-            _restarted_empty(self.session, self.cluster, self._responses)
-        current = self._plan_hosts(self._planned)
+            _restarted_empty(self.session, self.cluster, self._roster.responses)
+        current = self._plan_hosts(self._found)
         require_silent(self.cluster, current.gone)
         return replace(self._first, hosts=current.hosts, relocation=current.relocation)
 
@@ -96,21 +97,18 @@ class RebuildPlanner:
         request, search, known = self.request, self._search, self.find_members()
         self._refuse_if_repair_is_wrong(known)
         plan = self._plan_hosts(known)
-        find_newest = partial(newest_log, search, wanted=request.source, cluster_id=self.session.recorded_id)
+        if self._roster.rival_id and not request.source:
+            facts = {"found": known.cluster_id, "other": self._roster.rival_id, "known": ", ".join(known.names)}
+            raise Problem("two-clusters", code=REFUSED, **facts).suggest(
+                *(f"{self.output.retry_command} {command_line(f'--from={name}')} --dry-run" for name in known.names)
+            )
+        cluster_id = self.session.recorded_id or known.cluster_id
         try:
-            chosen, survivors = find_newest(plan.hosts)
+            chosen, survivors = newest_log(search, plan.hosts, wanted=request.source, cluster_id=cluster_id)
         except Problem as problem:
             if problem.id != "no-survivor" or len(known.members) > 1 or not has_data(plan.hosts[0]):
                 raise
             return self._salvaged(plan)
-        if not request.members.members and is_outdated(known, chosen):
-            # Another user changed the members since they were recorded: the newest data knows them.
-            work = next(HostWork(host, plan.stamp) for host in plan.hosts if host.name == chosen.name)
-            reported = search.members_of(work, f"{chosen.cluster_id:x}")
-            if reported is not None and (reported := self._with_replicas(reported)).places != known.places:
-                self._refuse_if_repair_is_wrong(reported)
-                known, plan = reported, self._plan_hosts(reported)
-                chosen, survivors = find_newest(plan.hosts)
         chosen, survivors = verified_survivor(
             request.source, self.cluster, search, known, plan.hosts, chosen, survivors
         )
@@ -121,9 +119,10 @@ class RebuildPlanner:
         if request.needs_outage and has_majority and not plan.relocation.changes:
             commands = dict.fromkeys(host.start_command for host in plan.hosts if host.name in intact)
             self.output.say("quorum.startable", members=", ".join(intact), command="; ".join(commands))
-        return replace(
-            plan, source=chosen.name, is_fixed=bool(request.source), data_version=search.data_versions[chosen.name]
-        )
+        # Its data is copied after the stop, which would destroy a file that only its process still has.
+        require_intact_files(reinspect(next(host for host in plan.hosts if host.name == chosen.name)))
+        plan = replace(plan, cluster_id=f"{chosen.cluster_id:x}", data_version=search.data_versions[chosen.name])
+        return replace(plan, source=chosen.name, is_fixed=bool(request.source))
 
     def from_damaged_data(self) -> ClusterPlan:
         known = self.find_members()
@@ -143,7 +142,7 @@ class RebuildPlanner:
             raise
 
     def find_members(self, fallback: Membership | None = None) -> Membership:
-        """--members, else the newest reported or recorded membership, else `fallback`, else that on the hosts."""
+        """--members, else the roster, else `fallback`."""
         if not self._found.members:
             self._found = self._detect_members(fallback)
         return self._found
@@ -152,14 +151,23 @@ class RebuildPlanner:
         session = self.session
         if self.request.members.members:
             return self.request.members
-        known, self._responses = current_members(session, self.cluster)
-        if known is not None:
-            _refuse_gone_that_responds(self.request, known, self._responses)
-            return self._with_replicas(with_strays(known, self._responses))
-        known = fallback or self._members_on_hosts()
+        roster = self._roster = take_roster(session, self.cluster, self.request.gone)
+        known = roster.membership if roster.membership.members else fallback
         if known is None or not known.members:
             raise Problem("no-members-known", code=USAGE, name=session.connection.title)
-        return self._with_replicas(known)
+        _refuse_gone_that_responds(self.request, known, roster.responses)
+        if roster.unexamined:
+            names = ",".join(member.name for member, _ in roster.unexamined)
+            raise self._host_silent(roster.unexamined[0][1], names)
+        others = [member for member in (*roster.strays, *roster.declared_gone) if member.name not in known.names]
+        members = sorted((*known.members, *others), key=lambda member: member.name)
+        return self._with_replicas(replace(known, members=tuple(members)))
+
+    def _host_silent(self, unreachable: Problem, names: str) -> Problem:
+        """Its member may have the newest data, or run anyway and serve old data beside the new cluster."""
+        problem = Problem("host-silent", code=REFUSED, **unreachable.facts | {"member": names})
+        retry = self.output.retry_command
+        return problem.suggest(retry, f"{retry} {command_line(f'--gone={names}')}")
 
     def _with_replicas(self, known: Membership) -> Membership:
         if (statefulset := self.session.connection.statefulset) is None:
@@ -168,12 +176,6 @@ class RebuildPlanner:
 
         return with_all_replicas(statefulset, known)
 
-    def _members_on_hosts(self) -> Membership | None:
-        connection = self.session.connection
-        places = [(name, "") for name in (connection.cluster.settings.get("hosts", {}) if connection.cluster else ())]
-        places += [(endpoint, f"//{endpoint.rpartition('://')[2]}") for endpoint in connection.endpoints]
-        return self._search.members_on(places)
-
     def _salvaged(self, plan: ClusterPlan) -> ClusterPlan:
         wanted, names = self.request.source, ", ".join(host.name for host in plan.hosts)
         if not wanted and len(plan.hosts) > 1:
@@ -181,7 +183,8 @@ class RebuildPlanner:
         host = next((host for host in plan.hosts if wanted in ("", host.name)), None)
         if host is None:
             raise Problem("no-such-member", code=USAGE, name=wanted, known=names)
-        return make_data(plan, self.salvage(HostWork(host, plan.stamp)), host.name, self.journal.directory)
+        path, is_complete = self.salvage(HostWork(host, plan.stamp))
+        return make_data(plan, path, host.name, self.journal.directory, is_partial=not is_complete)
 
     def _refuse_if_repair_is_wrong(self, known: Membership) -> None:
         """Members that were not among the endpoints may serve, or have expired certificates."""
@@ -196,7 +199,6 @@ class RebuildPlanner:
     def _plan_hosts(self, known: Membership) -> ClusterPlan:
         """A plan without a source."""
         request, stamp = self.request, self.journal.stamp
-        self._planned = known
         wanted = wanted_members(self.output, request, known)
         present = [member for member in known.members if member.name not in request.gone]
         if request.members.members:
@@ -244,9 +246,9 @@ class RebuildPlanner:
         return unlisted if 2 * len(unlisted) > len(voters) else []
 
     def _names(self) -> ClusterNames:
-        members = [member for member in self._planned.members if member.name not in self.request.gone]
+        members = [member for member in self._found.members if member.name not in self.request.gone]
         addresses = {member.name: hostname_of(member.peer_urls[0]) for member in members}
-        reporter = newest(self._responses, self.session.recorded_id)
+        reporter = newest(self._roster.responses, self.session.recorded_id)
         responding = next((member.name for member in members if reporter and member.id == reporter.told_by), "")
         survivor = addresses.get(self.request.source or responding, "")
         return ClusterNames(addresses=tuple(addresses.values()), survivor=survivor)
@@ -259,14 +261,13 @@ class RebuildPlanner:
                 Task.RECOVER_QUORUM if request.needs_outage else Task.RESTORE, self._names()
             )
         except HostUnreachable as problem:
-            # It may run anyway, and serve old data beside the new cluster.
-            raise Problem("host-silent", code=REFUSED, **problem.facts) from problem
+            raise self._host_silent(problem, member.name) from problem
 
 
 def current_members(
     session: ClusterSession, cluster: ClusterClient | None
 ) -> tuple[Membership | None, Sequence[Membership]]:
-    """The newest membership that is reported or recorded, and what each member reported."""
+    """For --print, which reads no host: the newest reported or recorded membership, and what each member reported."""
     recorded = [membership for membership in session.recorded if session.recorded_id in ("", membership.cluster_id)]
     responses = [] if cluster is None else cluster.memberships([*session.connection.endpoints, *session.other_urls])
     return newest([*responses, *recorded[-1:]], session.recorded_id), responses

@@ -9,6 +9,7 @@ that does not respond yet would take the quorum from a cluster of one.
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
@@ -26,7 +27,9 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
 from balsad.balsadm.operations.engine import gate
+from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.member_hosts import select_member
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
@@ -110,6 +113,8 @@ class MemberPlan:
     data_version: str = ""
     """The cluster version once the old member has left."""
     was_healthy: bool = False
+    upgraded_to: str = ""
+    """The version to which an upgrade has switched it, ahead of the others."""
     new_id: int = 0
     """The id of the new member, once it is added."""
 
@@ -118,11 +123,42 @@ class MemberPlan:
         return self.host.peer_urls
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberGoal(Goal[MemberPlan]):
+    """The member has a new ID, the leader's keys and the cluster's release."""
+
+    member: str
+    """Its name or its old ID."""
+    peer_url: str = ""
+    script_dir: str = ""
+
+    def require(self, survey: Survey, plan: MemberPlan | None) -> None:
+        assert plan is not None
+        old = next((old for old in survey.baseline.members if self.member in (old.name, old.id)), None)
+        name = self.member if old is None else old.name
+        listed = {f"{member.member.ID:x}" for member in survey.members if plan.new_id != member.member.ID}
+        if old is not None and old.id in listed:
+            raise Problem("goal-member-remains", member=old.id)
+        if self.script_dir:
+            for file in (script_name(name), archive_name(name)):
+                if not os.path.exists(path := os.path.join(self.script_dir, file)):
+                    raise Problem("goal-file-missing", path=path)
+            return
+        member = survey.healthy(name)
+        if self.peer_url and self.peer_url not in member.member.peerURLs:
+            raise Problem("goal-other-address", member=name, address=self.peer_url)
+        if not (plan.host.pod or plan.host.manifest):  # their image is the operator's choice
+            survey.require_established_release(member, plan.upgraded_to)
+        if member.role != "learner":  # etcd does not let a learner be asked for its hash
+            check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID))
+
+
 class ReplaceMember(Operation[MemberPlan]):
     """The steps of this repair."""
 
     KIND = "member"
     PLAN = MemberPlan
+    GOAL = MemberGoal
 
     @property
     def _host(self) -> HostWork:
@@ -138,6 +174,16 @@ class ReplaceMember(Operation[MemberPlan]):
             data_version=plan.data_version,
             is_manual=bool(plan.print),
         )
+
+    def implied_goal(self) -> MemberGoal:
+        plan = self.plan
+        return MemberGoal(member=plan.member, script_dir=plan.print)
+
+    def displacement(self) -> Displacement | None:
+        plan = self.plan
+        if plan.print or "place-data" in self.journal.done:
+            return None
+        return Displacement.of_member(self.cluster, plan.host, plan.old_id)
 
     def assumptions(self) -> object:
         return self.plan.was_healthy
@@ -159,7 +205,9 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def steps(self) -> list[Step]:
         host, plan, places = self._host, self.plan, {"member": self.plan.member}
-        back_up = Step("save-backup", self._back_up, {"path": self.journal.path(BACKUP)})
+        back_up = Step(
+            "save-backup", self._back_up, {"path": self.journal.path(BACKUP)}, saves=self.journal.path(BACKUP)
+        )
         exchange = Step("exchange" if plan.old_id else "add-member", self._exchange, places)
         make = Step("make-data", self._make_data, places)
         disruption = Disruption(name=plan.member, member_id=plan.old_id)
@@ -262,8 +310,10 @@ class ReplaceMember(Operation[MemberPlan]):
             shutil.rmtree(directory, ignore_errors=True)
 
     def _place(self) -> None:
-        self._host.stop_again()
-        self._host.replace(self._archive)
+        displacement = self.displacement()
+        assert displacement is not None
+        self.runtime.data_gate.set_aside(displacement, {self.plan.host.name: self._archive})
+        self.plan.host.supervisor.start()
 
     def _promote(self) -> None:
         cluster, new_id = self.cluster, self.plan.new_id
@@ -276,10 +326,8 @@ class ReplaceMember(Operation[MemberPlan]):
         cluster.until("promote", promote)
 
     def _compare(self) -> None:
-        """Raises Problem if the new member has other keys than the leader."""
-        new = self.cluster.caught_up(self.plan.new_id)
-        if new.role != "learner":  # etcd does not let a learner be asked for its hash
-            check_same_keys(self.cluster, new)
+        """Wait until the new member has caught up. The goal then compares its keys."""
+        self.cluster.caught_up(self.plan.new_id)
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
         self.cluster.clear_alarm("CORRUPT", 0, self.plan.old_id)

@@ -21,7 +21,7 @@ from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import FILE, Journal
-from balsad.balsadm.operations.recover.host_revision import read_revision
+from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
 from balsad.balsadm.output.printer import Output
 from balsad.client.client import Client
 from balsad.errors import RequestError
@@ -51,7 +51,7 @@ def revision_on_hosts(output: Output, hosts: Sequence[MemberHost]) -> int:
 
     def read(host: MemberHost) -> int | Problem:
         try:
-            return read_revision(host)
+            return read_db(host, plausible_revision) or 0
         except Problem as problem:  # Damaged data is a reason for a restore, and must not prevent it.
             return problem
 

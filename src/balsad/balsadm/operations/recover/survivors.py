@@ -6,100 +6,26 @@ whereas `etcd --force-new-cluster` would truncate it.
 
 from __future__ import annotations
 
-import os
-import shutil
-import tempfile
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import dataclass, replace
+from typing import TypeAlias
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.machine import HostFailed, on_all
+from balsad.balsadm.operations.engine.positions import DataPosition, has_same_history, read_positions
 from balsad.server.env import Disk
-from balsad.server.env.real import real_env
-from balsad.server.raft.messages import EntryType, HardState
-from balsad.server.storage import StorageError, Wal, WalOptions, WalSnapshot
-from balsad.server.storage.wal import INLINE, decode_metadata, read_log, valid_snapshot_entries
+from balsad.server.raft.messages import HardState
+from balsad.server.storage import Wal, WalOptions, WalSnapshot
+from balsad.server.storage.wal import INLINE, read_log, valid_snapshot_entries
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Survivor:
-    """A member's log; with a `reason` there is none that can be read."""
-
-    name: str
-    cluster_id: int = 0
-    term: int = 0
-    index: int = 0
-    begins: int = 0
-    """The index after which the log has entries."""
-    commit: int = 0
-    """Up to here all members of the cluster have the same entries."""
-    terms: tuple[tuple[int, int], ...] = ()
-    """(index, term) of each entry that begins a term."""
-    changed: int = 0
-    """The index of the last change of members in it."""
-    written: float = 0.0
-    reason: str = ""
+Survivor: TypeAlias = DataPosition
 
 
 def survey(hosts: Sequence[HostWork], directory: str) -> list[Survivor]:
-    """Fetch the log of each member, running or not, and find its end. Raises Problem."""
-    os.makedirs(directory, exist_ok=True)
-    return on_all(hosts, lambda host: _fetch_log(host, directory))
-
-
-def _fetch_log(host: HostWork, directory: str) -> Survivor:
-    target = tempfile.mkdtemp(dir=directory)
-    try:
-        host.fetch("wal", target)
-        written = max((file.stat().st_mtime for file in os.scandir(target)), default=0.0)
-        return replace(read_survivor(real_env().disk, host.name, target), written=written)
-    except HostFailed as problem:
-        return Survivor(name=host.name, reason=str(problem.facts["reason"]))
-    finally:
-        shutil.rmtree(target, ignore_errors=True)
-
-
-def read_survivor(disk: Disk, name: str, wal_dir: str) -> Survivor:
-    """Read a log and find its end."""
-    try:
-        start = (valid_snapshot_entries(disk, wal_dir) or [WalSnapshot()])[-1]
-        replay = read_log(disk, wal_dir, start)
-    except StorageError as error:
-        return Survivor(name=name, reason=str(error))
-    last = replay.entries[-1] if replay.entries else start
-    return Survivor(
-        name=name,
-        cluster_id=decode_metadata(replay.metadata)[1],
-        term=last.term,
-        index=last.index,
-        begins=start.index,
-        commit=replay.hard_state.commit,
-        terms=_terms([(start.index, start.term), *((entry.index, entry.term) for entry in replay.entries)]),
-        changed=max((entry.index for entry in replay.entries if entry.type != EntryType.NORMAL), default=0),
-    )
-
-
-def _terms(entries: Sequence[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
-    before = (None, *(term for _, term in entries))
-    return tuple(entry for entry, last in zip(entries, before, strict=False) if entry[1] != last)
-
-
-def has_same_history(newest: Survivor, other: Survivor) -> bool:
-    """Whether two logs of one cluster can be of the same members' history; `newest` is the more advanced one.
-
-    Members that lost their data and started over under their old names have the same cluster id, and another history.
-    """
-    if other.commit > newest.index:
-        return False  # the newest log has all that was ever committed
-    at = min(newest.commit, other.commit)
-    if at <= max(newest.begins, other.begins):
-        return True  # no log has an entry that the other one has, too
-    newest_term, other_term = (max(begin for begin in log.terms if begin[0] <= at)[1] for log in (newest, other))
-    return newest_term == other_term
+    """The end of each member's log, whether it runs or not. Raises Problem."""
+    return read_positions([work.host for work in hosts], directory)
 
 
 def term_at(disk: Disk, wal_dir: str, index: int) -> int:

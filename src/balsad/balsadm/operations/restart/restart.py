@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -18,8 +18,10 @@ from balsad.balsadm.hosts.installers import Task
 from balsad.balsadm.hosts.settings import Changes
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.member_hosts import has_data, inspect_members
+from balsad.balsadm.operations.engine.observation import require_applied
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation, announce
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.engine.verification import quota_command
@@ -125,9 +127,28 @@ def _is_revived(member: Installation, members: Sequence[MemberStatus], settings:
     return True
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestartGoal(Goal[RestartPlan]):
+    """Each selected member has a new process, with these settings."""
+
+    names: tuple[str, ...] = ()
+    """Empty for all members."""
+    settings: Mapping[str, str | None] = field(default_factory=dict)
+
+    def require(self, survey: Survey, plan: RestartPlan | None) -> None:
+        for member in survey.selected(self.names):
+            survey.require_restarted(member)
+            require_applied(MemberChange(host=survey.host_of(member), settings=self.settings), member)
+
+
 class RollingRestart(RollingOperation[RestartPlan]):
     KIND = "restart"
     PLAN = RestartPlan
+    GOAL = RestartGoal
+
+    def implied_goal(self) -> RestartGoal:
+        changes = self.intent().restarted
+        return RestartGoal(names=tuple(change.host.name for change in changes), settings=changes[0].settings)
 
     @property
     def cures(self) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.operations.engine.steps import plan_of
@@ -57,3 +57,12 @@ def upgrades_in_effect(records: list[Record]) -> list[list[Record]]:
         else:
             upgrades.append([record])
     return upgrades
+
+
+def upgraded_to(cluster: str, member: str) -> str:
+    """The version to which the last upgrade has switched a member; empty if this machine has no such record."""
+    with ignored("journal-damaged", "repair-of-earlier"):
+        for upgrade in upgrades_in_effect(read_records(cluster))[-1:]:
+            if any(switch.name == member for record in upgrade for switch in record.plan.switches):
+                return upgrade[-1].plan.release.version
+    return ""

@@ -17,6 +17,7 @@ from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.upgrade import cluster_version
+from balsad.balsadm.operations.upgrade.goal import UpgradeGoal
 from balsad.balsadm.operations.upgrade.plan import KIND, LAST_STEP, Action, Switch, UpgradePlan
 from balsad.balsadm.operations.upgrade.rehearsal import PortableSettings, RehearsalError, rehearse
 from balsad.balsadm.operations.upgrade.release import unpacked_program
@@ -28,6 +29,14 @@ _REHEARSAL_LOG: Final = "rehearsal.log"
 class Rollout(RollingOperation[UpgradePlan]):
     KIND = KIND
     PLAN = UpgradePlan
+    GOAL = UpgradeGoal
+    CHANGES_PROGRAM = True
+
+    def implied_goal(self) -> UpgradeGoal:
+        plan = self.plan
+        names = () if plan.action == Action.FINALIZE else tuple(switch.name for switch in plan.prepared)
+        previous = {switch.name: switch.new.release for switch in plan.switches}
+        return UpgradeGoal(action=plan.action, names=names, release=plan.release, previous=previous)
 
     @property
     def is_urgent(self) -> bool:

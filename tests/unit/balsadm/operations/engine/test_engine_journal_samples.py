@@ -116,6 +116,7 @@ def test_a_journal_that_ends_at_any_line_has_an_intent_and_a_next_command(sample
     for line_count in range(1, len(sample.read_text().splitlines())):
         operation = load(sample, tmp_path, line_count)
         assert all(host.name for host in operation.intent().hosts)
+        assert isinstance(operation.goal, operation.GOAL)
         assert operation.way_forward()[0].startswith("balsadm ")
 
 

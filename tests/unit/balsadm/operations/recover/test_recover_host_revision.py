@@ -9,11 +9,15 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.operations.recover.host_revision import read_revision
+from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.storage import Backend, schema
 
 REVISION = 7_000_000_123
+
+
+def read_revision(host: MemberHost) -> int:
+    return read_db(host, plausible_revision) or 0
 
 
 @pytest.fixture

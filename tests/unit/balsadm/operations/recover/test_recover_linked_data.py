@@ -52,7 +52,7 @@ def test_a_link_is_kept_wherever_the_replacement_is_interrupted(linked: str, tmp
         for suffix, content in (("", ["new"]), (f".{STAMP}", ["old"])):
             wal = f"disk{suffix}" if host.wal_dir else f"data/member{suffix}/wal"
             assert os.listdir(root / wal) == os.listdir(root / f"data/member{suffix}/snap") == content
-        assert f"{root}/disk.{STAMP}" in [leftover.path for leftover in leftovers.on_host(host)]
+        assert f"{root}/disk.{STAMP}" in [leftover.path for leftover in leftovers.on_host(host, [STAMP])]
         if len((root / "calls").read_text()) < call:
             break
 

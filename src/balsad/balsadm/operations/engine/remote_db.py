@@ -1,9 +1,11 @@
-"""The revision of the db file on a member's host. Only a few pages are read, because a copy would delay a restore."""
+"""The db file on a member's host. Only the pages that are needed are read, because a copy would delay a repair."""
 
 from __future__ import annotations
 
 import shlex
-from typing import Final
+import struct
+from collections.abc import Callable
+from typing import Final, TypeVar
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.host import MemberHost
@@ -14,7 +16,10 @@ from balsad.server.storage.bolt import View
 from balsad.server.storage.bolt.meta import Meta, decode_meta
 from balsad.server.storage.bolt.page import DEFAULT_PAGE_SIZE
 
+T = TypeVar("T")
 _BLOCK_BYTES: Final = 1024
+_ATTEMPTS: Final = 3
+"""A running member may reuse a page between two reads."""
 _REVISION_MAX: Final = 1 << 53
 """Pages have no checksums. A higher number is damage, and a cluster that continued from it could overflow."""
 
@@ -42,20 +47,27 @@ class _RemoteFile:
         self._slices.clear()
 
 
-def read_revision(host: MemberHost) -> int:
-    """0 if the member has no db file. Raises Problem if it cannot be read."""
-    path = f"{host.data_dir}/member/snap/db"
-    try:
-        file = _RemoteFile(host.machine, path)
-        if not len(file):
-            return 0
-        view = View(path, _newest_meta(file), file)
-        view.load_buckets()
-        revision = store_revision(view)
-    except (StorageError, ValueError) as error:
-        raise Problem("system", path=path, reason=str(error)) from error
+def read_db(host: MemberHost, read: Callable[[View], T]) -> T | None:
+    """What `read` finds in the member's db file; None if there is none. Raises Problem if it cannot be read."""
+    path, reason = f"{host.data_dir}/member/snap/db", ""
+    for _ in range(_ATTEMPTS):
+        try:
+            file = _RemoteFile(host.machine, path)
+            if not len(file):
+                return None
+            view = View(path, _newest_meta(file), file)
+            view.load_buckets()
+            return read(view)
+        except (StorageError, ValueError, LookupError, TypeError, struct.error) as error:
+            reason = str(error)
+    raise Problem("system", path=path, reason=reason)
+
+
+def plausible_revision(view: View) -> int:
+    """Raises ValueError."""
+    revision = store_revision(view)
     if revision > _REVISION_MAX:
-        raise Problem("system", path=path, reason=f"invalid revision {revision}")
+        raise ValueError(f"invalid revision {revision}")
     return revision
 
 

@@ -1,0 +1,201 @@
+"""The data gate: the only code that moves a member's data aside, and the source of what a plan says about lost writes.
+
+    the member's files, read at that moment, are     then
+    contained in the data that survives              they are moved aside
+    beyond it, as the confirmed plan announced       they are moved aside
+    anything else                                    nothing is moved; resuming shows the loss and asks again
+
+It runs inside the step, and so also after an interruption. The host checks once more, immediately before the move,
+that the files are still those that were read. All methods raise Problem.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import HostFailed, on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
+from balsad.balsadm.operations.engine.lost_writes import Kept, KeptCluster, LostWrites
+from balsad.balsadm.operations.engine.positions import DataPosition, read_positions
+from balsad.balsadm.output.printer import Output
+
+LOST_WRITES: Final = "lost_writes"
+"""The journal fact with the confirmed statement, and the field of the JSON result."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Displacement:
+    """The data that an operation moves aside, and the data that survives."""
+
+    hosts: tuple[MemberHost, ...]
+    kept: Callable[[Sequence[MemberHost], Sequence[DataPosition]], Kept]
+    """Receives those of `hosts` that still have their old data, and its positions."""
+    absent: tuple[str, ...] = ()
+    """The members whose hosts are not contacted."""
+    stops_cluster: bool = False
+
+    @classmethod
+    def of_member(cls, cluster: ClusterClient, host: MemberHost, member_id: int) -> Displacement:
+        """One member of a cluster that keeps running."""
+        return cls(hosts=(host,), kept=lambda hosts, positions: KeptCluster(cluster, member_id))
+
+
+@dataclass(frozen=True, slots=True)
+class _Assessment:
+    lost: LostWrites
+    positions: Sequence[DataPosition]
+    is_serving: bool
+    """Whether members whose data is yet to be moved have a quorum."""
+
+
+class DataGate:
+    def __init__(self, cluster: ClusterClient, journal: Journal, output: Output) -> None:
+        self._cluster = cluster
+        self._journal = journal
+        self._output = output
+        self._was_serving = False
+        recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
+        # Whoever starts the members again after an interruption may have decided to keep their data.
+        self._announced = replace(recorded, serving=())
+        if LOST_WRITES in journal.facts:
+            output.result[LOST_WRITES] = self._announced.as_result()
+
+    @property
+    def facts(self) -> dict[str, object]:
+        """For the journal."""
+        return {LOST_WRITES: to_plain(self._announced)} if LOST_WRITES in self._output.result else {}
+
+    def record(self) -> None:
+        """Add the present statement to the journal of an operation that has begun."""
+        if of_plain(LostWrites, self._journal.facts.get(LOST_WRITES, {})) != self._announced:
+            self._journal.write(LOST_WRITES, "begun", **self.facts)
+
+    def announce(self, displacement: Displacement) -> bool:
+        """Print what would be lost now. Returns whether a resumed operation needs another confirmation."""
+        assessment = self._assess(displacement)
+        added = set(assessment.lost.peer_urls) - set(self._announced.peer_urls)
+        added -= {url for host in displacement.hosts for url in host.peer_urls}
+        if displacement.stops_cluster and self._announced.peer_urls and added:
+            raise OutdatedError("members-added", urls=", ".join(sorted(added)))
+        # Earlier releases announced the loss of all writes that the source of a new cluster lacks, without a number.
+        was_implied = displacement.stops_cluster and LOST_WRITES not in self._journal.facts
+        is_greater = not was_implied and bool(assessment.lost.beyond(self._announced))
+        self._announced, self._was_serving = assessment.lost, assessment.is_serving
+        self._report(assessment.lost)
+        return is_greater or (displacement.stops_cluster and assessment.is_serving)
+
+    def require_unchanged(self, displacement: Displacement) -> None:
+        """After the prompt, and before anything is stopped."""
+        if {host.name for host in displacement.hosts} <= set(self._announced.serving):
+            return
+        assessment = self._assess(displacement)
+        has_returned = displacement.stops_cluster and assessment.is_serving and not self._was_serving
+        if has_returned or assessment.lost.beyond(self._announced):
+            raise Problem("plan-changed", code=REFUSED)
+
+    def set_aside(
+        self, displacement: Displacement, archives: Mapping[str, str], on_approval: Callable[[], None] = lambda: None
+    ) -> None:
+        """Move the data of stopped members aside. Those with an archive, by name, get its data; the others, none."""
+        works, stamp = [HostWork(host, self._journal.stamp) for host in displacement.hosts], self._journal.stamp
+        retired = [host for host in displacement.hosts if host.name not in archives]
+        placed = [host for host in displacement.hosts if host.name in archives]
+
+        def attempt() -> None:
+            on_all(works, HostWork.stop_again)
+            read = {position.name: position.fingerprint for position in self.require_announced(displacement)}
+            on_approval()
+            on_all(retired, lambda host: host.supervisor.retire(stamp, read.get(host.name)))
+            on_all(placed, lambda host: host.supervisor.place_data(archives[host.name], stamp, read.get(host.name)))
+
+        try:
+            attempt()
+        except HostFailed as problem:
+            if placement.CHANGED not in str(problem.facts["reason"]):
+                raise
+            attempt()  # a reboot or an eviction has started a member during the transfer
+
+    def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
+        """The positions of the members that still have their old data, if it may be moved aside."""
+        assessment = self._assess(displacement, are_stopped=True)
+        lost = assessment.lost
+        if names := lost.beyond(self._announced):
+            raise Problem("writes-unannounced", members=", ".join(names))
+        if lost.members != self._announced.members:
+            self._report(lost)
+        self._output.result[LOST_WRITES] = lost.as_result()
+        self._announced = replace(lost, serving=self._announced.serving)
+        self.record()
+        return assessment.positions
+
+    def _assess(self, displacement: Displacement, *, are_stopped: bool = False) -> _Assessment:
+        are_placed = on_all(displacement.hosts, lambda host: placement.is_placed(host, self._journal.stamp))
+        hosts = [host for host, is_placed in zip(displacement.hosts, are_placed, strict=True) if not is_placed]
+        names = [host.name for host in hosts]
+        earlier = tuple(loss for loss in self._announced.members if loss.member not in names)
+        if not hosts:
+            return _Assessment(replace(self._announced, serving=()), (), is_serving=False)
+        positions = read_positions(hosts)
+        kept = displacement.kept(hosts, positions)
+        unread = [position for position in positions if not kept.can_compare(position)]
+        unexamined: Sequence[str] = ()
+        if any(are_placed):
+            unexamined = self._announced.unexamined
+        elif not kept.is_complete(positions):
+            unexamined = [*displacement.absent, *(log.name for log in unread), *_without_log(positions)]
+        serving = [] if are_stopped else self._serving(hosts, positions)
+        listed = [member for position in positions if position.has_writes for member in position.members]
+        known_urls = self._announced.peer_urls
+        lost = LostWrites(
+            members=(*earlier, *filter(None, map(kept.lacks, positions))),
+            unexamined=tuple(dict.fromkeys(unexamined)),
+            damaged=tuple(position.name for position in unread if position.fingerprint),
+            serving=tuple(position.name for position in serving if not kept.follows(position)),
+            peer_urls=tuple(sorted({url for member in listed for url in member.peer_urls}.union(known_urls))),
+        )
+        return _Assessment(lost, positions, bool(serving))
+
+    def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
+        """The members of clusters of which a majority runs. They may serve clients that this machine does not see."""
+        urls = [*self._cluster.client.endpoints, *(url for host in hosts for url in host.client_urls)]
+        running = {(response.cluster_id, response.told_by) for response in self._cluster.memberships(urls)}
+        pids = on_all(hosts, lambda host: host.supervisor.pid())
+        running |= {
+            (f"{log.cluster_id:x}", f"{log.member_id:x}") for log, pid in zip(positions, pids, strict=True) if pid
+        }
+
+        def serves(position: DataPosition, pid: str) -> bool:
+            if not position.cluster_id:
+                return bool(pid)
+            count = sum(cluster_id == f"{position.cluster_id:x}" for cluster_id, _ in running)
+            return 2 * count > (len(position.voters) or len(hosts))
+
+        return [position for position, pid in zip(positions, pids, strict=True) if serves(position, pid)]
+
+    def _report(self, lost: LostWrites) -> None:
+        output = self._output
+        output.result[LOST_WRITES] = lost.as_result()
+        for loss in lost.members:
+            output.say(f"loss.{loss.kind}", **to_plain(loss))
+        if lost.serving:
+            output.say("loss.serving", members=", ".join(lost.serving))
+        if lost.unexamined:
+            output.say("loss.unexamined", members=", ".join(lost.unexamined))
+        if not (lost.members or lost.serving or lost.unexamined):
+            output.say("loss.none")
+
+
+def _without_log(positions: Sequence[DataPosition]) -> list[str]:
+    """The voters of the most advanced log that have no log of its history here, or else all examined members."""
+    newest = max(positions, key=lambda log: (log.has_writes, log.term, log.index))
+    found = {f"{log.member_id:x}" for log in positions if log.cluster_id == newest.cluster_id and log.term > 1}
+    names = [member.name or member.id for member in newest.members if member.id in newest.voters - found]
+    return names or [log.name for log in positions if log.reason] or [log.name for log in positions]

@@ -1,0 +1,276 @@
+"""Which writes in a member's data are missing from the data that survives an operation.
+
+    KeptLog        the log of one member, from which a new cluster is made
+    KeptSnapshot   a backup, a snapshot file or salvaged data
+    KeptCluster    the running cluster, from which one member is removed or replaced
+
+The statement in a plan and the data gate both get their answer from `Kept.lacks`.
+"""
+
+from __future__ import annotations
+
+import zlib
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+from balsad.balsadm.base.problem import ignored
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.positions import (
+    DataPosition,
+    covers_every_quorum,
+    has_same_history,
+    stored_members,
+)
+from balsad.balsadm.operations.engine.remote_db import read_db
+from balsad.server.offline.db_file import last_revision, store_revision
+from balsad.server.offline.db_store import FileBuckets
+from balsad.server.storage import schema
+from balsad.server.storage.bolt import View
+
+
+class LossKind(StrEnum):
+    """The values are parts of text IDs."""
+
+    ENTRIES = "entries"
+    REVISIONS = "revisions"
+    HISTORY = "history"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loss:
+    """The writes of one member that the result lacks. `count` is an upper bound: a logged write may have failed."""
+
+    member: str
+    kind: LossKind
+    cluster_id: str
+    count: int
+    first_revision: int = 0
+    """0 if the writes are known only as log entries."""
+    last_revision: int = 0
+    last_write: tuple[int, int] = (0, 0)
+    """The term and index of the member's last write, which show whether it has accepted more since."""
+
+    def includes(self, other: Loss) -> bool:
+        is_same = (self.member, self.cluster_id, self.last_write) == (other.member, other.cluster_id, other.last_write)
+        return is_same and other.count <= self.count
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LostWrites:
+    """What an operation loses. The journal stores the statement that the operator has confirmed."""
+
+    members: tuple[Loss, ...] = ()
+    unexamined: tuple[str, ...] = ()
+    """Members without readable data, if they may have had writes that no examined member has."""
+    damaged: tuple[str, ...] = ()
+    """Members that have files which cannot be read."""
+    serving: tuple[str, ...] = ()
+    """Members that still accept writes, which the result will lack."""
+    peer_urls: tuple[str, ...] = ()
+    """Those of all members that the examined files list. The statement holds for these members only."""
+
+    def beyond(self, announced: LostWrites) -> list[str]:
+        """The members that would lose more than was announced."""
+        names = [loss.member for loss in self.members if not any(known.includes(loss) for known in announced.members)]
+        names += [name for name in self.unexamined if name not in announced.unexamined]
+        names += [name for name in self.damaged if name in self.unexamined and name not in announced.damaged]
+        return [name for name in dict.fromkeys([*names, *self.serving]) if name not in announced.serving]
+
+    def as_result(self) -> dict[str, Any]:
+        """The JSON output."""
+        fields = ("member", "cluster_id", "count", "first_revision", "last_revision")
+        # Members of one history have the same writes, as far as their logs go.
+        counts: dict[tuple[str, str], int] = {}
+        for loss in self.members:
+            history = (loss.cluster_id, loss.kind)
+            counts[history] = max(counts.get(history, 0), loss.count)
+        state = "unknown" if self.unexamined or self.serving else "none"
+        return {
+            "state": "some" if self.members else state,
+            "count": sum(counts.values()),
+            "is_open": bool(self.serving),
+            "unexamined": list(self.unexamined),
+            "members": [{name: getattr(loss, name) for name in fields} for loss in self.members],
+        }
+
+
+class Kept(ABC):
+    """The data that survives."""
+
+    @abstractmethod
+    def lacks(self, position: DataPosition) -> Loss | None:
+        """None if it contains every write that can be read in the member's files."""
+
+    @abstractmethod
+    def follows(self, position: DataPosition) -> bool:
+        """Whether it will also contain the writes that the member accepts from now on."""
+
+    @abstractmethod
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        """Whether every acknowledged write is in it, or in one of these members' files."""
+
+    def can_compare(self, position: DataPosition) -> bool:
+        return not position.reason
+
+
+def _entries(position: DataPosition, after: int) -> Loss | None:
+    count = sum(index > after for index in position.writes)
+    return _loss(position, LossKind.ENTRIES, count) if count else None
+
+
+def _revisions(position: DataPosition, after: int) -> Loss | None:
+    if position.revision <= after:
+        return None
+    return _loss(position, LossKind.REVISIONS, position.revision - after, after + 1)
+
+
+def _whole_history(position: DataPosition) -> Loss | None:
+    if not position.has_writes:
+        return None
+    count = max(position.revision - 1, len(position.writes))
+    return _loss(position, LossKind.HISTORY, count, min(2, position.revision))
+
+
+def _loss(position: DataPosition, kind: LossKind, count: int, first_revision: int = 0) -> Loss:
+    return Loss(
+        member=position.name,
+        kind=kind,
+        cluster_id=f"{position.cluster_id:x}",
+        count=count,
+        first_revision=first_revision,
+        last_revision=position.revision,
+        last_write=position.last_write,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class KeptLog(Kept):
+    source: DataPosition
+    follows_source: bool = False
+    """Whether the source is yet to be copied."""
+    follows_newest: bool = False
+    """Whether the source is chosen again once all members have stopped."""
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        source = self.source
+        if position.reason:
+            return _revisions(position, source.revision) if source.revision else None
+        if not has_same_history(source, position):
+            return _whole_history(position)
+        if (position.term, position.index) <= (source.term, source.index):
+            return None  # Raft's own rule: the more recent log has all that the other one has acknowledged
+        for index in range(source.index, max(source.begins, position.begins) - 1, -1):
+            if source.term_at(index) == position.term_at(index):
+                return _entries(position, index)
+        if not position.revision:
+            return _whole_history(position)
+        return _revisions(position, source.db_revision) or _entries(position, source.commit)
+
+    def follows(self, position: DataPosition) -> bool:
+        if self.follows_newest:
+            return not position.cluster_id or has_same_history(self.source, position)
+        return self.follows_source and position.name == self.source.name
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return _covers_newest([self.source, *(log for log in positions if has_same_history(self.source, log))])
+
+
+def _covers_newest(positions: Sequence[DataPosition]) -> bool:
+    """Checks the cluster with the most examined members."""
+    ids = [position.cluster_id for position in positions]
+    newest = max(positions, key=lambda log: (ids.count(log.cluster_id), log.term, log.index), default=None)
+    return newest is not None and covers_every_quorum(newest, positions)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SnapshotMark:
+    """Where a snapshot ends, and what shows that a member's data continues it. A snapshot has no cluster ID."""
+
+    revision: int = 0
+    member_ids: tuple[str, ...] = ()
+    last_row: str = ""
+    """The key of its newest row in the bucket `key`, in hexadecimal."""
+    last_row_crc: int = 0
+    is_partial: bool = False
+    """Whether it was salvaged, and may lack writes below its revision."""
+
+    @classmethod
+    def of(cls, view: View, *, is_partial: bool = False) -> SnapshotMark:
+        rows = FileBuckets("", view).scan(schema.KEY, last_revision(view).to_bytes(8), None, 1)
+        key, value = rows[0] if rows else (b"", b"")
+        return cls(
+            revision=max(1, store_revision(view)),
+            member_ids=tuple(member.id for member in stored_members(view).members),
+            last_row=key.hex(),
+            last_row_crc=zlib.crc32(value),
+            is_partial=is_partial,
+        )
+
+
+class KeptSnapshot(Kept):
+    def __init__(self, mark: SnapshotMark, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> None:
+        self._mark = mark
+        pairs = list(zip(hosts, positions, strict=True))
+        verdicts = on_all(pairs, lambda pair: self._continues_snapshot(*pair))
+        self._successors = [position for position, continues in zip(positions, verdicts, strict=True) if continues]
+
+    def _continues_snapshot(self, host: MemberHost, position: DataPosition) -> bool:
+        mark, key = self._mark, bytes.fromhex(self._mark.last_row)
+        if position.revision < max(1, mark.revision):
+            return False
+        if key and position.compacted < schema.decode_revision(key)[0] <= position.db_revision:
+            with ignored("system"):
+                value = read_db(host, lambda view: view.get(schema.KEY, key))
+                return value is not None and zlib.crc32(value) == mark.last_row_crc
+        return not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        if not position.revision:
+            return None
+        is_behind = not position.reason and any(has_same_history(log, position) for log in self._successors)
+        if position in self._successors or is_behind:
+            return _revisions(position, max(1, self._mark.revision))
+        return _whole_history(position)
+
+    def follows(self, position: DataPosition) -> bool:
+        return False
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return not self._mark.is_partial and _covers_newest(list(filter(self.can_compare, positions)))
+
+    def can_compare(self, position: DataPosition) -> bool:
+        return not position.reason and bool(position.revision) and not self._mark.is_partial
+
+
+class KeptCluster(Kept):
+    """The other members are asked after the files were read, so they are not behind a member of their cluster."""
+
+    def __init__(self, cluster: ClusterClient, member_id: int) -> None:
+        def others() -> list[MemberStatus] | None:
+            cluster.serving(cluster.client.endpoints)  # they learn the commit index from this read
+            members = [member for member in cluster.probe() if member_id != member.member.ID]
+            return members if any(member.is_alive for member in members) else None
+
+        members = cluster.until("members", others)
+        statuses = [member.status for member in members if member.is_alive and member.status is not None]
+        self._cluster_id = members[0].cluster_id
+        self._member_ids = {f"{member.member.ID:x}" for member in members}
+        self._index = max(status.raftIndex for status in statuses)
+        self._revision = max(status.header.revision for status in statuses)
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        return None if self.follows(position) else _whole_history(position)
+
+    def follows(self, position: DataPosition) -> bool:
+        is_ahead = position.commit > self._index or position.db_revision > self._revision
+        has_split = not position.removed.isdisjoint(self._member_ids)  # by --force-new-cluster
+        return position.cluster_id in (0, self._cluster_id) and not is_ahead and not has_split
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return True

@@ -1,0 +1,297 @@
+"""The position of a member's data, read from its own files: its cluster, its log, its revision and its member list.
+
+The member may be running or stopped. Nothing is changed. The roster, the data gate and the choice of a survivor all
+read files through this module.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Iterable, Sequence
+from contextlib import nullcontext, suppress
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
+from balsad.balsadm.history.log_entries import operation_of, store_request, written_keys
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable, on_all
+from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
+from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
+from balsad.server.env import Disk
+from balsad.server.env.real import real_env
+from balsad.server.offline.db_file import compacted_revision, open_view
+from balsad.server.offline.db_store import FileBuckets
+from balsad.server.offline.errors import OpsError
+from balsad.server.raft.codec import decode_conf_change
+from balsad.server.raft.messages import ConfChangeType, ConfState, Entry, EntryType
+from balsad.server.storage import DataDir, StorageError, WalSnapshot, schema
+from balsad.server.storage.bolt import View
+from balsad.server.storage.wal import decode_metadata, read_log, valid_snapshot_entries
+
+_KEY_WRITES: Final = ("put", "delete_range", "txn", "lease_revoke")
+_AUTH_READS: Final = ("_get", "_list", "_status")
+_read_positions: Final[dict[tuple[str, str, str], DataPosition]] = {}
+"""By host, data dir and fingerprint: a log is transferred again only if its files have changed."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataPosition:
+    """With a `reason`, the member has no log that can be read."""
+
+    name: str
+    cluster_id: int = 0
+    member_id: int = 0
+    term: int = 0
+    index: int = 0
+    begins: int = 0
+    """The index after which the log has entries."""
+    commit: int = 0
+    """Up to here all members of the cluster have the same entries."""
+    terms: tuple[tuple[int, int], ...] = ()
+    """(index, term) of each entry that begins a term."""
+    changed: int = 0
+    """The index of the last change of members in it."""
+    writes: tuple[int, ...] = ()
+    """The indexes of the entries that may change keys, leases, users or roles."""
+    written: float = 0.0
+    reason: str = ""
+    db_revision: int = 0
+    """0 if the db file is missing or cannot be read."""
+    db_reason: str = ""
+    revision: int = 0
+    """The highest revision that applying the whole log can reach."""
+    compacted: int = 0
+    members: tuple[KnownMember, ...] = ()
+    """A member that had not yet published its name has none."""
+    removed: frozenset[str] = frozenset()
+    """The IDs of former members."""
+    fingerprint: str = ""
+    """Changes with every write to the files; empty if there are none."""
+
+    @property
+    def has_writes(self) -> bool:
+        return bool(self.writes) or self.db_revision > 1
+
+    @property
+    def last_write(self) -> tuple[int, int]:
+        """Its term and index. A write before the first entry counts as the last entry that the log has dropped."""
+        index = self.writes[-1] if self.writes else self.begins
+        return self.term_at(index), index
+
+    @property
+    def voters(self) -> set[str]:
+        return {member.id for member in self.members if not member.is_learner}
+
+    def term_at(self, index: int) -> int:
+        """0 if the log does not have this entry."""
+        if index > self.index:
+            return 0
+        return max((begin for begin in self.terms if begin[0] <= index), default=(0, 0))[1]
+
+
+def has_same_history(first: DataPosition, second: DataPosition) -> bool:
+    """Whether two logs can belong to one history of one cluster.
+
+    Members that lost their data and started over under their old names have the same cluster ID, and another history.
+    So has a member that was started with --force-new-cluster.
+    """
+    older, newer = sorted((first, second), key=lambda log: (log.term, log.index))
+    if newer.cluster_id != older.cluster_id or older.commit > newer.index:
+        return False  # the newest log has all that was ever committed
+    if not older.removed.isdisjoint(newer.voters):
+        return False  # a removal is never undone
+    at = min(newer.commit, older.commit)
+    if max(older.begins, older.changed) < newer.changed <= at:
+        return False  # only one of them has committed a change of members at that index
+    return at <= max(newer.begins, older.begins) or newer.term_at(at) == older.term_at(at)
+
+
+def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition]) -> bool:
+    """Whether each acknowledged write has reached one of these logs. Otherwise, a quorum of others may have more."""
+    # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
+    intact = (log for log in positions if not log.reason and (log.term > 1 or log.term == newest.term))
+    examined = {f"{log.member_id:x}" for log in intact if has_same_history(newest, log)}
+    return bool(newest.voters) and 2 * len(newest.voters - examined) <= len(newest.voters)
+
+
+def read_positions(hosts: Sequence[MemberHost], directory: str = "") -> list[DataPosition]:
+    """`directory` briefly holds a copy of each log. Raises Problem for an unreachable host, and OSError."""
+    with nullcontext(directory) if directory else scratch_dir(os.environ, "restores") as scratch:
+        os.makedirs(scratch, exist_ok=True)
+        return on_all(hosts, lambda host: _read_host(host, scratch))
+
+
+def read_copy(name: str, data_dir: str) -> DataPosition:
+    """The position of a data dir on this machine."""
+    place = DataDir(data_dir)
+    try:
+        with open_view(place.db) as view:
+            db = _read_db_state(view)
+    except (OpsError, ValueError, LookupError, TypeError) as error:
+        db = _DbState(reason=str(error))
+    return _position(real_env().disk, name, place.wal, db)
+
+
+def read_log_end(disk: Disk, name: str, wal_dir: str) -> DataPosition:
+    """What a log shows without its db file."""
+    return _position(disk, name, wal_dir, _DbState())
+
+
+def _read_host(host: MemberHost, directory: str) -> DataPosition:
+    fingerprint = placement.fingerprint(host)
+    key = (host.ssh, host.data_dir, fingerprint)
+    if fingerprint and key in _read_positions:
+        return replace(_read_positions[key], name=host.name)
+    try:
+        db = read_db(host, _read_db_state) or _DbState()
+    except HostUnreachable:
+        raise
+    except Problem as problem:
+        db = _DbState(reason=str(problem.facts.get("reason", problem.id)))
+    with tempfile.TemporaryDirectory(dir=directory) as copy:
+        try:
+            HostWork(host, "").fetch("wal", copy)
+        except HostFailed as problem:
+            return replace(db.position(host.name), reason=str(problem.facts["reason"]), fingerprint=fingerprint)
+        written = max((file.stat().st_mtime for file in os.scandir(copy)), default=0.0)
+        position = replace(_position(real_env().disk, host.name, copy, db), written=written, fingerprint=fingerprint)
+    if not position.reason and not position.db_reason:
+        _read_positions[key] = position
+    return position
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredMembers:
+    """The member list in a db file."""
+
+    index: int = 0
+    members: tuple[KnownMember, ...] = ()
+    zombies: tuple[KnownMember, ...] = ()
+    """Listed members that were removed, or that raft's configuration lacks."""
+    removed: frozenset[str] = frozenset()
+
+
+def stored_members(view: View) -> StoredMembers:
+    """Raises StorageError, ValueError, KeyError, TypeError."""
+    buckets = FileBuckets("", view)
+    rows = (member_of_json(json.loads(value)) for _, value in buckets.scan(schema.MEMBERS, b"", None))
+    listed = sorted((member for member in rows if member.peer_urls), key=lambda member: member.name)
+    removed = frozenset(key.decode() for key, _ in buckets.scan(schema.MEMBERS_REMOVED, b"", None))
+    stored = buckets.get(schema.META, schema.CONF_STATE)  # from etcd 3.5 on
+    state = ConfState() if stored is None else schema.decode_conf_state(stored)
+    in_raft = {f"{member_id:x}" for member_id in (*state.voters, *state.learners)}
+    is_comparable = any(member.id in in_raft for member in listed)
+    zombies = [member for member in listed if member.id in removed or (is_comparable and member.id not in in_raft)]
+    return StoredMembers(
+        index=schema.read_consistent_index(buckets)[0],
+        members=tuple(member for member in listed if member not in zombies),
+        zombies=tuple(zombies),
+        removed=removed,
+    )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _DbState:
+    revision: int = 0
+    compacted: int = 0
+    stored: StoredMembers = field(default_factory=StoredMembers)
+    reason: str = ""
+
+    def position(self, name: str) -> DataPosition:
+        """Without the log."""
+        return DataPosition(
+            name=name,
+            db_revision=self.revision,
+            db_reason=self.reason,
+            revision=self.revision,
+            compacted=self.compacted,
+            members=self.stored.members,
+            removed=self.stored.removed,
+        )
+
+
+def _read_db_state(view: View) -> _DbState:
+    revision = max(1, plausible_revision(view))
+    return _DbState(revision=revision, compacted=compacted_revision(view), stored=stored_members(view))
+
+
+def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition:
+    try:
+        start = (valid_snapshot_entries(disk, wal_dir) or [WalSnapshot()])[-1]
+        replay = read_log(disk, wal_dir, start)
+    except StorageError as error:
+        return replace(db.position(name), reason=str(error))
+    entries, commit = replay.entries, replay.hard_state.commit
+    last = entries[-1] if entries else start
+    writes = {entry.index: operation for entry in entries if (operation := _write_in(entry))}
+    unapplied = sum(index > db.stored.index and operation in _KEY_WRITES for index, operation in writes.items())
+    # Without a db file, only a log that begins with the first entry has all members.
+    members, removed = _members_after(db.stored, entries, commit) if db.revision or not start.index else ((), ())
+    member_id, cluster_id = decode_metadata(replay.metadata)
+    return replace(
+        db.position(name),
+        cluster_id=cluster_id,
+        member_id=member_id,
+        term=last.term,
+        index=last.index,
+        begins=start.index,
+        commit=commit,
+        terms=_terms([(start.index, start.term), *((entry.index, entry.term) for entry in entries)]),
+        changed=max((entry.index for entry in entries if entry.type != EntryType.NORMAL), default=0),
+        writes=tuple(writes),
+        revision=db.revision + unapplied if db.revision else 0,
+        members=members,
+        removed=frozenset(removed),
+    )
+
+
+def _terms(entries: Sequence[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
+    before = (None, *(term for _, term in entries))
+    return tuple(entry for entry, last in zip(entries, before, strict=False) if entry[1] != last)
+
+
+def _write_in(entry: Entry) -> str:
+    """The operation of an entry that may change a client's data; empty for any other, such as balsadm's own lock."""
+    if (request := store_request(entry)) is None:
+        return ""
+    operation = operation_of(request)
+    if operation in ("lease_grant", "lease_revoke"):
+        is_write = getattr(request, operation).ID not in LOCK_IDS
+    elif operation.startswith("auth_"):
+        is_write = not operation.endswith(_AUTH_READS)
+    else:
+        is_write = operation in _KEY_WRITES and bool(written_keys(request))
+    return operation if is_write else ""
+
+
+def _members_after(
+    stored: StoredMembers, entries: Sequence[Entry], commit: int
+) -> tuple[tuple[KnownMember, ...], Iterable[str]]:
+    """The members and the removed IDs after the changes that the db lacks. An uncommitted removal does not count."""
+    members, removed = {member.id: member for member in stored.members}, set(stored.removed)
+    changes = [entry for entry in entries if entry.type == EntryType.CONF_CHANGE and entry.index > stored.index]
+    for entry in changes:
+        with suppress(ValueError):  # the cluster has rejected it too
+            change = decode_conf_change(entry.data)
+            member_id = f"{change.node_id:x}"
+            if change.type == ConfChangeType.REMOVE_NODE:
+                # A leader proposes a change only when the one before it is committed.
+                if (entry.index <= commit or entry is not changes[-1]) and member_id in members:
+                    del members[member_id]
+                    removed.add(member_id)
+                continue
+            fields = json.loads(change.context or b"{}")
+            new, old = member_of_json({**fields, "id": change.node_id}), members.get(member_id)
+            is_taken = any(set(new.peer_urls) & set(other.peer_urls) for other in members.values() if other is not old)
+            if old is not None and fields.get("isPromote"):
+                members[member_id] = replace(old, is_learner=False)
+            elif new.peer_urls and not is_taken and member_id not in removed:
+                members[member_id] = new if old is None else replace(old, peer_urls=new.peer_urls)
+    return tuple(members.values()), removed

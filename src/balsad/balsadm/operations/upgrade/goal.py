@@ -1,0 +1,84 @@
+"""The goal of `upgrade` in all its forms: every selected member runs the release that the user expects."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.release import Release, series_name, series_of
+from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.upgrade.plan import Action, UpgradePlan
+from balsad.balsadm.operations.upgrade.records import Record
+from balsad.balsadm.operations.upgrade.survey import SurveyedMember
+from balsad.balsadm.operations.upgrade.survey import survey as survey_releases
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UpgradeGoal(Goal[UpgradePlan]):
+    action: Action
+    names: tuple[str, ...] = ()
+    """The members of --only; empty for all."""
+    release: Release | None = None
+    """The release of --to, or the one that is rolled back. balsad has a version only with --level."""
+    previous: Mapping[str, Release] = field(default_factory=dict)
+    """For a rollback: what the members that the upgrade has switched ran before."""
+    untouched: tuple[str, ...] = ()
+    """For a rollback: the members that had the new series before the upgrade."""
+
+    @classmethod
+    def of_rollback(cls, upgrade: Sequence[Record], names: Sequence[str]) -> UpgradeGoal:
+        previous = {switch.name: switch.old.release for record in reversed(upgrade) for switch in record.plan.switches}
+        release, baseline = upgrade[-1].plan.release, upgrade[0].journal.facts.get("baseline", {})
+        versions: Mapping[str, str] = baseline.get("versions", {})
+        untouched = tuple(name for name, version in versions.items() if series_of(version) >= release.series)
+        return cls(action=Action.ROLLBACK, names=tuple(names), release=release, previous=previous, untouched=untouched)
+
+    def require(self, survey: Survey, plan: UpgradePlan | None) -> None:
+        everyone = survey_releases(survey.session, survey.cluster)
+        members = [member for member in everyone if not self.names or member.name in self.names]
+        if self.action == Action.ROLLBACK:
+            self._require_rolled_back(members)
+            return
+        survey.selected(self.names)
+        if self.action == Action.FINALIZE:
+            newest = max(series_of(member.version) for member in everyone)
+            for member in everyone:
+                if series_of(member.version) != newest:
+                    raise _other_release(member, f"etcd {series_name(newest)}")
+            return
+        assert self.release is not None
+        release = self.release
+        behind = [member for member in members if not _runs(member, release) or member.release.balsad != release.balsad]
+        if plan is not None and (held := plan.held) is not None:
+            # The plan has announced that the last member of the old series waits for --finalize.
+            behind = [member for member in behind if member.name != held.name]
+            if held.new.program and not held.new.is_installed_on(held.change.host):
+                raise Problem("goal-file-missing", path=f"{held.change.host.place}:{held.new.program}")
+        if behind:
+            raise _other_release(behind[0], str(plan.release if plan else self.release))
+
+    def _require_rolled_back(self, members: Sequence[SurveyedMember]) -> None:
+        """A member that was upgraded manually, or added after the upgrade, still has the new release."""
+        assert self.release is not None
+        oldest = min((release.series for release in self.previous.values()), default=self.release.series)
+        for member in members:
+            if (previous := self.previous.get(member.name)) is not None:
+                if not _runs(member, previous):
+                    raise _other_release(member, str(previous))
+            elif member.name not in self.untouched and oldest < self.release.series <= member.release.series:
+                raise _other_release(member, f"etcd {series_name(oldest)}")
+
+
+def _runs(member: SurveyedMember, release: Release) -> bool:
+    """Its process counts, and its files too: they may have been replaced since it started."""
+    found = member.release
+    if not release.balsad:
+        return not found.balsad and found.version == release.version
+    process = member.inspected.running_release()
+    is_balsad = bool(found.balsad) and (process is None or bool(process.balsad))
+    return is_balsad and release.series in ((), found.series)
+
+
+def _other_release(member: SurveyedMember, expected: str) -> Problem:
+    return Problem("goal-not-upgraded", member=member.name, found=str(member.release), expected=expected)

@@ -1,0 +1,332 @@
+"""No operation loses a write unannounced, and exit code 0 shows that the request holds.
+
+Each test changes the cluster behind balsadm's back: before a command, at its prompt, or during an interruption.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from contextlib import closing
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine import journal
+from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.balsadm.operations.recover import new_cluster
+from balsad.client.sync import Client
+from balsad.server.env.real import UnsyncedDisk
+from balsad.server.storage import Backend, schema
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.hosts.recover_hosts import Host, Hosts, operated
+from tests.kit.processes.servers import newest
+from tests.kit.waiting import wait_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+
+
+@pytest.fixture(autouse=True)
+def short_waits(monkeypatch):
+    monkeypatch.setattr(TIMING, "observe_s", 0)
+    monkeypatch.setenv("BALSAD_TIMING", "observe_s=0")
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch) as hosts:
+        yield hosts
+
+
+@pytest.fixture
+def single(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch, size=1) as hosts:
+        yield hosts
+
+
+def run(command, code=0, error=""):
+    response = balsadm(*command.removeprefix("balsadm ").split(), "-w", "json")
+    errors = [finding["id"] for finding in response.json["findings"] if finding["severity"] == "error"]
+    assert (response.code, errors[-1:]) == (code, [error] if error else []), f"{command}\n{response.error}"
+    return response.json
+
+
+def kill_before_step(number, command):
+    program = [sys.executable, "-m", "tests.kit.programs.killed_repair", str(number), "before"]
+    done = subprocess.run([*program, *command.split(), "--yes"], capture_output=True, timeout=300)
+    assert done.returncode == -9, done.stderr
+
+
+def value_at(host: Host, key: str) -> str | None:
+    with Client([host.client_url], timeout=60) as client:
+        return next((kv.value.decode() for kv in client.kv.get(key).kvs), None)
+
+
+def save_snapshot(cluster: Hosts, name: str) -> Path:
+    path = cluster.folder / name
+    etcdctl = Path(newest("3.6").command[0]).with_name("etcdctl")
+    command = [etcdctl, f"--endpoints={cluster[0].client_url}", "snapshot", "save", path]
+    subprocess.run(command, check=True, capture_output=True)
+    return path
+
+
+def stop_all(cluster: Hosts) -> None:
+    for host in cluster.hosts:
+        host.kill()
+
+
+def write_without_m1(cluster: Hosts, count: int = 1) -> None:
+    """Afterwards all are stopped, and only m3 has the writes."""
+    cluster[0].stop()
+    cluster.wait(cluster[1], cluster[2])
+    for number in range(count):
+        cluster.put(f"late/{number}", "kept", cluster[1], cluster[2])
+    stop_all(cluster)
+    shutil.rmtree(cluster[1].data_dir / "member")
+
+
+def edit_record(cluster: Hosts, names: list[str], **fields) -> None:
+    path = cluster.config.with_suffix(".members.json")
+    wait_until(lambda: balsadm("status") and path.exists(), "status records the members")
+    whole = json.loads(path.read_text())
+    (record,) = whole["clusters"]["prod"]
+    record |= {"members": [member for member in record["members"] if member["name"] in names], **fields}
+    path.write_text(json.dumps(whole))
+
+
+def leave_cluster(cluster: Hosts, host: Host) -> None:
+    host.kill()
+    shutil.rmtree(host.data_dir)
+    host.write_script(f"{host.name}={host.peer_url}")
+    host.start()
+    cluster.wait(host)
+
+
+# ---- the roster
+
+
+def test_the_record_of_an_earlier_installation_hides_no_member(cluster):
+    edit_record(cluster, ["m1"], cluster_id="abc123")
+    write_without_m1(cluster)
+
+    result = run("recover quorum --yes")["result"]
+
+    assert (result["members"], result["source"]) == (["m1", "m2", "m3"], "m3")
+    assert result["lost_writes"]["state"] == "none"
+    assert value_at(cluster[0], "late/0") == "kept"
+
+
+def test_a_member_that_only_the_files_name_is_found_while_the_cluster_is_down(cluster):
+    edit_record(cluster, ["m1", "m2"], index=1)
+    cluster.config.write_text(cluster.config.read_text().replace(f', "{cluster[2].client_url}"', ""))
+    stop_all(cluster)
+
+    assert "m3" in run("restart m1 m2 m3 --dry-run")["result"]["plan"][0]
+
+
+def test_a_member_whose_name_was_never_stored_is_examined(cluster):
+    write_without_m1(cluster)
+    for host in (cluster[0], cluster[2]):
+        with closing(Backend.open(UnsyncedDisk(), str(host.data_dir / "member/snap/db"))) as backend:
+            for key, value in backend.scan(schema.MEMBERS, b"", None):
+                if (member := json.loads(value))["name"] == "m3":
+                    stored = {"id": member["id"], "peerURLs": member["peerURLs"]}
+                    backend.put(schema.MEMBERS, key, json.dumps(stored).encode())
+            backend.commit()
+
+    assert run("recover quorum --yes")["result"]["members"] == ["m1", "m2", "m3"]
+    assert value_at(cluster[0], "late/0") == "kept"
+
+
+# ---- the statement about lost writes, and the gate
+
+
+def test_an_older_source_is_announced_with_the_number_of_lost_writes(cluster):
+    write_without_m1(cluster, 20)
+
+    lost = run("recover quorum --from m1 --dry-run")["result"]["lost_writes"]
+    unknown = run("recover quorum --gone m3 --dry-run")["result"]["lost_writes"]
+
+    assert (lost["state"], [loss["member"] for loss in lost["members"]]) == ("some", ["m3"])
+    assert lost["count"] >= 20
+    assert (unknown["state"], sorted(unknown["unexamined"])) == ("unknown", ["m2", "m3"])
+
+
+def test_a_resumed_recovery_keeps_the_writes_since_its_interruption(single):
+    single[0].kill()
+    kill_before_step(5, "recover quorum")
+    single[0].start()
+    single.wait()
+    single.put("key", "later")
+    single[0].kill()
+
+    run("recover resume")
+
+    assert value_at(single[0], "key") == "later"
+
+
+def test_a_resumed_restore_asks_before_it_loses_more_writes(single):
+    single.put("key", "snapshot")
+    kill_before_step(2, f"restore {save_snapshot(single, 'a.db')}")
+    single[0].start()
+    single.wait()
+    single.put("key", "live")
+
+    assert run("recover resume --dry-run")["result"]["lost_writes"]["is_open"]
+    run("recover resume", 3, "not-agreed")
+    assert value_at(single[0], "key") == "live"
+    single[0].stop()
+    lost = run("recover resume", 3, "not-agreed")["result"]["lost_writes"]
+    assert (lost["state"], lost["is_open"]) == ("some", False)
+
+    run("recover resume --yes")
+    assert value_at(single[0], "key") == "snapshot"
+
+
+def test_writes_during_the_transfer_of_the_new_data_are_not_moved_aside(single, monkeypatch):
+    single[0].kill()
+    place = placement.place
+
+    def write_first(*arguments):
+        monkeypatch.setattr(placement, "place", place)
+        single[0].start()
+        single.wait()
+        single.put("key", "later")
+        single[0].kill()
+        place(*arguments)
+
+    monkeypatch.setattr(placement, "place", write_first)
+
+    run("recover quorum --yes", 4, "writes-unannounced")
+    assert not list(single[0].data_dir.glob("member.2*"))
+
+    run("recover resume")
+    assert value_at(single[0], "key") == "later"
+
+
+def test_the_writes_of_a_member_with_its_own_cluster_are_announced(cluster):
+    assert run("member remove m3 --dry-run")["result"]["lost_writes"]["state"] == "none"
+    leave_cluster(cluster, cluster[2])
+    cluster[2].stop()
+    cluster.wait(cluster[0], cluster[1])
+
+    for command in ("recover member m3", "member remove m3"):
+        lost = run(f"{command} --dry-run")["result"]["lost_writes"]
+        assert (lost["state"], [loss["member"] for loss in lost["members"]]) == ("some", ["m3"])
+
+
+def test_a_snapshot_of_an_earlier_installation_does_not_contain_the_present_writes(single):
+    for number in range(5):
+        single.put("key", str(number))
+    snapshot = save_snapshot(single, "a.db")
+    single[0].stop()
+    assert run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["state"] == "none"
+    single.begin_anew()
+    single[0].stop()
+
+    assert run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["state"] == "some"
+
+
+def test_a_recovery_is_not_resumed_without_a_member_that_was_added_meanwhile(single):
+    single[0].kill()
+    kill_before_step(5, "recover quorum")
+    single[0].start()
+    single.wait()
+    with Client([single[0].client_url], timeout=60) as client:
+        client.cluster.add([Host(single.folder, "m2", single[0].program, ()).peer_url], is_learner=True)
+
+    assert run("recover resume --yes", 3, "members-added")["next"] == ["balsadm recover abandon"]
+
+
+def test_an_operation_is_not_resumed_on_a_reinstalled_cluster(single):
+    kill_before_step(2, "recover space")
+    single[0].kill()
+    shutil.rmtree(single[0].data_dir / "member")
+    single[0].flags = ["--initial-cluster-token=again"]
+    single[0].write_script(single.initial)
+    single[0].start()
+    single.wait()
+
+    run("recover resume", 3, "cluster-replaced")
+
+
+# ---- the goal
+
+
+def test_two_restores_that_begin_at_the_same_time_both_install_their_data(single, monkeypatch):
+    class StoppedClock(datetime):
+        @classmethod
+        def now(cls, tz=None):
+            return datetime(2026, 12, 18, 15, 12, tzinfo=UTC)
+
+    snapshots = {}
+    for name in "ab":
+        single.put("key", name)
+        snapshots[name] = save_snapshot(single, f"{name}.db")
+    monkeypatch.setattr(journal, "datetime", StoppedClock)
+
+    for name, path in snapshots.items():
+        run(f"restore {path} --yes")
+        assert value_at(single[0], "key") == name
+
+
+def test_a_restore_that_installs_other_keys_fails(single, monkeypatch):
+    other = save_snapshot(single, "a.db")
+    single.put("key", "value")
+    write_archives = new_cluster.write_archives
+    monkeypatch.setattr(new_cluster, "write_archives", lambda source, *rest: write_archives(str(other), *rest))
+
+    run(f"restore {save_snapshot(single, 'b.db')} --yes", 1, "goal-other-data")
+
+
+def test_a_restart_that_leaves_the_process_running_fails(single, monkeypatch):
+    monkeypatch.setattr("balsad.balsadm.hosts.supervisor.ShellSupervisor.restart", lambda *_: None)
+
+    run("restart --yes", 1, "goal-not-restarted")
+
+
+def test_a_plan_without_steps_is_no_success(single, monkeypatch):
+    monkeypatch.setattr("balsad.balsadm.cli.recover.plan_leader_move", lambda *_: None)
+
+    run("recover leader m1 --yes", 1, "goal-still-leader")
+
+
+@pytest.mark.parametrize("moment", ["before", "prompt"])
+def test_a_member_whose_db_file_was_deleted_is_not_stopped(single, monkeypatch, moment):
+    db, pid = single[0].data_dir / "member/snap/db", single[0].pid_path.read_text()
+    if moment == "before":
+        db.unlink()
+        (finding,) = balsadm("doctor", "repair-blocked", "-w", "json").json["findings"]
+        assert finding["facts"]["problem"] == "files-deleted"
+    with monkeypatch.context() as patch:
+        patch.setattr(Context, "confirm", lambda *_: db.unlink())
+        (command,) = run("restart --yes", 3, "files-deleted")["next"]
+
+    assert single[0].pid_path.read_text() == pid
+    run(f"{command} --yes")
+    run("restart --dry-run")
+
+
+# ---- recover clean
+
+
+def test_cleaning_during_an_interrupted_restore_removes_only_the_data_of_earlier_repairs(single):
+    snapshot, data_dir = save_snapshot(single, "a.db"), single[0].data_dir
+    run(f"restore {snapshot} --yes")
+    (earlier,) = data_dir.glob("member.*")
+    (data_dir / "member.20201101-120000").mkdir()
+    kill_before_step(3, f"restore {snapshot}")
+    before = set(data_dir.glob("member.*"))
+    single[0].kill()
+
+    run("recover clean --older-than 0s --yes")
+
+    assert set(data_dir.glob("member.*")) == before - {earlier}
+    assert len(before) == 3
+    single[0].start()
+    run("recover resume")

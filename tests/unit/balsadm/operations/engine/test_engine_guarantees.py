@@ -1,0 +1,114 @@
+"""The roster, the data gate and the goal are the only way for an operation to do their work."""
+
+from __future__ import annotations
+
+import ast
+import inspect
+from dataclasses import is_dataclass, replace
+from pathlib import Path
+from pkgutil import resolve_name
+from unittest.mock import Mock
+
+import pytest
+
+import balsad.balsadm
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.operations.engine.journal import Journal, new_stamp
+from balsad.balsadm.operations.engine.lost_writes import KeptLog, LostWrites
+from balsad.balsadm.operations.engine.positions import DataPosition, covers_every_quorum
+from balsad.balsadm.operations.engine.runner import KINDS
+
+MEMBERS = tuple(KnownMember(name=f"m{number}", id=str(number)) for number in (1, 2, 3))
+
+
+def log(number: int, index: int, **fields) -> DataPosition:
+    """A log in which each entry after the fourth is a write."""
+    position = DataPosition(
+        name=f"m{number}",
+        cluster_id=0xA,
+        member_id=number,
+        term=2,
+        index=index,
+        commit=index,
+        terms=((0, 0), (1, 1), (4, 2)),
+        writes=tuple(range(5, index + 1)),
+        db_revision=index - 3,
+        revision=index - 3,
+        members=MEMBERS,
+    )
+    return replace(position, **fields)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_every_kind_of_operation_has_a_goal_that_the_journal_can_store(kind: str) -> None:
+    operation = resolve_name(KINDS[kind])
+
+    assert not inspect.isabstract(operation)
+    assert is_dataclass(operation.GOAL)
+    assert not inspect.isabstract(operation.GOAL)
+
+
+def test_only_the_data_gate_moves_data_aside() -> None:
+    root = Path(balsad.balsadm.__file__).parent
+    callers = {
+        path.name
+        for directory in ("operations", "cli", "guard", "doctor")
+        for path in (root / directory).rglob("*.py")
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.Attribute) and node.attr in ("place_data", "retire")
+    }
+
+    assert callers == {"data_gate.py"}
+
+
+def test_operations_that_begin_together_have_different_ids() -> None:
+    stamps = [new_stamp() for _ in range(3)]
+
+    assert len(set(stamps)) == 3
+    assert Journal(f"{stamps[0]}-prod").stamp == stamps[0]
+    assert Journal("20261218-151200-abcdef12").stamp == "20261218-151200"
+
+
+def test_a_host_that_runs_nothing_gives_no_facts() -> None:
+    with pytest.raises(Problem, match="host-ran-nothing"):
+        Probe(Mock(run=lambda script: "")).ask("section state")
+
+
+@pytest.mark.parametrize(
+    ("other", "kind", "count"),
+    [
+        (log(2, 20), None, 0),
+        (log(2, 9), None, 0),
+        (log(2, 25), "entries", 5),
+        (log(2, 22, term=3, terms=((0, 0), (1, 1), (4, 2), (21, 3)), writes=tuple(range(5, 21))), None, 0),
+        (log(2, 90, begins=50, terms=((50, 2),), writes=tuple(range(51, 91))), "revisions", 70),
+        (log(2, 9, cluster_id=0xB), "history", 5),
+        (log(2, 4, cluster_id=0xB), None, 0),
+        (log(2, 9, removed=frozenset("13"), members=MEMBERS[1:2]), "history", 5),
+        (DataPosition(name="m2", reason="no log", db_revision=30, revision=30), "revisions", 13),
+    ],
+    ids=["equal", "behind", "ahead", "election", "far-ahead", "other-cluster", "empty", "forced", "only-db"],
+)
+def test_the_writes_that_a_source_lacks_are_counted(other: DataPosition, kind: str | None, count: int) -> None:
+    loss = KeptLog(log(1, 20)).lacks(other)
+
+    assert ((loss.kind, loss.count) if loss else (None, 0)) == (kind, count)
+
+
+def test_an_announced_loss_does_not_cover_later_writes() -> None:
+    def lost(index: int, **fields) -> LostWrites:
+        return LostWrites(members=(KeptLog(log(1, 20)).lacks(log(2, index)),), **fields)
+
+    assert lost(25).beyond(lost(25)) == []
+    assert lost(26).beyond(lost(25)) == ["m2"]
+    assert lost(26).beyond(lost(25, serving=("m2",))) == []
+
+
+def test_only_logs_that_meet_every_quorum_rule_out_a_loss() -> None:
+    restarted_empty = log(2, 3, term=1, terms=((0, 0), (1, 1)))
+
+    assert covers_every_quorum(log(1, 20), [log(1, 20), log(2, 9)])
+    assert not covers_every_quorum(log(1, 20), [log(1, 20)])
+    assert not covers_every_quorum(log(1, 20), [log(1, 20), restarted_empty])
