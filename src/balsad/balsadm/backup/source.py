@@ -9,10 +9,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.backup.changes.continuity import has_diverged
-from balsad.balsadm.backup.changes.member import read_position
+from balsad.balsadm.backup.changes.member import read_log_position
 from balsad.balsadm.backup.manifest import SavedMember
 from balsad.balsadm.backup.member_http import MemberHttp
-from balsad.balsadm.backup.timelines.anchor import Anchor
+from balsad.balsadm.backup.timelines.anchor import Anchor, Position
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import (
     MemberStatus,
@@ -24,7 +24,6 @@ from balsad.balsadm.cluster.members import (
 )
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop, sleep
-from balsad.client.messages import ResponseHeader
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
@@ -116,8 +115,8 @@ class Source:
             tuple(alarm for member, alarm in self._alarms.items() if member == chosen.member.ID),
         )
 
-    def position(self) -> ResponseHeader | None:
-        """The cluster's revision and term by a linearizable read; None without a quorum."""
+    def position(self) -> Position | None:
+        """None without a quorum."""
         voters = [
             member
             for member in self._seen
@@ -126,7 +125,7 @@ class Source:
         for voter in sorted(voters, key=lambda member: member.role != "leader"):
             with suppress(RequestError):
                 read = call_endpoint(
-                    self._client, voter.endpoint, lambda member: read_position(member, self._timeout_s)
+                    self._client, voter.endpoint, lambda member: read_log_position(member, self._timeout_s)
                 )
                 return self._loop.run(read)
         return None

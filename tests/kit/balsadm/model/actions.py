@@ -309,6 +309,8 @@ def back_up(world: World, cluster: Cluster, *flags: str, writes: int | None = No
     # An interrupted backup that is resumed reports its own, earlier time. `latest` skips an empty cluster.
     if not outcome.code and result.get("taken_ms") == world.clock.now_ms and cluster.log.current.revision > 1:
         cluster.log.stored = len(cluster.log.records) - 1
+        if not world.damages:
+            cluster.log.backups.append((cluster.log.stored, result["anchor"]["index"]))
         if not any(host.has_run for host in cluster.hosts):
             cluster.log.recorded_latest = cluster.log.stored
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from itertools import pairwise
 from typing import NamedTuple
 
 
@@ -75,6 +76,8 @@ class Log:
     """By the first revision after a restore by balsadm: the revision of its source, which has the same keys."""
     rewinds: list[int] = field(default_factory=list)
     """The first records after the cluster's data was replaced without balsadm."""
+    backups: list[tuple[int, int]] = field(default_factory=list)
+    """The record and the raft index of each full backup to an intact target."""
 
     @property
     def current(self) -> State:
@@ -92,15 +95,23 @@ class Log:
     def traceable_times(self) -> list[int]:
         """The times of all records, except those that a tool has undone by returning to an earlier state.
 
-        Unless something was stored in between, no observer can tell such a cluster from an idle one.
+        Unless something was stored in between, only a lower raft index tells such a cluster from an idle one.
         """
         undone: set[int] = set()
         for rewind in self.rewinds:
             *earlier, _ = [index for index in self.matches(self.records[rewind].state) if index <= rewind]
             if earlier and not any(earlier[-1] < index < rewind for index, _ in self.archived):
-                undone |= {record.time_ms for record in self.records[earlier[0] : rewind]}
+                undone |= {record.time_ms for record in self.records[earlier[0] : self._traced_from(rewind)]}
         undone.discard(self.records[-1].time_ms)
         return sorted({record.time_ms for record in self.records} - undone)
+
+    def _traced_from(self, rewind: int) -> int:
+        """The record of the last backup before a rewind, if the next one saw a lower raft index; else the rewind."""
+        for (before, stored_index), (after, index) in pairwise(self.backups):
+            runs = [self.records[number].run for number in (before, rewind - 1, rewind, after)]
+            if before < rewind <= after and runs[0] == runs[1] and runs[2] == runs[3] and 0 < index < stored_index:
+                return before
+        return rewind
 
     def index_at(self, time_ms: int) -> int:
         """The record that was current at a time; -1 before the first."""

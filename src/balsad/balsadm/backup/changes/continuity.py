@@ -6,12 +6,13 @@ from collections.abc import Iterable
 from contextlib import closing
 
 from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.member import StreamEndedError, open_overlap, read_position
+from balsad.balsadm.backup.changes.member import StreamEndedError, choose_endpoint, open_overlap, read_log_position
 from balsad.balsadm.backup.timelines.anchor import Anchor, Break, check_position, make_anchor, overlap_start
 from balsad.balsadm.backup.timelines.catalog import StoredTimeline
 from balsad.balsadm.backup.timelines.store import backup_anchor, load_catalog
 from balsad.balsadm.backup.timelines.timeline import DIVERGED, ClusterIdentity, Reason, addresses_of
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.members import single_endpoint
 from balsad.client.client import Client
 from balsad.errors import CompactedError, RequestError
 
@@ -30,12 +31,12 @@ async def find_break(
 
     The two differ if a full backup was taken after the last segment. Raises StreamEndedError, RequestError.
     """
-    position = await read_position(member, timeout_s)
-    if f"{position.cluster_id:x}" != stored.timeline.cluster_id:
+    position = await read_log_position(member, timeout_s)
+    if position.cluster_id != stored.timeline.cluster_id:
         return Break(Reason.CLUSTER_ID)
     if position.revision < stored.segments_end:
         return Break(Reason.REVISION)
-    if timeline_break := check_position(newest, position.revision, position.raft_term):
+    if timeline_break := check_position(newest, position):
         return timeline_break
     if stored.is_directory_shared:
         return Break(Reason.UNVERIFIED)
@@ -75,12 +76,12 @@ async def compare_cluster(client: Client, cluster_id: str, anchor: Anchor, timeo
     if f"{header.cluster_id:x}" != cluster_id:
         return Break(Reason.CLUSTER_ID)
     try:
-        position = await read_position(client, timeout_s)
-        timeline_break = check_position(anchor, position.revision, position.raft_term)
+        async with single_endpoint(client, await choose_endpoint(client, [cluster_id])) as member:
+            timeline_break = check_position(anchor, await read_log_position(member, timeout_s))
         if timeline_break is None:
             with closing(await open_overlap(client, anchor.first, anchor.revision)) as overlap:
                 timeline_break = overlap.check(anchor)
-    except (RequestError, StreamEndedError):
+    except (RequestError, StreamEndedError, Problem):
         return Break(Reason.REVISION) if header.revision < anchor.revision else None
     return timeline_break
 
@@ -90,11 +91,12 @@ async def read_anchor(member: Client, timeout_s: float) -> tuple[Anchor, int]:
 
     Raises StreamEndedError, RequestError.
     """
-    position = await read_position(member, timeout_s)
+    position = await read_log_position(member, timeout_s)
     revision = position.revision
     with closing(await open_overlap(member, overlap_start(revision), revision)) as overlap:
         digests = {number: digest for number, digest in overlap.digests.items() if number > overlap.compacted}
-    return make_anchor(revision, digests, position.raft_term), overlap.compacted or await _compacted(member, timeout_s)
+    anchor = make_anchor(revision, digests, position.term, position.index)
+    return anchor, overlap.compacted or await _compacted(member, timeout_s)
 
 
 async def read_digests(member: Client, first: int, last: int) -> dict[int, str]:

@@ -9,7 +9,7 @@ from typing import Final
 
 from balsad.balsadm.backup.changes.gathering import parse_response
 from balsad.balsadm.backup.changes.segment import changes
-from balsad.balsadm.backup.timelines.anchor import Anchor, Break, check_events, digest_revisions
+from balsad.balsadm.backup.timelines.anchor import Anchor, Break, Position, check_events, digest_revisions
 from balsad.balsadm.backup.timelines.timeline import Reason
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
@@ -71,6 +71,15 @@ async def choose_endpoint(client: Client, cluster_ids: Sequence[str], avoid: str
 async def read_position(client: Client, timeout_s: float) -> ResponseHeader:
     """The cluster's ID, revision and term by a linearizable read. Raises RequestError."""
     return (await client.kv.get(_PROBE_KEY, count_only=True, timeout=timeout_s)).header
+
+
+async def read_log_position(client: Client, timeout_s: float) -> Position:
+    """`read_position` with the raft index. Raises RequestError."""
+    header = await read_position(client, timeout_s)
+    status = await client.maintenance.status(timeout=timeout_s)
+    # Only the member that served the read is known to have applied everything that was committed before it.
+    index = max(status.raftIndex, status.raftAppliedIndex) if status.header.member_id == header.member_id else 0
+    return Position(f"{header.cluster_id:x}", header.revision, header.raft_term, index)
 
 
 async def read_events(stream: RpcStream) -> bytes:

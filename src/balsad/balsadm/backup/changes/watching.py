@@ -12,7 +12,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from balsad.balsadm.backup.changes import events
@@ -27,6 +27,7 @@ from balsad.balsadm.backup.changes.member import (
     choose_endpoint,
     open_overlap,
     read_events,
+    read_log_position,
     read_position,
     status_code,
 )
@@ -101,6 +102,7 @@ class Watcher:
         self._anchor = anchor
         self._is_new = is_new
         self._term = anchor.term
+        self._index = anchor.index
         self._builder = SegmentBuilder(anchor.revision + 1, complete_ms)
         self._leases = LeaseLookup(self._timings.request_s)
         self._lister = LeaseLister(hooks.now_ms, self._timings.request_s)
@@ -134,25 +136,23 @@ class Watcher:
         is_reconnecting, self._stream = bool(self._endpoint), None
         self._endpoint = await choose_endpoint(self._client, cluster_ids, avoid=self._endpoint)
         async with single_endpoint(self._client, self._endpoint) as member:
-            position = await read_position(member, self._timings.request_s)
-            if f"{position.cluster_id:x}" != self._timeline.cluster_id:
+            position = await read_log_position(member, self._timings.request_s)
+            if position.cluster_id != self._timeline.cluster_id:
                 return Break(Reason.CLUSTER_ID)
             anchor = self._anchor
-            if timeline_break := check_position(anchor, position.revision, position.raft_term):
+            if timeline_break := check_position(replace(anchor, term=self._term, index=self._index), position):
                 return timeline_break
-            if position.raft_term < self._term:
-                return Break(Reason.TERM)
             # A full backup may have revisions that the last stream missed, and that a restore has discarded since.
             # A failing target is not asked: waiting for it would keep new changes out of the outbox.
             can_check = is_reconnecting and self._outbox.error is None
             if can_check and (timeline_break := await self._hooks.check_backups(member, anchor)):
                 return timeline_break
-            self._term = position.raft_term
+            self._term, self._index = position.term, max(self._index, position.index)
             try:
                 if position.revision - anchor.revision > self._options.catch_up_revisions:
                     if timeline_break := await self._catch_up(member):
                         return timeline_break
-                    position = await read_position(member, self._timings.request_s)
+                    position = await read_log_position(member, self._timings.request_s)
                 return await self._watch(member, position.revision)
             except CompactedError:
                 return Break(Reason.COMPACTED)
@@ -287,6 +287,7 @@ class Watcher:
             await self._observe(member)  # The target must show a change of users before the writes that follow it.
             if self.observer.last is not previous:  # A member that hangs must not delay the segment a second time.
                 await self._list_leases(member)
+                await self._read_index(member)
         self._is_cutting = True
         try:
             await self._leases.wait(member)
@@ -299,6 +300,7 @@ class Watcher:
         lists = self._lister.take(self._builder.next_revision - 1) if self._builder.size else []
         done = self._builder.cut(self._leases.ttls, self._term, lists)
         if done is not None:
+            done = done[0], done[1], replace(done[2], index=self._index)
             self._leases.ttls.clear()
             try:
                 if delay is not None:
@@ -343,6 +345,12 @@ class Watcher:
 
     async def _list_leases(self, member: Client) -> None:
         await self._lister.poll(member, self._builder.next_revision - 1, self._is_same_history)
+
+    async def _read_index(self, member: Client) -> None:
+        with suppress(RequestError):
+            status = await member.maintenance.status(timeout=self._timings.request_s)
+            if self._is_same_history():
+                self._index = max(self._index, status.raftIndex)
 
     def _is_same_history(self) -> bool:
         """Requests reconnect by themselves, so only a watch that is still open shows that no restore came between."""

@@ -34,6 +34,8 @@ class Anchor:
     """One for each revision; empty in an encrypted target."""
     term: int = 0
     """A raft term that the cluster had reached; 0 if unknown."""
+    index: int = 0
+    """A raft index that the cluster had committed; 0 if unknown."""
 
     @property
     def by_revision(self) -> dict[int, str]:
@@ -42,7 +44,9 @@ class Anchor:
     @property
     def previous(self) -> Anchor:
         """The anchor of the revision before; this one if the digests do not reach that far."""
-        return make_anchor(self.revision - 1, self.by_revision, self.term) if len(self.digests) > 1 else self
+        if len(self.digests) <= 1:
+            return self
+        return make_anchor(self.revision - 1, self.by_revision, self.term, self.index)
 
     def for_target(self, *, is_encrypted: bool) -> Anchor:
         return replace(self, digests=()) if is_encrypted else self
@@ -68,13 +72,13 @@ def overlap_start(revision: int, compacted: int = 0) -> int:
     return max(FIRST_REVISION, revision - OVERLAP + 1, compacted + 1)
 
 
-def make_anchor(revision: int, digests: Mapping[int, str], term: int = 0) -> Anchor:
+def make_anchor(revision: int, digests: Mapping[int, str], term: int = 0, index: int = 0) -> Anchor:
     """The anchor of the consecutive revisions in `digests` that end at `revision`."""
     first = revision + 1
     while first - 1 in digests and first > overlap_start(revision):
         first -= 1
     own = tuple(digests[number] for number in range(first, revision + 1))
-    return Anchor(revision, first, _combined(own), own, term)
+    return Anchor(revision, first, _combined(own), own, term, index)
 
 
 def _combined(digests: Iterable[str]) -> str:
@@ -89,12 +93,24 @@ class Break:
     fork_revision: int = 0
 
 
-def check_position(anchor: Anchor, revision: int, term: int) -> Break | None:
-    """Compare an anchor with the header of a linearizable read, which cannot be stale."""
-    if revision < anchor.revision:
+@dataclass(frozen=True, slots=True)
+class Position:
+    """Where a cluster is after a linearizable read, which cannot be stale."""
+
+    cluster_id: str
+    revision: int
+    term: int
+    index: int = 0
+    """0 if unknown."""
+
+
+def check_position(anchor: Anchor, position: Position) -> Break | None:
+    if position.revision < anchor.revision:
         return Break(Reason.REVISION)
-    if term < anchor.term:
+    if position.term < anchor.term:
         return Break(Reason.TERM)
+    if 0 < position.index < anchor.index:
+        return Break(Reason.INDEX)
     return None
 
 

@@ -16,6 +16,7 @@ from balsad.balsadm.backup.timelines import store as timelines
 from balsad.balsadm.backup.timelines.anchor import (
     Anchor,
     Break,
+    Position,
     check_events,
     check_position,
     make_anchor,
@@ -25,7 +26,6 @@ from balsad.balsadm.backup.timelines.catalog import StoredTimeline
 from balsad.balsadm.backup.timelines.emptied import NewHistory, classify_break
 from balsad.balsadm.backup.timelines.timeline import DIVERGED, ClusterIdentity, Reason, Timeline
 from balsad.balsadm.base.problem import Problem
-from balsad.client.messages import ResponseHeader
 
 
 class Placement:
@@ -59,12 +59,11 @@ class Placement:
         name = cluster.name or " ".join(cluster.addresses)
         return f"{cluster.cluster_id}.{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
-    def propose(self, draft: Manifest, snapshot: str, position: ResponseHeader | None) -> Manifest:
+    def propose(self, draft: Manifest, snapshot: str, position: Position | None) -> Manifest:
         """Add the anchor, and the existing or a planned timeline. `position` is None if the cluster has no quorum."""
         first = overlap_start(draft.revision, draft.compacted)
-        anchor = make_anchor(
-            draft.revision, _digests(snapshot, first, draft.revision), position.raft_term if position else 0
-        )
+        term, index = (position.term, position.index) if position else (0, 0)
+        anchor = make_anchor(draft.revision, _digests(snapshot, first, draft.revision), term, index)
         draft = replace(draft, anchor=anchor.for_target(is_encrypted=AGE in draft.packed))
         current = self.history.current
         why = Break(Reason.FIRST) if current is None else self._compare(current, draft, snapshot, position)
@@ -79,12 +78,12 @@ class Placement:
         return replace(draft, timeline=planned, is_continuous=True)
 
     def _compare(
-        self, current: StoredTimeline, draft: Manifest, snapshot: str, position: ResponseHeader | None
+        self, current: StoredTimeline, draft: Manifest, snapshot: str, position: Position | None
     ) -> Break | None:
         anchor = self._anchor
         if current.timeline.cluster_id != self._cluster.cluster_id:
             return Break(Reason.CLUSTER_ID)
-        if position is not None and (timeline_break := check_position(anchor, position.revision, position.raft_term)):
+        if position is not None and (timeline_break := check_position(anchor, position)):
             return timeline_break
         if current.timeline.is_restored and draft.revision == anchor.revision == current.timeline.start_revision:
             return None

@@ -223,8 +223,9 @@ def backup_anchor(stored: StoredTimeline) -> Anchor:
 
 def newest_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor:
     """The anchor that a cluster must match to continue a timeline."""
-    anchors = filter(None, [segment_anchor(store, stored), backup_anchor(stored)])
-    return max(anchors, key=lambda anchor: (anchor.revision, -anchor.first))
+    anchors = list(filter(None, [segment_anchor(store, stored), backup_anchor(stored)]))
+    newest = max(anchors, key=lambda anchor: (anchor.revision, -anchor.first))
+    return replace(newest, index=max(anchor.index for anchor in anchors))
 
 
 # ---- writing

@@ -25,13 +25,17 @@ class Reason(StrEnum):
     """The cluster's revision is lower than a stored one."""
     TERM = "term"
     """The cluster's raft term is lower than a stored one."""
+    INDEX = "index"
+    """The cluster's raft log is shorter than it was: a restore begins a new log."""
     EVENTS = "events"
     """The cluster has different events under stored revision numbers."""
     RESET = "reset"
     """The cluster has nothing in common with the stored history: it probably lost its data."""
 
 
-DIVERGED: Final = frozenset({Reason.CLUSTER_ID, Reason.REVISION, Reason.TERM, Reason.EVENTS, Reason.RESET})
+DIVERGED: Final = frozenset(
+    {Reason.CLUSTER_ID, Reason.REVISION, Reason.TERM, Reason.INDEX, Reason.EVENTS, Reason.RESET}
+)
 """Reasons that prove a different history. They raise an alert; the others occur in normal operation."""
 
 

@@ -142,4 +142,5 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.database-unread": "The revision of the old database of {member} could not be read: {reason}",
     "rebuild.target-unread": "The backups could not be asked for the highest revision of the cluster: {reason}",
     "finding.restore-not-recorded": "The new cluster could not be recorded in the backup target: {reason} Until the next backup, `latest` means the replaced cluster.",
+    "timeline.reason-index": "the raft log began again, as after a restore",
 }

@@ -142,4 +142,5 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.database-unread": "无法读取 {member} 的旧数据库的修订版本：{reason}",
     "rebuild.target-unread": "无法从备份中获知集群的最高修订版本：{reason}",
     "finding.restore-not-recorded": "无法在备份目标中记录新集群：{reason} 在下一次备份之前，`latest` 仍指被替换的集群。",
+    "timeline.reason-index": "raft 日志重新开始，通常是因为执行过恢复",
 }

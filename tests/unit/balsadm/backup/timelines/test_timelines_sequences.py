@@ -10,7 +10,7 @@ import pytest
 from tests.kit.balsadm.model import actions, planted, seeds
 from tests.kit.balsadm.model.checks import REFUSED, Checker, Violation, wait_until_archived
 from tests.kit.balsadm.model.store import kind_of
-from tests.kit.balsadm.model.world import Cluster, World
+from tests.kit.balsadm.model.world import STEP_MS, Cluster, World
 from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -70,6 +70,8 @@ def test_late_segments_are_not_applied_to_a_backup_from_after_a_restore(
         wait_until(lambda last=last: list(world.directory.glob(f"outbox-prod-1/*/*-*0{last}-*.new")), "a segment")
     abandoned = prod.log.current
     restore_last_snapshot(world, prod)
+    for _ in range(20):  # The raft index catches up, so that it does not reveal the restore.
+        prod.server.call(lambda client: client.kv.delete("missing"))
     put(world, prod, revisions_before_backup)
     actions.back_up(world, prod, "--no-proof")
     target.is_responding.set()
@@ -258,3 +260,25 @@ def test_leases_without_keys_belong_to_the_restored_point(world: World, prod: Cl
     assert archived_leases() == {unlocked: 2000, granted: 3000, revoked: 4000}
     manifest = min(name for name in world.files.copy() if name.endswith("manifest.json"))
     assert Checker(world, prod).restore(manifest.partition("/")[0]).state.ttls == {revoked: 1000, unlocked: 2000}
+
+
+@pytest.mark.parametrize("writer", [actions.full_backup, wait_until_archived], ids=["backup", "archiver"])
+def test_a_restore_to_the_last_stored_state_is_noticed_by_the_raft_index(world: World, prod: Cluster, writer) -> None:
+    put(world, prod, 20)
+    writer(world, prod)
+    prod.hosts[0].stop(is_killed=False)
+    actions.save_snapshot(world, prod)
+    world.advance_clock()
+    world.put(prod)
+    undone_ms = world.clock.now_ms
+    world.advance_clock()
+    restore_last_snapshot(world, prod)
+
+    assert Checker(world, prod, accepts=False).at_time(undone_ms + STEP_MS // 2).code == REFUSED
+    world.advance_clock()
+    actions.full_backup(world, prod)
+    checker = Checker(world, prod, accepts=False)
+    assert checker.at_time(undone_ms + STEP_MS // 2).code == REFUSED
+    assert [timeline["reason"] for timeline in checker.run("backup", "list")[1]["timelines"]][-1] == "index"
+    if writer is actions.full_backup:
+        assert undone_ms in prod.log.traceable_times()
