@@ -161,6 +161,9 @@ PARTS: Final = (
     Part("pods", "repairs, refusals and random faults in StatefulSets; needs the Kubernetes node of .ci/run", 100, (
         "tests/operator/test_operator_pods.py",
     ), workers=1),
+    Part("protect", "balsadm protect under systemd, and its manifests on the Kubernetes node of .ci/run", 15, (
+        "tests/operator/test_operator_protect.py",
+    ), workers=1),
     Part("bench", "the Kubernetes benchmark, at a small size", 5, (
         "tests/unit/bench/test_bench_run.py",
     )),

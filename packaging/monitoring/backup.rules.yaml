@@ -49,6 +49,16 @@ groups:
           summary: "{{ $labels.cluster }}: no changes were stored for {{ $value | humanizeDuration }}"
           action: "Run balsadm status, and journalctl -u 'balsad-follow-*' -u 'balsad-guard-*' on the archiving hosts"
 
+      - alert: EtcdBackupCopyBehind
+        expr: |
+          time() - max by (cluster) (balsad_backup_copy_last_proven_timestamp_seconds <= time() + 300) > 26 * 3600
+          or time() - max by (cluster) (balsad_backup_copy_changes_stored_timestamp_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }}: the second backup target is {{ $value | humanizeDuration }} behind"
+          action: "Run balsadm status to see why"
+
       - alert: EtcdBackupUnknown
         expr: absent(balsad_backup_last_proven_timestamp_seconds)
         for: 3h

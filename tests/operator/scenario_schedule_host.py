@@ -31,7 +31,7 @@ def timer(host: SystemdHost) -> None:
     target = shlex.quote(ODD_FOLDER)
     output = host.run(f"{BALSADM} backup schedule --every 1m --target {target}")
     print(output, flush=True)
-    assert "  proven " in output
+    assert "  verified " in output
     first = len(backups_in(host, ODD_FOLDER))
     host.wait(f"test $(ls {target}/*/manifest.json | wc -l) -gt {first}")
     assert {backup["state"] for backup in backups_in(host, ODD_FOLDER)} == {"proven"}
@@ -46,8 +46,7 @@ def failure(host: SystemdHost) -> None:
     output = host.run(f"! {BALSADM} backup schedule --target /etc/passwd/backups 2>&1")
     print(output, flush=True)
     assert "/etc/passwd/backups" in output.partition("its first backup failed: ")[2]
-
-    host.run(f"{BALSADM} backup schedule --remove")
+    assert "/etc/passwd" not in host.run("cat /etc/balsad/clusters.toml")
     assert "balsad" not in host.run("systemctl list-units --all; find /etc/systemd/system")
 
 
@@ -57,7 +56,7 @@ def credentials(host: SystemdHost) -> None:
     with object_store(habits) as (url, settings):
         keys = f"AWS_ACCESS_KEY_ID=testing AWS_SECRET_ACCESS_KEY={shlex.quote(ODD_SECRET)}"
         schedule = f"{keys} AWS_ENDPOINT_URL={settings['endpoint']} {BALSADM} backup schedule --target {url}"
-        assert "  proven " in host.run(schedule)
+        assert "  verified " in host.run(schedule)
         assert any(name.endswith("manifest.json") for name in habits.objects)
         assert host.run("stat -c %a /etc/balsad/*.env") == "600\n"
         host.run(f"{BALSADM} backup schedule --remove")

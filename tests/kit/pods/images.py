@@ -14,6 +14,15 @@ from tests.kit.pods.kubernetes import HERE
 from tests.kit.processes.sandbox import ROOT
 
 _DEPENDENCIES = ("google", "crc32c", "hpack", "dns", "yaml", "bcrypt", "uvloop")
+_BACKUP_DEPENDENCIES = (
+    "obstore",
+    "pyrage",
+    "zstandard",
+    "tomlkit",
+    "cryptography",
+    "_cffi*.so",
+    "typing_extensions.py",
+)
 
 
 def hooked_image():
@@ -33,20 +42,31 @@ def hooked_image():
 
 def balsad_image():
     """Like the released image, without a shell and with /usr/local/bin/etcd, but uncompiled and with this Python."""
+    return _python_image("balsad:1", "etcd", "import runpy\nrunpy.run_module('balsad', run_name='__main__')", ())
 
+
+def balsadm_image():
+    """The same with /usr/local/bin/balsadm and the packages for encrypted backups in an object store."""
+    script = "from balsad.balsadm.cli import main\nmain()"
+    return _python_image("balsadm:1", "balsadm", script, _BACKUP_DEPENDENCIES)
+
+
+def _python_image(image, command, script, extras):
     def fill(root):
         python, library = os.path.realpath(sys.executable), sysconfig.get_path("stdlib")
         unused = shutil.ignore_patterns("site-packages", "test", "config-*", "*.opt-?.pyc")
         packages = Path(shutil.copytree(library, f"{root}{library}", ignore=unused))
         for source in (ROOT / "src/balsad", *(Path(sysconfig.get_path("purelib"), name) for name in _DEPENDENCIES)):
             shutil.copytree(source, packages / source.name)
+        for source in (path for pattern in extras for path in Path(sysconfig.get_path("purelib")).glob(pattern)):
+            (shutil.copytree if source.is_dir() else shutil.copy)(source, packages / source.name)
         _copy(python, root)
-        program = root / "usr/local/bin/etcd"
-        program.write_text(f"#!{python}\nimport runpy\nrunpy.run_module('balsad', run_name='__main__')\n")
+        program = root / "usr/local/bin" / command
+        program.write_text(f"#!{python}\n{script}\n")
         program.chmod(0o755)
         return [python, *packages.rglob("*.so")]
 
-    return _image("balsad:1", "etcd", fill)
+    return _image(image, command, fill)
 
 
 def _image(name, command, fill):

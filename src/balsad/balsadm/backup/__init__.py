@@ -8,6 +8,7 @@
     claims.py         which of several hosts takes a scheduled backup
     spool.py          local files, from which an interrupted backup is resumed
     retention.py      which backups and segments expire
+    policy.py         the policy's copy in the target; access.py checks the cluster's credentials
     settings.py       flags and the cluster file; target_setup.py checks a new target
     targets/          directories, object stores and SFTP behind one interface
 

@@ -74,6 +74,8 @@ class Archive:
         self.metadata = MetadataCache(target)
         self.notes: list[str] = []
         self.damaged: list[str] = []
+        self.items: list[Item] = []
+        """The last listing of the whole target."""
 
     # ---- finding
 
@@ -83,7 +85,7 @@ class Archive:
 
     def list_all(self) -> list[Item]:
         """All files of the target. Raises Problem."""
-        items = self.target.list()
+        items = self.items = self.target.list()
         self.metadata.refresh(items)
         return items
 

@@ -3,11 +3,13 @@
     claims/CLUSTER-ID/20261218T1500      {"backup": "20261218T150002Z", "runner": "etcd01:/var/lib/...", "at": "..."}
     claims/CLUSTER-ID/20261218T1500-2    a takeover, or a second backup that was requested in the same hour
     claims/names/20261218T150002Z        reserves a backup name, because several clusters may share a target
+    claims/alive/BACKUP/20261218T150017Z empty: the runner was still working at this time
 
 A claim also has `cluster` and `addresses`, which distinguish clusters with the same ID.
 
-A claim whose backup has no manifest expires after TAKE_OVER_S. The runner that made it need not wait: it runs only
-once at a time, so its earlier process is dead.
+The other runners wait until the backup is complete. They take over after SILENCE_S without a sign of life, or after
+TAKE_OVER_S if the claim lacks `renews`. The runner that made a claim need not wait: it runs only once at a time, so its
+earlier process is dead.
 
 Claims rely on conditional writes. `put_exclusive` also works with object stores that ignore the condition.
 """
@@ -16,9 +18,11 @@ from __future__ import annotations
 
 import json
 import os
+import threading
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -29,6 +33,10 @@ from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.base.problem import Problem
 
 TAKE_OVER_S: Final = 600
+RENEW_S: Final = 15.0
+SILENCE_S: Final = 60.0
+_POLL_S: Final = 2.0
+_ALIVE: Final = f"{CLAIMS}alive/"
 HOUR_S: Final = 3600
 SETTLE_S: Final = 1.0
 """Longer than a runner needs between listing the claims and writing its own."""
@@ -46,6 +54,10 @@ class OtherRunner:
     revision: int = 0
     """The revision of its backup, once that is done."""
     cluster: ClusterIdentity = _UNKNOWN
+    claim: str = field(default="", compare=False)
+    renews: bool = False
+    alive: str = ""
+    """The time of its last sign of life, by its own clock."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,11 +75,13 @@ def claim(
     clock: Callable[[], datetime],
     once_per_s: int = 0,
     cluster: ClusterIdentity = _UNKNOWN,
+    abandoned: str = "",
 ) -> Claim | OtherRunner:
     """Claim the present time for a cluster.
 
     `once_per_s`: yield to an existing backup of the same interval; 0: always take another.
     `cluster`: distinguishes clusters with the same ID, which share their claims until one of them has a backup.
+    `abandoned`: a backup whose claim does not count, because its runner has died or it is not usable.
     """
     prefix = f"{CLAIMS}{cluster_id}/"
     while True:
@@ -79,7 +93,7 @@ def claim(
         same = [name for name in names if name.partition("-")[0] == slot]
         for name in same[-1:] or names[-1:]:
             holder = _holder(target, name, now)
-            if holder is None or holder.cluster.differs_from(cluster):
+            if holder is None or holder.backup == abandoned or holder.cluster.differs_from(cluster):
                 continue
             if not holder.is_done and holder.runner != runner:
                 return holder
@@ -92,9 +106,38 @@ def claim(
         if not target.is_exclusive and _names(target, prefix) != names:
             continue  # another runner was faster, and this claim would replace theirs
         facts = {"backup": backup, "runner": runner, "at": manifests.format_time(now)}
-        facts |= {"cluster": cluster.name, "addresses": " ".join(cluster.addresses)}
+        facts |= {"cluster": cluster.name, "addresses": " ".join(cluster.addresses), "renews": "yes"}
         if put_own(target, name, facts):
             return Claim(name, backup)
+
+
+@contextmanager
+def renewing(target: Target, held: Claim, clock: Callable[[], datetime]) -> Iterator[None]:
+    """Show the waiting runners that this one is alive."""
+    is_done = threading.Event()
+
+    def renew() -> None:
+        while not is_done.wait(RENEW_S):
+            with suppress(Problem):  # The backup itself reports a failing target.
+                target.put_new(f"{_ALIVE}{held.backup}/{clock().astimezone(UTC):{manifests.NAME_FORMAT}}", b"")
+
+    threading.Thread(target=renew, name="claim", daemon=True).start()
+    try:
+        yield
+    finally:
+        is_done.set()
+
+
+def wait_for_runner(target: Target, other: OtherRunner) -> OtherRunner | None:
+    """Wait until another runner's backup is done. None if it gave up or died. Raises Problem."""
+    alive, alive_s = other.alive, time.monotonic()
+    while (holder := _holder(target, other.claim, datetime.now(UTC))) is not None and not holder.is_done:
+        if holder.alive != alive:
+            alive, alive_s = holder.alive, time.monotonic()
+        elif time.monotonic() - alive_s >= (SILENCE_S if holder.renews else TAKE_OVER_S):
+            return None
+        time.sleep(_POLL_S)
+    return holder
 
 
 def _is_due_again(since: timedelta, interval_s: int) -> bool:
@@ -160,10 +203,13 @@ def _holder(target: Target, name: str, now: datetime) -> OtherRunner | None:
         except (manifests.ForeignManifestError, manifests.AlteredManifestError):
             revision = 0
         return OtherRunner(backup, runner, at, is_done=True, revision=revision, cluster=cluster)
+    holder = OtherRunner(backup, runner, at, is_done=False, cluster=cluster, claim=name, renews="renews" in facts)
+    if signs := target.list(f"{_ALIVE}{backup}/"):
+        holder = replace(holder, alive=signs[-1].name.rpartition("/")[2])
+        with suppress(ValueError):
+            at = datetime.strptime(holder.alive, manifests.NAME_FORMAT).replace(tzinfo=UTC)
     # A claim of the future was made by a clock that is ahead: it must not hold for as long as that.
-    if abs(now - at) >= timedelta(seconds=TAKE_OVER_S):
-        return None
-    return OtherRunner(backup, runner, at, is_done=False, cluster=cluster)
+    return None if abs(now - at) >= timedelta(seconds=TAKE_OVER_S) else holder
 
 
 def _new_name(target: Target, now: datetime, runner: str) -> str:

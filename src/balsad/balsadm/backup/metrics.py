@@ -19,6 +19,9 @@ HELP: Final = {
     "keys": "Number of keys in the newest backup.",
     "duration_seconds": "Duration of the last backup run.",
     "changes_stored_timestamp_seconds": "When the target last had all revisions of the cluster.",
+    "copy_last_run_success": "Whether the last run produced a verified backup in the second target.",
+    "copy_last_proven_timestamp_seconds": "When the newest verified backup in the second target was taken.",
+    "copy_changes_stored_timestamp_seconds": "When the second target last had all revisions of the cluster.",
     "guard_last_look_timestamp_seconds": "When a guard last checked the cluster.",
     "guard_stopped": "Whether automatic repairs are stopped until an operator resumes them.",
 }
@@ -29,8 +32,15 @@ def full_name(metric: str) -> str:
     return f"balsad_{metric}" if metric.startswith("guard_") else f"balsad_backup_{metric}"
 
 
-def write_metrics(path: str, cluster: str, values: Mapping[str, float]) -> None:
-    """Update these metrics; the others, and those of other clusters, are retained. Raises Problem."""
+def write_metrics(
+    path: str, cluster: str, values: Mapping[str, float], *, is_copy: bool = False, has_copy: bool = True
+) -> None:
+    """Update these metrics; the others, and those of other clusters, are retained. Raises Problem.
+
+    The second target has metrics of its own: with a label, it would hide a failing first one from a rule with `max`.
+    """
+    if is_copy:
+        values = {f"copy_{metric}": value for metric, value in values.items()}
     known: dict[tuple[str, str], str] = {}
     with os_errors_as("cannot-write-metrics", path=path), ExitStack() as lock:
         # An archiver and its full backups write the same file.
@@ -42,6 +52,8 @@ def write_metrics(path: str, cluster: str, values: Mapping[str, float]) -> None:
                 known = {(match[1], match[2]): match[3] for line in file if (match := _LINE.match(line))}
         name = cluster.replace("\\", r"\\").replace('"', r"\"")
         known |= {(metric, name): f"{value:.10g}" for metric, value in values.items()}
+        if not has_copy:  # The metrics of a removed target would raise an alert forever.
+            known = {key: value for key, value in known.items() if key[1] != name or not key[0].startswith("copy_")}
         lines = []
         for metric, text in HELP.items():
             full = full_name(metric)

@@ -93,6 +93,12 @@ def read_identity(path: str) -> list[Any]:
     return keys
 
 
+def new_identity() -> tuple[str, str]:
+    """The text of a new key file, as `age-keygen` writes it, and its public key. Raises Problem."""
+    identity = _age().x25519.Identity.generate()
+    return f"# public key: {identity.to_public()}\n{identity}\n", str(identity.to_public())
+
+
 def _age() -> Any:
     return extra_package("pyrage", "backup", AGE)
 

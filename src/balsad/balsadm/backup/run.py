@@ -25,7 +25,7 @@ from typing import Any, Final
 from balsad.balsadm.backup import manifest as manifests
 from balsad.balsadm.backup.ahead import THREADS, in_order
 from balsad.balsadm.backup.archive import CONTENTS, Archive, Backup, Failures
-from balsad.balsadm.backup.claims import Claim, OtherRunner, claim, is_newest
+from balsad.balsadm.backup.claims import Claim, OtherRunner, claim, is_newest, renewing, wait_for_runner
 from balsad.balsadm.backup.drill import Drill, Verdict
 from balsad.balsadm.backup.manifest import FileFacts, ForeignManifestError, Manifest, manifest_of, part_name
 from balsad.balsadm.backup.packing import AGE, Packer
@@ -60,6 +60,12 @@ class Options:
     identities: Sequence[Any] = ()
     member: str = ""
     once_per_s: int = 0
+    abandoned: str = ""
+    """Another runner's backup that will not be completed, or is not usable."""
+    must_be_own: bool = False
+    """Whether a backup by another runner is no substitute, because it may have other keys or settings."""
+    revision_min: int = 0
+    """Nor is one that lacks this revision."""
     prove: bool = True
     read_all: bool = False
     expect: Mapping[str, int] = field(default_factory=dict)
@@ -99,6 +105,9 @@ class Progress:
     def resumed(self, draft: Manifest) -> None:
         """An interrupted backup is continued."""
 
+    def waiting(self, other: OtherRunner | None) -> None:
+        """Another runner is taking the backup; None for one on this machine."""
+
     def downloading(self, size: int) -> AbstractContextManager[Callable[[int], object]]:
         """Encloses the download of the snapshot; the value is called with the size of each piece."""
         return nullcontext(int)
@@ -108,6 +117,35 @@ class Progress:
 
     def saved(self, manifest: Manifest) -> None:
         """The backup is complete in the target."""
+
+
+def ensure_backup(
+    attempt: Callable[[Options], BackupOutcome], archive: Archive, spool: Spool, options: Options, progress: Progress
+) -> BackupOutcome:
+    """Repeat a `BackupRun` until it takes the backup, or another runner is seen to complete a usable one."""
+    while True:
+        try:
+            outcome = attempt(options)
+        except Problem as problem:
+            if problem.id != "runs-here":
+                raise
+            progress.waiting(None)
+            spool.wait()
+            continue
+        if (other := outcome.made_by) is None:
+            return outcome
+        holder: OtherRunner | None = other
+        if not other.is_done:
+            progress.waiting(other)
+            holder = wait_for_runner(archive.target, other)
+        is_substitute = holder is not None and not options.must_be_own and holder.revision >= options.revision_min
+        if is_substitute and _is_usable(archive, other.backup):
+            return BackupOutcome(made_by=holder)
+        options = replace(options, abandoned=other.backup)
+
+
+def _is_usable(archive: Archive, name: str) -> bool:
+    return any(backup.is_usable for backup in archive.read_backups(archive.target.list(f"{name}/")))
 
 
 class BackupRun:
@@ -141,8 +179,9 @@ class BackupRun:
             resumed = self._resume()
             if resumed is None:
                 runner = f"{socket.gethostname()}:{spool.directory}"
+                once_per_s, abandoned = self._options.once_per_s, self._options.abandoned
                 claim_result = claim(
-                    target, placement.claim_key, runner, self._clock, self._options.once_per_s, self._cluster
+                    target, placement.claim_key, runner, self._clock, once_per_s, self._cluster, abandoned
                 )
                 if isinstance(claim_result, OtherRunner):
                     outcome.made_by = claim_result
@@ -155,9 +194,10 @@ class BackupRun:
                 held, draft = resumed
             drill = Drill() if self._options.prove else None
             try:
-                if resumed is None:
-                    draft = self._take_snapshot(held, placement)
-                manifest = self._make(draft, drill, placement)
+                with renewing(target, held, self._clock):
+                    if resumed is None:
+                        draft = self._take_snapshot(held, placement)
+                    manifest = self._make(draft, drill, placement)
             except BaseException:
                 if spool.unfinished() is None:  # no later run can resume it: another runner may try at once
                     with suppress(Problem):
@@ -216,7 +256,7 @@ class BackupRun:
         except OSError as error:
             spool.clear()
             raise Problem("spool", path=spool.directory, reason=reason(error)) from error
-        revision, compacted, auth = _revisions(spool.snapshot, chosen.name)
+        revision, compacted, auth = read_revisions(spool.snapshot, chosen.name)
         draft = Manifest(
             name=held.backup,
             taken=taken,
@@ -379,7 +419,7 @@ def _piece_bytes(size: int) -> int:
     return next((piece for piece in (8 * _MIB, 16 * _MIB) if size <= piece * PARTS_WANTED), 32 * _MIB)
 
 
-def _revisions(path: str, member: str) -> tuple[int, int, AuthState]:
+def read_revisions(path: str, member: str) -> tuple[int, int, AuthState]:
     """The newest revision of a db file, the one it was last compacted at, and its users' state. Raises Problem."""
     from balsad.server.offline.db_file import compacted_revision, last_revision, open_view
     from balsad.server.offline.errors import OpsError

@@ -1,29 +1,68 @@
-"""Settings of `balsadm backup` and `restore` in flags and the cluster file: target, keys, retention."""
+"""A cluster's backup policy, `[clusters.NAME.backup]`, with the flags that override it, as it applies to one target.
+
+The second target (`copy`) has its own credentials and retention, and shares all other settings with the first. Nothing
+is read from one target to write the other, so each works while the other is lost.
+"""
 
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
 
 from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.packing import read_identity
+from balsad.balsadm.backup.packing import make_packer, read_identity
 from balsad.balsadm.backup.retention import Keep
-from balsad.balsadm.backup.targets import Target, open_target
+from balsad.balsadm.backup.targets import Target, is_same_target, normalize_url, open_target
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.config.keys import STORE
 
 _PERIODS = ("hourly", "daily", "weekly", "monthly")
 _KEEP_CHANGES = "7d"
-OVERRIDES = (
-    *("target", "identity", "recipient", "max-lag", "metrics-file", "timeline"),
-    *(f"keep-{rule}" for rule in (*_PERIODS, "within", "changes")),
-)
+FULL_BACKUP_INTERVAL = "24h"
+KEEP_RULES = (*_PERIODS, "within", "changes")
+KEEP_FLAGS = tuple(f"keep-{rule}" for rule in KEEP_RULES)
+OVERRIDES = ("target", "identity", "recipient", "unencrypted", "max-lag", "metrics-file", "timeline", *KEEP_FLAGS)
+
+
+def copy_table(policy: Mapping[str, Any]) -> dict[str, Any]:
+    """The settings of the second target; empty if there is none."""
+    if not policy.get("copy"):
+        return {}
+    shared = {name: value for name, value in policy.items() if name not in (*STORE, "target", "copy")}
+    return {**shared, **policy["copy"]}
+
+
+def settings_of_flags(overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Flags as settings of the policy. Paths become absolute: a service starts in another directory."""
+    settings: dict[str, Any] = {}
+    if overrides.get("target"):
+        settings["target"] = normalize_url(overrides["target"])
+    if overrides.get("recipient"):
+        settings["recipients"] = list(overrides["recipient"])
+    for name in ("identity", "metrics-file"):
+        if overrides.get(name):
+            settings[name] = os.path.abspath(os.path.expanduser(overrides[name]))
+    if overrides.get("max-lag"):
+        settings["max-lag"] = overrides["max-lag"]
+    if keep := {rule: overrides[f"keep-{rule}"] for rule in KEEP_RULES if f"keep-{rule}" in overrides}:
+        settings["keep"] = keep
+    return settings
+
+
+def parse_time_of_day(text: str) -> int:
+    """The seconds after midnight. Raises Problem."""
+    match = re.fullmatch(r"([01]?\d|2[0-3]):([0-5]\d)", text, re.ASCII)
+    if match is None:
+        raise Problem("time-of-day", code=USAGE, text=text)
+    return 3600 * int(match[1]) + 60 * int(match[2])
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +74,40 @@ class BackupSettings:
     """Values that take precedence over the cluster file, by their names in OVERRIDES."""
 
     @property
-    def table(self) -> Mapping[str, Any]:
+    def policy(self) -> Mapping[str, Any]:
         """`[clusters.NAME.backup]`; empty if the cluster is not in the cluster file."""
         cluster = self.session.connection.cluster
         return {} if cluster is None else cluster.backup
+
+    @property
+    def copy_url(self) -> str:
+        """The policy's second target; empty if there is none."""
+        policy = self.policy
+        if not policy.get("copy"):
+            return ""
+        first, second = str(policy.get("target", "")), str(policy["copy"].get("target", ""))
+        if not first or not second or is_same_target(first, second):
+            raise Problem("copy-target", code=USAGE, name=self.session.connection.name)
+        return second
+
+    @property
+    def is_copy(self) -> bool:
+        return "target" in self.overrides and is_same_target(self.overrides["target"], self.copy_url)
+
+    @property
+    def table(self) -> Mapping[str, Any]:
+        """The policy as it applies to the selected target."""
+        return copy_table(self.policy) if self.is_copy else self.policy
+
+    def for_copy(self) -> BackupSettings | None:
+        """The settings of the second target; None if there is none, or if --target has selected one target."""
+        if "target" in self.overrides or not self.copy_url:
+            return None
+        shared = {name: value for name, value in self.overrides.items() if name not in KEEP_FLAGS}
+        return replace(self, overrides={**shared, "target": self.copy_url})
+
+    def each_target(self) -> list[BackupSettings]:
+        return [self, *filter(None, [self.for_copy()])]
 
     @property
     def timeline(self) -> str:
@@ -50,6 +119,8 @@ class BackupSettings:
 
     def recipients(self) -> list[str]:
         """The public keys that backups are encrypted for."""
+        if self.overrides.get("unencrypted"):
+            return []
         return list(self.overrides.get("recipient") or self.table.get("recipients", ()))
 
     def identities(self) -> list[Any]:
@@ -72,6 +143,22 @@ class BackupSettings:
 
     def archive(self, *, patient: bool = True) -> Archive:
         return Archive(self.target(patient=patient))
+
+    def validate(self) -> None:
+        """Check the settings of each target, without a request."""
+        for settings in self.each_target():
+            settings.max_lag_s(settings.target(patient=False).url)
+            settings.keep()
+        make_packer(self.recipients())
+        self.identities()
+        self.time_of_day_s()
+
+    def every_s(self, flag: str = "") -> float:
+        """The interval of full backups for continuous backup."""
+        return parse_duration(flag or self.text("every") or FULL_BACKUP_INTERVAL)
+
+    def time_of_day_s(self) -> int | None:
+        return parse_time_of_day(text) if (text := self.text("time")) else None
 
     def max_lag_s(self, url: str) -> float:
         """How far the target may be behind. Object stores charge for each request, so their default is larger."""

@@ -85,6 +85,11 @@ class Spool:
     def __exit__(self, *_exc: object) -> None:
         os.close(self._lock)
 
+    def wait(self) -> None:
+        """Block until the run that has it ends. Raises Problem."""
+        with os_errors_as("spool", path=self.directory), open(os.path.join(self.directory, "lock"), "rb") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+
     def clear_others(self) -> None:
         """Remove stale snapshots that runs for other targets left behind."""
         above = os.path.dirname(self.directory)

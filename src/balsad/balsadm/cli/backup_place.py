@@ -1,24 +1,58 @@
-"""`balsadm backup check`, and the settings that the first backup writes into the cluster file."""
+"""Commands on each target, `balsadm backup check`, and the settings that a backup writes into the cluster file."""
 
 from __future__ import annotations
 
-import os
+from collections.abc import Callable
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.claims import probe_target
+from balsad.balsadm.backup.policy import store_policy
 from balsad.balsadm.backup.run import BackupOutcome
+from balsad.balsadm.backup.settings import settings_of_flags
 from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
+from balsad.balsadm.backup.targets import is_same_target
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config import cluster_file
+from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.invocation.context import Context
 
 KEEP: Final = {"within": "1d", "daily": 14, "weekly": 8}
 """The retention of a new target. A manual backup before a change is kept for at least a day."""
 
 
+def for_each_target(context: Context, work: Callable[[Context], None]) -> None:
+    """Run a command on both targets, even if the first fails. The JSON result of the second is in `copy`."""
+    first, *others = context.each_target()
+    if not others:
+        work(first)
+        return
+    output, url = context.output, redact(context.backups.copy_url)
+    with context.reporting():
+        work(first)
+    result, output.result = output.result, {}
+    output.line()
+    output.say("backup.in-copy", url=url)
+    try:
+        work(others[0])
+    except FAILURES as error:
+        problem = context.session.problem_of(error)
+        reason = context.text(f"problem.{problem.id}", **problem.facts)
+        output.find("backup-copy-failing", severity="error", url=url, cause=problem.id, reason=reason)
+    finally:
+        output.result = result | {"copy": output.result}
+
+
 def check(context: Context) -> None:
+    context.backups.identities()
+    for_each_target(context, _check)
+
+
+def _check(context: Context) -> None:
     """Write, read, list and remove a small file in the target, and report missing features."""
     archive = context.backups.archive()
     target, spool = archive.target, spool_of(context.backups, archive)
@@ -41,31 +75,43 @@ def is_scheduled(context: Context) -> bool:
 
 
 def save_settings(context: Context, archive: Archive, made: BackupOutcome) -> None:
-    """Write the target and a retention into the cluster file, unless it has them."""
-    cluster = context.session.connection.cluster
-    if cluster is None:
+    """After a backup, complete the policy in the cluster file, and store its copy in the target."""
+    connection = context.session.connection
+    if (cluster := connection.cluster) is None:
         return
-    url, known = archive.target.url, str(cluster.backup.get("target", ""))
-    asked = context.flags.text("target")
-    notes: dict[str, Any] = {}
-    if asked and not known:
-        notes["target"] = url
-    is_first = made.kept == 1 and not made.removed
-    if is_first and "keep" not in cluster.backup and not known and not context.backups.keep().is_set:
-        # Existing backups must not expire because of a default.
-        notes["keep"] = KEEP
-    if asked and known and url not in (known, os.path.abspath(known)) and not is_scheduled(context):
-        context.output.say("backup.target-stays", name=cluster.name, target=known, path=cluster.path)
-    if not notes:
-        return
+    if not context.backups.is_copy and (new := _new_settings(context, cluster, archive.target.url, made)):
+        try:
+            cluster_file.note_backup(cluster.path, cluster.name, new)
+        except Problem as problem:
+            # The backup is complete, so this is a warning.
+            cause = context.output.text(f"problem.{problem.id}", **problem.facts)
+            context.output.note("backup.settings-not-saved", keys=", ".join(new), name=cluster.name, cause=cause)
+        else:
+            saved = replace(cluster, settings={**cluster.settings, "backup": {**cluster.backup, **new}})
+            context.session.connection = replace(connection, cluster=saved)
+            context.output.say("backup.settings-saved", keys=", ".join(new), name=cluster.name, path=cluster.path)
+            if new.get("keep") == KEEP:
+                context.output.say("backup.keep-noted", path=cluster.path, daily=KEEP["daily"], weekly=KEEP["weekly"])
     try:
-        cluster_file.note_backup(cluster.path, cluster.name, notes)
+        store_policy(context.backups, archive.target)
     except Problem as problem:
-        # The backup is complete, so this is a warning.
-        cause = context.output.text(f"problem.{problem.id}", **problem.facts)
-        context.output.note("backup.settings-not-saved", keys=", ".join(notes), name=cluster.name, cause=cause)
-        return
-    if "target" in notes:
-        context.output.say("backup.target-noted", name=cluster.name, path=cluster.path)
-    if "keep" in notes:
-        context.output.say("backup.keep-noted", path=cluster.path, daily=KEEP["daily"], weekly=KEEP["weekly"])
+        context.output.note("backup.policy-not-stored", cause=context.text(f"problem.{problem.id}", **problem.facts))
+
+
+def _new_settings(context: Context, cluster: KnownCluster, url: str, made: BackupOutcome) -> dict[str, Any]:
+    """The run that names the first target saves all its settings. A later one saves only that it encrypts."""
+    policy, given = cluster.backup, settings_of_flags(context.backups.overrides)
+    known = str(policy.get("target", ""))
+    if known and not is_same_target(url, known):
+        if not is_scheduled(context):
+            context.output.say("backup.target-stays", name=cluster.name, target=known, path=cluster.path)
+        return {}
+    new = {name: value for name, value in given.items() if not policy.get(name)}
+    if known:
+        new = {name: value for name, value in new.items() if name == "recipients"}
+    elif made.kept == 1 and not made.removed and not context.backups.keep().is_set and "keep" not in policy:
+        new["keep"] = KEEP | new.get("keep", {})  # Existing backups must not expire because of a default.
+    unsaved = [name for name, value in given.items() if name not in (*new, "target") and value != policy.get(name)]
+    if unsaved and (new or "recipients" in unsaved):
+        context.output.note("backup.settings-differ", keys=", ".join(unsaved), path=cluster.path)
+    return new

@@ -12,28 +12,36 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from balsad.balsadm.backup.archive import Archive, Backup
+from balsad.balsadm.backup.claims import OtherRunner
 from balsad.balsadm.backup.manifest import Manifest, format_time
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, make_packer
+from balsad.balsadm.backup.policy import require_encryption
 from balsad.balsadm.backup.retention import expired_backups, remove_expired_segments
-from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress
+from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress, ensure_backup
+from balsad.balsadm.backup.schedule.handshake import Handshake, Response
+from balsad.balsadm.backup.schedule.job import JobKind
 from balsad.balsadm.backup.source import Source
 from balsad.balsadm.backup.target_setup import check_new_target, is_target_full, spool_of
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
 from balsad.balsadm.backup.timelines.health import assess, cluster_revision
 from balsad.balsadm.backup.timelines.selection import find_backup, select_history
 from balsad.balsadm.backup.timelines.store import load_catalog, remove_backups
-from balsad.balsadm.backup.timelines.timeline import Reason, addresses_of
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, addresses_of
 from balsad.balsadm.backup.verify import drill_backup
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import format_local_time, parse_duration
 from balsad.balsadm.cli import backup_place
 from balsad.balsadm.cli.changes import print_timelines, verify_changes, verify_latest, verify_segments
+from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cli.snapshots import print_snapshots, selected_snapshot, verify_snapshot
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.history.stored_snapshots import list_snapshots
 from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.console import Exit
@@ -41,49 +49,69 @@ from balsad.ctl.go_text import humanize_bytes
 
 
 def run(context: Context) -> None:
+    refuse_empty(context, "target", "recipient", "from", "every", "once-per")
+    if context.flags.on("no-proof"):
+        context.reject_flags("read-all", because="--no-proof")
+    if context.flags.on("unencrypted"):
+        context.reject_flags("recipient", because="--unencrypted")
     every = context.flags.text("every")
     if not every:
         _run_once(context)
         return
-    seconds = parse_duration(every)
+    seconds, offset_s = parse_duration(every), 0
     while True:
         # Each round reads the settings again. A log on a full disk does not end the backups.
         context.output.findings.clear()
         with suppress(Exit), closing(context.session), context.reporting():
+            if (time_of_day_s := context.backups.time_of_day_s()) is not None:
+                offset_s = time_of_day_s - time.localtime().tm_gmtoff
             _run_once(context, once_per_s=int(seconds))
             context.output.console.flush()
-        time.sleep(seconds - time.time() % seconds)
+        time.sleep(seconds - (time.time() - offset_s) % seconds)
 
 
 def _run_once(context: Context, once_per_s: int = 0) -> None:
-    begin = time.monotonic()
+    backup_place.for_each_target(context, lambda own: _back_up(own, once_per_s))
+
+
+def _back_up(context: Context, once_per_s: int) -> None:
+    begin, title = time.monotonic(), context.session.connection.title
+    handshake = Handshake(JobKind.BACKUP, title, is_copy=context.selects_copy)
+    request = handshake.pending() if context.flag("once-per") else None
     try:
         archive = context.backups.archive()
-        outcome = _take_backup(context, archive, once_per_s)
-    except FAILURES as error:
-        if context.session.problem_of(error).id == "runs-here":
-            context.output.say("backup.runs-here", name=context.session.connection.title)
-            return
+        outcome = _take_backup(context, archive, once_per_s, must_be_own=request is not None)
+    except FAILURES:
         with suppress(Problem):  # the failure of the backup is the error to report
             _write_metrics(context, None, time.monotonic() - begin)
         raise
-    if outcome.made_by is not None:
-        other = outcome.made_by
+    if (other := outcome.made_by) is not None:
         context.output.result.update(name=other.backup, made_by=other.runner)
-        done = "backup.made-already" if other.is_done else "backup.being-made"
-        context.output.say(done, name=other.backup, host=other.runner.partition(":")[0])
+        context.output.say("backup.made-already", name=other.backup, host=other.runner.partition(":")[0])
         return
+    assert outcome.manifest is not None
     _report(context, archive, outcome)
     backup_place.save_settings(context, archive, outcome)
     _write_metrics(context, outcome, time.monotonic() - begin)
+    if request is not None:
+        handshake.respond(Response(request.nonce, outcome.manifest.name))
 
 
-def _take_backup(context: Context, archive: Archive, once_per_s: int) -> BackupOutcome:
+def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be_own: bool) -> BackupOutcome:
     session, spool = context.session, spool_of(context.backups, archive)
     try:
         check_new_target(context.output, archive, spool)
         source = Source(session.client, session.loop, session.timeout_s, page_tls(session.connection))
-        outcome = BackupRun(source, archive, spool, _options(context, once_per_s), _Progress(context)).run()
+        options = _options(context, once_per_s)
+        if must_be_own or (not options.once_per_s and context.given("recipient", "unencrypted", "from")):
+            options = replace(options, must_be_own=True)
+        require_encryption(
+            context.backups, archive, ClusterIdentity(options.cluster, options.cluster_id, options.addresses)
+        )
+        progress = _Progress(context)
+        outcome = ensure_backup(
+            lambda own: BackupRun(source, archive, spool, own, progress).run(), archive, spool, options, progress
+        )
     except Problem as problem:
         if problem.id == "target-full":
             spool.set_target_full(is_full=True)
@@ -109,6 +137,7 @@ def _options(context: Context, once_per_s: int) -> Options:
         identities=context.backups.identities(),
         member=context.flags.text("from"),
         once_per_s=once_per_s,
+        revision_min=0 if once_per_s else max((status.revision for status in members if status.is_alive), default=0),
         prove=not context.flags.on("no-proof"),
         read_all=context.flags.on("read-all"),
         expect=context.backups.table.get("expect", {}),
@@ -124,6 +153,12 @@ class _Progress(Progress):
 
     def resumed(self, draft: Manifest) -> None:
         self._output.note("backup.progress-resumed", name=draft.name, at=format_time(draft.taken))
+
+    def waiting(self, other: OtherRunner | None) -> None:
+        if other is None:
+            self._output.note("backup.runs-here")
+        else:
+            self._output.note("backup.being-made", name=other.backup, host=other.runner.partition(":")[0])
 
     @contextmanager
     def downloading(self, size: int) -> Iterator[Callable[[int], object]]:
@@ -173,11 +208,11 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
         )
     )
     context.output.table(("step", "what", "took"), rows)
-    if outcome.kept == 1 and not outcome.failures and not backup_place.is_scheduled(context):
-        if context.session.connection.cluster:
-            context.output.say("backup.next", command=context.output.advice("balsadm backup schedule --every 1h"))
-        else:
-            context.output.say("backup.next-name")
+    if outcome.kept == 1 and not (outcome.failures or backup_place.is_scheduled(context) or context.selects_copy):
+        command = "balsadm protect"
+        if context.session.connection.cluster is None or not context.backups.text("target"):
+            command += " --target URL"
+        context.output.say("backup.next", command=context.output.advice(command))
     context.output.find_errors(outcome.failures)
     _report_target(context, archive, outcome)
     if manifest.left_out:
@@ -227,13 +262,15 @@ def _write_metrics(context: Context, outcome: BackupOutcome | None, seconds: flo
         if outcome.is_proven:
             values["last_run_success"] = 1
             values["last_proven_timestamp_seconds"] = outcome.manifest.taken.timestamp()
-    write_metrics(path, context.session.connection.title, values)
+    is_copy, has_copy = context.backups.is_copy, "copy" in context.backups.policy
+    write_metrics(path, context.session.connection.title, values, is_copy=is_copy, has_copy=has_copy)
 
 
 # ---- list and show
 
 
 def list_all(context: Context) -> None:
+    refuse_empty(context, "max-age")
     archive = context.backups.archive()
     revision = cluster_revision(context.session)
     catalog = load_catalog(archive)
@@ -251,13 +288,14 @@ def list_all(context: Context) -> None:
     ]
     context.output.result["backups"] = [{**_facts(backup), "timeline": stored.label} for _, stored, backup in listed]
     context.output.result["target"] = archive.target.url
-    columns = ["backup", "age", "size", "revision", "keys", "proof", "timeline", "cluster"]
+    columns = ["backup", "age", "size", "revision", "keys", "proof", "encrypted", "timeline", "cluster"]
     columns = columns if len(clusters) > 1 else columns[:-1]
     rows = [
         (*_row(context, backup, now), stored.label, history.name)[: len(columns)] for history, stored, backup in listed
     ]
     context.output.table(columns, rows, header=True)
-    if not listed:
+    snapshots = list_snapshots(archive.target, archive.items)
+    if not listed and not snapshots:
         context.output.say("backup.none", url=archive.target.url)
     is_full = is_target_full(context.backups, archive)
     keys = context.backups.readable_keys()
@@ -268,6 +306,7 @@ def list_all(context: Context) -> None:
         for history in clusters
     ]
     print_timelines(context, health)
+    print_snapshots(context, snapshots)
     for name in archive.damaged:
         context.output.find("manifest-altered", severity="error", about=name)
     for note in archive.notes:
@@ -276,6 +315,9 @@ def list_all(context: Context) -> None:
         if history is own:
             # Scripts use `list` to find a backup after a failure, so these do not change its exit code.
             context.output.report(*map(_as_warning, cluster_health.findings))
+    if (second := context.backups.for_copy()) is not None:
+        command = command_line("balsadm", "backup", "list", "--target", second.text("target"))
+        context.output.say("backup.list-copy", command=context.output.advice(command))
     _check_age(context, own.backups if own else [backup for _, _, backup in listed], now)
 
 
@@ -309,6 +351,7 @@ def _facts(backup: Backup) -> dict[str, object]:
         "size": backup.manifest.stored_bytes,
         "keys": -1 if backup.manifest.keys is None else backup.manifest.keys,
         "state": backup.state if backup.is_complete else "failed",
+        "encrypted": AGE in backup.manifest.packed,
     }
 
 
@@ -322,6 +365,7 @@ def _row(context: Context, backup: Backup, now: datetime) -> tuple[str, ...]:
         str(backup.manifest.revision),
         "?" if backup.manifest.keys is None else str(backup.manifest.keys),
         state,
+        context.text("backup.is-encrypted" if AGE in backup.manifest.packed else "backup.is-plain"),
     )
 
 
@@ -375,12 +419,27 @@ def by_hand(packed: Sequence[str]) -> str:
 
 def verify(context: Context) -> None:
     """Check a backup's parts and its timeline's segments; with --drill or --read-all, also restore it."""
-    archive = context.backups.archive()
     name = context.args[0] if context.args else "latest"
+    if not name:
+        raise Problem("empty-value", code=USAGE, name="BACKUP")
+    try:
+        snapshot = "" if name == "latest" else selected_snapshot(context, name)
+        if not snapshot:
+            _verify_backup(context, name)
+            return
+    except Problem as problem:
+        if problem.id != "no-such-backup" or name != "latest" or not (snapshot := selected_snapshot(context, name)):
+            raise
+    verify_snapshot(context, snapshot)
+
+
+def _verify_backup(context: Context, name: str) -> None:
+    archive = context.backups.archive()
     history, backup = find_backup(context.backups, archive, name)
     stored = history.timeline_of(backup.name)
     assert stored is not None
     if context.flags.on("changes"):
+        context.reject_flags("drill", "read-all", because="--changes")
         context.output.result.update(name=backup.name, drilled=True, parts=0)
         verify_changes(context, archive, stored, backup)
         return
@@ -417,6 +476,10 @@ def _drill(context: Context, archive: Archive, backup: Backup, identities: Seque
 
 
 def prune(context: Context) -> None:
+    backup_place.for_each_target(context, _prune)
+
+
+def _prune(context: Context) -> None:
     archive = context.backups.archive()
     keep, now = context.backups.keep(), datetime.now(UTC)
     history = _prunable(context, load_catalog(archive))

@@ -23,7 +23,7 @@ from balsad.balsadm.backup.timelines.outcomes import (
     Request,
 )
 from balsad.balsadm.backup.timelines.resolver import resolve
-from balsad.balsadm.base.problem import ignored
+from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.reporting import time_text
 from balsad.balsadm.history.sources import BackupSource, advising
@@ -142,11 +142,9 @@ def verify_changes(context: Context, archive: Archive, stored: StoredTimeline, b
 
     before = base_before(stored, backup)
     if before is None:
-        context.output.say("changes.nothing-before", name=backup.name)
-        return
+        raise Problem("changes-nothing-before", name=backup.name)
     if not stored.usable_segments:
-        context.output.say("changes.none")
-        return
+        raise Problem("changes-not-stored", name=backup.name)
     identities = context.backups.identities()
     with scratch_dir(os.environ, "drills") as scratch:
         verdict = verify_chain(archive, stored, backup, before, identities, scratch, datetime.now(UTC))
@@ -156,4 +154,4 @@ def verify_changes(context: Context, archive: Archive, stored: StoredTimeline, b
             "changes.proven", before=before.name, name=backup.name, first=verdict.first, last=verdict.last
         )
     elif not verdict.failures:
-        context.output.say("changes.not-compared", name=backup.name)
+        raise Problem("changes-not-compared", name=backup.name)

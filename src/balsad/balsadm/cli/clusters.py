@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
+from balsad.balsadm.backup.access import require_backup_access
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.cluster.connection import Connection, make_client
+from balsad.balsadm.cluster.connection import Connection, make_client, with_flags
 from balsad.balsadm.cluster.member_records import Membership, listed_members, note, notes_path
 from balsad.balsadm.cluster.members import reach
 from balsad.balsadm.config import cluster_file
@@ -22,7 +23,6 @@ from balsad.client.client import Client
 from balsad.client.messages import MemberListResponse
 from balsad.errors import RequestError
 
-_CONNECTION_FLAGS = ("endpoints", "cacert", "cert", "key", "user", "discovery-srv")
 # Directories and systemd units are named after it.
 _NAME: Final = re.compile(r"\w[\w.-]*")
 
@@ -46,9 +46,9 @@ def add(context: Context) -> None:
 
         settings, membership = discover(context)
     else:
-        settings, membership = _ask_cluster(context)
+        settings, membership = ask_cluster(context, name)
     connection = context.session.connection
-    settings |= _credentials(connection, referenced=settings.get("kubernetes", ()))
+    settings |= credentials_of(connection, referenced=settings.get("kubernetes", ()))
     for cluster in context.session.cluster_file.clusters.values():
         if cluster.text("id") == settings.get("id"):
             context.output.note("cluster.same", name=cluster.name, path=cluster.path)
@@ -64,22 +64,35 @@ def add(context: Context) -> None:
         note(notes_path(path), name, membership, is_new=True)
     context.output.result.update(_facts(known, is_default=is_default))
     context.output.say("cluster.added", name=name, count=len(membership.members), path=path)
+    _warn_unless_fit_for_backups(context, settings)
     context.output.say("cluster.next", name=name)
 
 
-def _ask_cluster(context: Context) -> tuple[dict[str, Any], Membership]:
-    """The cluster's ID and endpoints, and its members."""
+def _warn_unless_fit_for_backups(context: Context, settings: Mapping[str, Any]) -> None:
+    """Credentials that can only inspect the cluster are useful too, so these are warnings."""
+    connection = context.session.connection
+    if connection.user and "password" not in settings.get("kubernetes", ()):
+        context.output.find("password-not-saved", about=connection.user_name)
+    if "id" in settings:
+        try:
+            require_backup_access(context.session)
+        except Problem as problem:
+            context.output.find("backup-access", reason=context.text(f"problem.{problem.id}", **problem.facts))
+
+
+def ask_cluster(context: Context, name: str) -> tuple[dict[str, Any], Membership]:
+    """Connect to a cluster that is not in the cluster file. Returns its ID and endpoints, and its members."""
     if flags := context.given("context", "container", "helper-image"):
         raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
     session = context.session
-    session.connection = connection = _choose_connection(context)
+    session.connection = connection = _choose_connection(context, name)
     session.call(reach(session.client, connection.command_timeout_s, patience_s=connection.dial_timeout_s))
     listed = session.call(session.client.cluster.members(linearizable=False, timeout=connection.command_timeout_s))
     settings = {"id": f"{listed.header.cluster_id:x}", "endpoints": _all_endpoints(context, connection, listed)}
     return settings, listed_members(listed, 0, context.name)
 
 
-def _credentials(connection: Connection, *, referenced: Collection[str]) -> dict[str, Any]:
+def credentials_of(connection: Connection, *, referenced: Collection[str]) -> dict[str, Any]:
     """`referenced`: the settings that come from Secrets."""
     settings: dict[str, Any] = {}
     for field in ("cacert", "cert", "key"):
@@ -92,18 +105,35 @@ def _credentials(connection: Connection, *, referenced: Collection[str]) -> dict
     return settings
 
 
-def _choose_connection(context: Context) -> Connection:
-    """The connection given by flags or the environment, otherwise one to the local etcd."""
-    has_connection_flags = any(context.flags.flags[name].changed for name in _CONNECTION_FLAGS)
-    if has_connection_flags or any(os.environ.get("ETCDCTL_" + name) for name in ("ENDPOINTS", "CACERT", "CERT")):
-        return replace(context.session.connection, cluster=None, statefulset=None)
+def _choose_connection(context: Context, name: str) -> Connection:
+    """The connection given by flags or the environment, otherwise one to the local etcd with the given credentials."""
+    in_environment = any(os.environ.get("ETCDCTL_" + variable) for variable in ("ENDPOINTS", "CACERT", "CERT"))
+    if context.given("endpoints", "discovery-srv") or in_environment:
+        return _with_password(replace(context.session.connection, cluster=None, statefulset=None))
+    local = _local_connection(context)
+    if local is None:
+        if context.given("cacert", "cert", "key", "user"):
+            return replace(context.session.connection, cluster=None, statefulset=None)
+        raise Problem("no-local-etcd", code=USAGE, command=f"{context.name} {name}".strip())
+    return _with_password(with_flags(local.of_user(os.environ.get("ETCDCTL_USER", ""), ""), context.flags))
+
+
+def _with_password(connection: Connection) -> Connection:
+    if not connection.user or ":" in connection.user or connection.password:
+        return connection
+    return connection.of_user(connection.user, os.environ.get("ETCDCTL_PASSWORD", ""))
+
+
+def _local_connection(context: Context) -> Connection | None:
     if distribution := find_local_distribution():
         context.output.note("cluster.found-distribution", installer=distribution[0].value)
         return Connection(**distribution[1])
     servers = find_running()
     if not servers:
-        raise Problem("no-local-etcd", code=USAGE, name=context.args[0])
+        return None
     server = servers[0]
+    if context.given("cacert", "cert", "key", "user"):  # As for etcdctl, credentials alone mean the default port.
+        server = next((own for own in servers if any(url.endswith(":2379") for url in own.endpoints)), server)
     context.output.note(
         "cluster.found", name=server.name, source=server.unit or server.source, endpoints=", ".join(server.endpoints)
     )

@@ -23,7 +23,7 @@ _VALUES: Final = {
     "write-out": ("simple", "json", "table"),
     "lang": ("en", "zh"),
     "completion.": SHELLS,
-    "backup schedule.print": ("systemd", "cron", "kubernetes"),
+    "backup schedule.print": ("systemd", "cron", "kubernetes", "secret"),
     "k8s get.output": ("yaml", "json"),
 }
 _TAKE_A_MEMBER: Final = ("recover member", "recover data", "member remove", "member move")

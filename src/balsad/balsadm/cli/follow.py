@@ -3,45 +3,41 @@
 from __future__ import annotations
 
 import signal
-import time
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
-from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.archiver import Archiver
-from balsad.balsadm.base.problem import FAILED
-from balsad.balsadm.cluster.session import FAILURES
-from balsad.balsadm.invocation.archiving import export_metrics, log_event, make_archiver
+from balsad.balsadm.invocation.archiving import log_event
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.continuous import ContinuousBackup
 
 _RETRY_S: Final = 2.0
 
 
 def run(context: Context) -> None:
-    archiver = _wait_for_archiver(context)
+    """Invalid settings of the first target end the command. The second target never does."""
+    first, *copies = (ContinuousBackup(own, partial(log_event, own), _RETRY_S) for own in context.each_target())
+
+    def stop(*_: object) -> None:
+        for backup in (first, *copies):
+            backup.stop()
+
     for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: archiver.request_stop())
-    export_metrics(context, archiver)
-    archiver.run()
-    context.output.result.update(revision=archiver.stored)
-    if archiver.dropped_revision:
+        signal.signal(number, stop)
+    with ThreadPoolExecutor(2) as pool:
+        others = [pool.submit(backup.run) for backup in copies]
+        for other in others:
+            other.add_done_callback(stop)
+        try:
+            archiver = pool.submit(first.run, retries_all=False).result()
+        finally:
+            stop()
+    archivers = list(filter(None, [archiver, *(other.result() for other in others)]))
+    context.output.result.update(revision=archiver.stored if archiver else 0)
+    if archiver is None:
+        context.output.say("follow.ended-early")
+    elif any(own.dropped_revision for own in archivers):
         context.output.say("follow.ended-dropped")
     else:
-        context.output.say("follow.ended-waiting" if archiver.has_queued_segments else "follow.ended")
-
-
-def _wait_for_archiver(context: Context) -> Archiver:
-    """Retry while the cluster or the target is unavailable. Raises Problem for invalid settings."""
-    reported = ""
-    while True:
-        try:
-            return make_archiver(context, partial(log_event, context))
-        except FAILURES as error:
-            problem = context.session.problem_of(error)
-            if problem.code != FAILED:
-                raise
-        if problem.id != reported:
-            log_event(context, events.Interrupted(problem))
-        reported = problem.id
-        context.session.close()
-        time.sleep(_RETRY_S)
+        is_waiting = any(own.has_queued_segments for own in archivers)
+        context.output.say("follow.ended-waiting" if is_waiting else "follow.ended")

@@ -8,7 +8,7 @@ from contextlib import closing
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cli.rebuild import members_flag, print_hosts, rebuild
 from balsad.balsadm.cli.rollback import put_back
@@ -24,6 +24,11 @@ from balsad.server.storage import DataDir
 
 _DESTINATIONS = ("to-dir", "prefix", "print")
 _REQUIRED_FLAGS = {"delete-new": "prefix", "without-lease": "prefix", "name": "to-dir"}
+_IGNORED_FLAGS = {
+    "to-dir": ("delete-new", "without-lease", "only", "gone", "ca-key"),
+    "prefix": ("name", "members", "only", "gone", "ca-key"),
+    "print": ("delete-new", "without-lease", "name", "ca-key"),
+}
 
 
 def run(context: Context) -> None:
@@ -42,7 +47,9 @@ def _restore(context: Context) -> None:
     refuse_empty(context, "at", "timeline", "to-dir", "print", "only", "members")
     if context.args and context.args[0] in ("", "backup:", "file:"):
         raise Problem("empty-value", code=USAGE, name="BACKUP")
-    if not chosen:
+    if chosen:
+        context.reject_flags(*_IGNORED_FLAGS[chosen[0]], because=f"--{chosen[0]}")
+    else:
         for flag, required in _REQUIRED_FLAGS.items():
             if context.flags.flags[flag].changed:
                 raise Problem("flag-requires", code=USAGE, flag=flag, required=required)
@@ -98,5 +105,8 @@ def _to_dir(context: Context, path: str) -> None:
 
 def _prefix(context: Context, path: str) -> None:
     context.session.check_cluster()
+    prefix, deletes = bytes_of(context.flags.text("prefix")), context.flags.on("delete-new")
     with closing(FileState(path)) as old:
-        put_back(context, old, bytes_of(context.flags.text("prefix")), delete_added=context.flags.on("delete-new"))
+        if not deletes and not context.session.call(old.keys(prefix)):
+            raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix) or "-")
+        put_back(context, old, prefix, delete_added=deletes)

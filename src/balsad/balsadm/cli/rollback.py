@@ -72,6 +72,8 @@ def put_back(
     steps = plan.steps if delete_added else plan.puts
     context.output.result["changed_meanwhile"] = []
     if not steps:
+        if isinstance(keys, bytes) and not plan.deletes and not context.session.call(old.keys(keys)):
+            raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(keys) or "-")
         context.output.say("restore.nothing")
         return
     context.confirm(_plan_lines(context, plan, delete_added, sum(1 for _ in batches(steps, txn_ops))))

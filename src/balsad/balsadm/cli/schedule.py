@@ -3,30 +3,44 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
+from typing import Final
 
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.cron import cron_line
+from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
+from balsad.balsadm.backup.settings import BackupSettings, parse_time_of_day
+from balsad.balsadm.backup.targets import is_same_target, normalize_url
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.invocation.context import Context
+
+_EVERY: Final = "1h"
 
 
 def run(context: Context) -> None:
     flags = context.flags
+    refuse_empty(context, "target", "identity", "every", "time")
     cluster = named_cluster(context)
     target, identity = flags.text("target"), flags.text("identity")
-    if target and "://" not in target:
-        target = os.path.abspath(target)  # a service starts in another directory
-    if flags.on("follow") and flags.text("print") == "cron":
-        raise Problem("follow-by-cron", code=USAGE)
+    if flags.on("follow") and flags.text("print"):
+        if flags.text("print") == "cron":
+            raise Problem("follow-by-cron", code=USAGE)
+        context.reject_flags("time", because="--follow --print")
     job = Job(
         kind=JobKind.FOLLOW if flags.on("follow") else JobKind.BACKUP,
         cluster=cluster,
-        every=flags.text("every"),
-        target=target,
+        every=flags.text("every") or cluster.backup.get("every") or _EVERY,
+        time=flags.text("time"),
+        target=target and normalize_url(target),  # a service starts in another directory
         identity=identity and os.path.abspath(identity),
     )
+    parse_duration(job.every)
+    parse_time_of_day(job.time or "0:00")
     context.output.result["every"] = job.every
     set_up(context, job)
 
@@ -41,32 +55,86 @@ def named_cluster(context: Context) -> KnownCluster:
 
 def set_up(context: Context, job: Job) -> None:
     """Install the job, or do what --print or --remove asks for. Raises Problem."""
+    refuse_empty(context, "print", "secret")
     output, format = context.output, context.flags.text("print")
     is_timer = job.kind is JobKind.BACKUP
-    formats = ("systemd", "cron", "kubernetes") if is_timer else ("systemd", "kubernetes")
+    formats = ("systemd", *(["cron"] if is_timer else []), "kubernetes", "secret")
     if format and format not in formats:
         raise Problem("schedule-kind", code=USAGE, kind=format, known=", ".join(formats))
     output.result.update(name=systemd.unit_name(job, "" if is_timer else ".service"), command=job.command)
     if context.flags.on("remove"):
+        context.reject_flags("print", "secret", "every", "time", "target", "identity", because="--remove")
         systemd.remove(job, output)
         return
+    if format not in ("kubernetes", "secret"):
+        context.reject_flags("secret", because=f"--print {format}" if format else "systemd")
     for missing in job.requirements.unavailable:
         output.note(f"schedule.lacks-{missing}", name=job.cluster.name, path=job.cluster.path)
-    if format == "kubernetes":
-        _print_manifests(context, job)
+    if format in ("kubernetes", "secret"):
+        _print_manifests(context, job, format)
     elif format == "cron":
         _print_cron_line(context, job)
     elif format == "systemd":
         _print_units(context, job)
     else:
-        systemd.install(job, output)
+        _install(context, job)
 
 
-def _print_manifests(context: Context, job: Job) -> None:
-    from balsad.balsadm.backup.schedule import kubernetes
+def _install(context: Context, given: Job) -> None:
+    from balsad.balsadm.cli.installation import Installation
 
-    context.output.line(kubernetes.manifests(job).rstrip())
-    for warning in kubernetes.unsupported_settings(job):
+    output, job = context.output, _with_saved_flags(given, saves_every=bool(context.given("every", "follow")))
+    systemd.require_systemd()
+    output.result["command"] = job.command
+    earlier = next((own.job for own in installed_jobs(given.cluster) if own.job.kind is job.kind), None)
+    installation = Installation(context, job, given.cluster)
+    observed = installation.run(restarts=True)
+    installation.show_log()
+    if job.kind is JobKind.BACKUP:
+        output.say("schedule.enabled", unit=installation.unit, at=f"{job.interval.next_run():%H:%M}")
+    else:
+        output.say("schedule.follows", unit=installation.unit)
+    policy = given.cluster.backup
+    if keys := [name for name, value in job.cluster.backup.items() if value != policy.get(name)]:
+        output.say("backup.settings-saved", keys=", ".join(keys), name=job.cluster.name, path=job.cluster.path)
+    replaced = earlier.target_url if earlier else "" if job.target else policy.get("target", "")
+    if replaced and not is_same_target(replaced, job.target_url):
+        output.find("schedule-replaced", remedy="balsadm protect --target URL --copy URL", url=redact(replaced))
+    if job.target:
+        output.find("schedule-own-target", unit=installation.unit, url=observed[0].url)
+    if not BackupSettings(context.session, {"target": job.target} if job.target else {}).text("target"):
+        output.find("backup-same-disk", remedy="balsadm protect --target URL", path=observed[0].url)
+
+
+def _with_saved_flags(job: Job, *, saves_every: bool) -> Job:
+    """Move the flags into the policy, so that the unit names only the cluster.
+
+    Another target stays in the unit if the policy's target is in use by another job, or has a second one.
+    """
+    if job.kind is JobKind.GUARD:
+        return job
+    policy = job.cluster.backup
+    if job.target and policy.get("target") and not is_same_target(job.target, policy["target"]):
+        others = [own for own in installed_jobs(job.cluster) if own.job.kind is not job.kind and not own.job.target]
+        if others or policy.get("copy"):
+            return job if not job.time else _saving(job, time=job.time)
+    saved = _saving(
+        job, target=job.target, every=job.every if saves_every else "", time=job.time, identity=job.identity
+    )
+    return replace(saved, every=job.every if job.kind is JobKind.BACKUP else "", target="", identity="")
+
+
+def _saving(job: Job, **settings: str) -> Job:
+    policy = {**job.cluster.backup, **{name: value for name, value in settings.items() if value}}
+    return replace(job, time="", cluster=replace(job.cluster, settings={**job.cluster.settings, "backup": policy}))
+
+
+def _print_manifests(context: Context, job: Job, format: str) -> None:
+    from balsad.balsadm.backup.schedule.kubernetes import Manifests
+
+    manifests = Manifests(job, context.session.connection.statefulset, context.flags.text("secret"))
+    context.output.line((manifests.secret() if format == "secret" else manifests.workload()).rstrip())
+    for warning in manifests.warnings():
         context.output.note(warning.text_id, **warning.facts)
 
 

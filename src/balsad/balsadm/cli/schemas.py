@@ -97,6 +97,7 @@ BACKUP: Final = {
     "size": int,
     "keys": int,
     "state": str,
+    "encrypted": bool,
     "timeline": Maybe(str),
 }
 TIMELINE: Final = {
@@ -113,6 +114,13 @@ TIMELINE: Final = {
 }
 CHANGES: Final = {"cluster": str, "first": int, "last": int, "from": str, "to": str, "behind_s": Maybe(float)}
 """Revisions of which each can be restored."""
+TARGET: Final = {
+    "target": str,
+    "copy": bool,
+    "encrypted": Maybe(bool),
+    "last_proven_backup": Maybe(str),
+    "changes": Maybe(CHANGES),
+}
 CERTIFICATE: Final = {
     **dict.fromkeys(("host", "path", "subject", "issuer", "expires"), str),
     **{name: [str] for name in ("members", "roles", "names", "usages", "problems")},
@@ -207,6 +215,7 @@ RESULTS: Final[dict[str, Any]] = {
         "revision": int,
         "alarms": [str],
         "last_proven_backup": str,
+        "targets": [TARGET],
         "changes": [CHANGES],
     },
     "doctor": {"checks": [str], "unread": [{"source": str, "about": str, "reason": str}]},
@@ -241,6 +250,13 @@ RESULTS: Final[dict[str, Any]] = {
         "episodes": [{"from": str, "to": str, "id": str, "about": str}],
     },
     "check-disk": {"plan": [str], "disks": [DISK]},
+    "protect": {
+        **dict.fromkeys(("name", "path", "unit", "sheet"), str),
+        "changed": bool,
+        "plan": [str],
+        "targets": [{"target": str, "backup": str, "encrypted": bool, "restored": bool, "standby": bool}],
+        "ways": [str],
+    },
     "backup run": {
         **MANIFEST,
         "name": str,
@@ -254,9 +270,23 @@ RESULTS: Final[dict[str, Any]] = {
     },
     "backup follow": {"revision": int},
     "backup check": {"target": str, "exclusive": bool, "removes": bool},
-    "backup list": {"target": str, "backups": [BACKUP], "timelines": [TIMELINE], "changes": [CHANGES]},
+    "backup list": {
+        "target": str,
+        "backups": [BACKUP],
+        "timelines": [TIMELINE],
+        "changes": [CHANGES],
+        "snapshots": [{"name": str, "modified": str, "size": int}],
+    },
     "backup show": {**MANIFEST, "name": str, "target": str, "state": str, "verdicts": [str]},
-    "backup verify": {"name": str, "drilled": bool, "parts": int, "keys": int, "changes": int},
+    "backup verify": {
+        "name": str,
+        "drilled": bool,
+        "parts": int,
+        "keys": int,
+        "changes": int,
+        "revision": int,
+        "backup": str,
+    },
     "backup prune": {"kept": [str], "removed": [str], "leavings": int},
     "backup schedule": {"name": str, "every": str, "command": [str]},
     "restore": {**REPAIR, **REBUILT, "name": str, **PUT_BACK},
@@ -373,6 +403,8 @@ RESULTS: Final[dict[str, Any]] = {
 
 for _command in ("restart", "upgrade", "certs renew", "member add", "member move", "cluster create"):
     RESULTS["recover resume"] = RESULTS[_command] | RESULTS["recover resume"]
+for _command in ("backup run", "backup check", "backup prune"):
+    RESULTS[_command]["copy"] = {name: Maybe(shape) for name, shape in RESULTS[_command].items()}
 FINDING: Final = {
     "id": str,
     "severity": str,

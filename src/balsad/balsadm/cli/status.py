@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cli.doctor import report_failure
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
@@ -126,17 +127,30 @@ def _show_leftovers(context: Context) -> None:
 
 
 def _show_backups(context: Context, report: Report) -> None:
+    if report.facts.backup_health is None and report.facts.copy_health is None:
+        return
     from balsad.balsadm.backup.timelines.health import range_fields, range_note
 
-    health = report.facts.backup_health
-    if health is None:
-        return
-    if (backup := health.last_verified) is not None:
-        context.output.result["last_proven_backup"] = backup.manifest.facts["taken"]
-        context.output.say("status.last-backup", age=context.text.ago(datetime.now(UTC) - backup.manifest.taken))
-    if note := range_note(health):
-        context.output.result["changes"] = [range_fields(health)]
-        context.output.say(note.text_id, **note.facts)
+    output, targets = context.output, []
+    for health, is_copy in ((report.facts.backup_health, False), (report.facts.copy_health, True)):
+        if health is None:
+            continue
+        fields: dict[str, object] = {"target": redact(health.target), "copy": is_copy}
+        targets.append(fields)
+        if (backup := health.last_verified) is not None:
+            is_encrypted = bool(backup.manifest.recipients)
+            fields |= {"encrypted": is_encrypted, "last_proven_backup": backup.manifest.facts["taken"]}
+            how = context.text("status.encrypted" if is_encrypted else "status.unencrypted")
+            output.say("status.copy" if is_copy else "status.target", url=fields["target"], how=how)
+            output.say("status.last-backup", age=context.text.ago(datetime.now(UTC) - backup.manifest.taken))
+        if note := range_note(health):
+            fields["changes"] = range_fields(health)
+            output.say(note.text_id, **note.facts)
+        if not is_copy and "last_proven_backup" in fields:
+            output.result["last_proven_backup"] = fields["last_proven_backup"]
+        if not is_copy and "changes" in fields:
+            output.result["changes"] = [fields["changes"]]
+    output.result["targets"] = targets
 
 
 def _json(member: MemberStatus, quota: int) -> dict[str, object]:

@@ -13,7 +13,7 @@ _HERE: Final = "balsad.balsadm.cli."
 
 GROUPS: Final = (
     ("look", ("status", "doctor", "top", "explain", "du", "check-disk")),
-    ("keep-safe", ("backup",)),
+    ("keep-safe", ("protect", "backup")),
     ("repair", ("recover", "restore")),
     ("maintain", ("certs", "member", "restart", "upgrade")),
     ("past", ("get", "ls", "diff", "history", "rollback")),
@@ -99,6 +99,7 @@ def make_root() -> Command:
             _subcommand(
                 "du [PREFIX]", "du:run", text("backup"), number("depth", 2), number("limit", 20), *_backup_flags()
             ),
+            _protect(),
             _backup(),
             _recover(),
             _subcommand("restore [BACKUP]", "restore:run", *restore, *_restore_point_flags(), *_cluster_flags()),
@@ -138,14 +139,21 @@ def _restore_point_flags() -> list[Flag]:
     return [*_backup_flags(), text("timeline")]
 
 
+def _protect() -> Command:
+    targets = [text("target"), *repeated("target-option"), text("copy"), *repeated("copy-option"), switch("no-copy")]
+    encryption = [switch("encrypt"), *lists("recipient"), text("identity"), switch("unencrypted")]
+    schedule = [*texts("every", "time", "max-lag", "metrics-file"), *_keep_flags(), *lists("copy-keep")]
+    return _subcommand("protect [NAME]", "protect:run", *targets, *encryption, *schedule, *change_flags())
+
+
 def _backup() -> Command:
     once = [*texts("from", "every", "once-per", "metrics-file"), switch("read-all"), switch("no-proof")]
-    schedule = [text("every", default="1h"), text("print"), switch("remove"), switch("follow")]
+    schedule = [*texts("every", "time", "print", "secret"), switch("remove"), switch("follow")]
     return Command(
         "backup",
         persistent_flags=_backup_flags(),
         commands=[
-            _subcommand("run", "backups:run", *once, *lists("recipient"), *_keep_flags()),
+            _subcommand("run", "backups:run", *once, *lists("recipient"), switch("unencrypted"), *_keep_flags()),
             _subcommand("follow", "follow:run", *_follow_flags()),
             _subcommand("check", "backup_place:check"),
             _subcommand("list", "backups:list_all", text("max-age")),
@@ -186,7 +194,7 @@ def _guard() -> Command:
             _subcommand("pause DURATION", "guard:pause"),
             _subcommand("resume", "guard:resume", *change_flags()),
             _subcommand("test", "guard:test"),
-            _subcommand("install", "guard:install", text("print"), switch("remove")),
+            _subcommand("install", "guard:install", *texts("print", "secret"), switch("remove")),
         ],
     )
 

@@ -168,6 +168,14 @@ def _validate(value: Any, expected: Any, path: str, keys: tuple[str, ...]) -> An
     return table
 
 
+def is_valid_backup_table(table: object) -> bool:
+    try:
+        _validate(table, CLUSTER["backup"], "", ())
+    except Problem:
+        return False
+    return True
+
+
 def _entry(table: Any, name: str) -> Any:
     return table.value if isinstance(table, Named) else table[name]
 
@@ -252,6 +260,15 @@ def _update(table: Any, changes: Mapping[str, Any]) -> None:
                 del table[key]
         else:
             table[key] = value
+
+
+def changes_between(old: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Any]:
+    """The argument of `update_cluster` that turns a cluster's settings into others."""
+    changes: dict[str, Any] = dict.fromkeys(old.keys() - new.keys())
+    for key, value in new.items():
+        if value != old.get(key):
+            changes[key] = changes_between(old.get(key, {}), value) if isinstance(value, Mapping) else value
+    return changes
 
 
 def note_backup(path: str, name: str, settings: Mapping[str, Any]) -> None:

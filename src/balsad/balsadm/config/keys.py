@@ -56,15 +56,7 @@ _KEEP: Final = {
     "within": Key(Kind.DURATION, "Keep every backup younger than this."),
     "changes": Key(Kind.DURATION, "How far back point-in-time recovery reaches. Default: `7d`."),
 }
-_BACKUP: Final = {
-    "target": _path("Where backups are stored: a directory, or an `s3://`, `gs://`, `az://` or `sftp://` URL."),
-    "keep": _KEEP,
-    "max-lag": Key(Kind.DURATION, "Longest time until continuous backup has stored a change. Default: `1s`."),
-    "recipients": Key(Kind.STRINGS, "age public keys for which backups are encrypted."),
-    "identity": _path("File with an age private key, for reading encrypted backups."),
-    "expect": Named("PREFIX", Key(Kind.INTEGER, "Minimum number of keys that a backup must have under this prefix.")),
-    "metrics-file": _path("File to which metrics are written, for node_exporter's textfile collector."),
-    "spool": _path("Directory for snapshots and changes that wait for upload. Default: in the state directory."),
+STORE: Final = {
     "endpoint": _string("URL of the object store, if it is not the provider's default."),
     "region": _string("S3 region. Default: `AWS_REGION`, then `us-east-1`."),
     "addressing": _string("S3 addressing style: `path` or `virtual`."),
@@ -79,6 +71,26 @@ _BACKUP: Final = {
     "service-account": _path("File with the key of a Google service account."),
     "ssh-key": _path("Private key for SFTP. Default: the user's ssh keys."),
     "known-hosts": _path("`known_hosts` file for SFTP."),
+}
+"""The settings that say how one target is reached."""
+_COPY: Final = {
+    "target": _path("A second target, which gets its own full backups and changes."),
+    "keep": _KEEP,
+    **STORE,
+}
+_BACKUP: Final = {
+    "target": _path("Where backups are stored: a directory, or an `s3://`, `gs://`, `az://` or `sftp://` URL."),
+    "every": Key(Kind.DURATION, "Interval between full backups. Default: `24h`, and `1h` for `backup schedule`."),
+    "time": _string("Local time of day of a full backup, such as `02:30`. The others follow at the interval."),
+    "keep": _KEEP,
+    "max-lag": Key(Kind.DURATION, "Longest time until continuous backup has stored a change. Default: `1s`."),
+    "recipients": Key(Kind.STRINGS, "age public keys for which backups are encrypted."),
+    "identity": _path("File with an age private key, for reading encrypted backups."),
+    "expect": Named("PREFIX", Key(Kind.INTEGER, "Minimum number of keys that a backup must have under this prefix.")),
+    "metrics-file": _path("File to which metrics are written, for node_exporter's textfile collector."),
+    "spool": _path("Directory for snapshots and changes that wait for upload. Default: in the state directory."),
+    **STORE,
+    "copy": _COPY,
 }
 _HOST: Final = {
     "ssh": _string("ssh destination of the member's host. Default: the host of its peer URL."),

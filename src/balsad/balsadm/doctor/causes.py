@@ -24,6 +24,7 @@ _CLUSTER_WIDE: Final[dict[str, frozenset[str]]] = {
     "timeline-started": frozenset({"latest-not-restorable"}),
     "backup-verification-failed": frozenset({"latest-not-restorable", "backup-unproven"}),
     "no-backup": frozenset({"backup-unproven"}),
+    "backup-job-broken": _OF_STALE_BACKUPS,
     "backup-target-full": _OF_STALE_BACKUPS,
     "backup-target-unreachable": _OF_STALE_BACKUPS,
 }

@@ -184,6 +184,8 @@ class Facts:
     replica_findings: tuple[Finding, ...] = ()
     """How the replicas of a StatefulSet differ from the members."""
     backup_health: BackupHealth | None = None
+    copy_health: BackupHealth | None = None
+    """Of the second target."""
     machine: MachineFacts | None = None
     sample: ClusterSample | None = None
     """The last few seconds."""

@@ -9,8 +9,10 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, Protocol
 
-from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, probe_members
@@ -342,6 +344,7 @@ def report_removed_pods(sources: Sources) -> None:
 
 
 def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
+    from balsad.balsadm.backup.schedule.installed import job_findings
     from balsad.balsadm.backup.timelines.health import backup_health
     from balsad.balsadm.doctor.gather import BACKUPS_READ
 
@@ -349,15 +352,43 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     if connection.cluster is None:
         gatherer.unread("backups", connection.title, sources.output.text("doctor.no-cluster"), is_fault=False)
         return
-    archive = sources.backups.archive(patient=False)
     revision = max((member.revision for member in gatherer.facts.members if member.is_alive), default=0)
+    gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
+    if (second := sources.backups.for_copy()) is not None:
+        gatherer.facts = _with_copy(sources, gatherer.facts, second, revision)
+    archive = sources.backups.archive(patient=False)
     try:
         health = backup_health(sources.backups, revision, archive)
     except Problem as problem:
         gatherer.unread("backups", archive.target.url, sources.output.text.reason(problem.id, problem.facts))
         return
     gatherer.backups(health.backups[:BACKUPS_READ], health.target)
-    gatherer.facts = replace(gatherer.facts, backup_findings=health.findings, backup_health=health)
+    findings = (*health.findings, *gatherer.facts.backup_findings)
+    gatherer.facts = replace(gatherer.facts, backup_findings=findings, backup_health=health)
+
+
+def _with_copy(sources: Sources, facts: Facts, settings: BackupSettings, revision: int) -> Facts:
+    """Whatever is wrong with the second target is one finding, so that it is never mistaken for the first."""
+    from balsad.balsadm.backup.timelines.health import backup_health, copy_failure
+
+    text, url = sources.output.text, redact(settings.text("target"))
+    try:
+        health = backup_health(settings, revision)
+    except Problem as problem:
+        cause, reason, command = problem.id, text(f"problem.{problem.id}", **problem.facts), "check"
+    else:
+        facts = replace(facts, copy_health=health)
+        if (failure := copy_failure(health, facts.now)) is None:
+            return facts
+        cause, reason, command = (
+            failure.id,
+            without_advice(text.finding(failure.id, failure.about, failure.facts)),
+            "run",
+        )
+    remedy = command_line("balsadm", "backup", command, "--target", url)
+    fields = {"url": url, "cause": cause, "reason": reason}
+    finding = Finding(id="backup-copy-failing", remedy=remedy, facts=fields)
+    return replace(facts, backup_findings=(*facts.backup_findings, finding))
 
 
 def _gather_machine(gatherer: Gatherer, root: str) -> None:

@@ -1,30 +1,32 @@
-"""`Backups`: the guard's archiver and its daily restore test, and the alerts that only they can know about."""
+"""`Backups`: the guard's archiver and daily restore test for one target, and the alerts that only they know."""
 
 from __future__ import annotations
 
 import threading
 import time
 from collections.abc import Iterable
-from contextlib import closing
+from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.times import format_local_time
-from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.guard.alerts import ERROR, Alert
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.messages import problem_text
-from balsad.balsadm.invocation.archiving import export_metrics, log_event, make_archiver
+from balsad.balsadm.invocation.archiving import log_event
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.continuous import ContinuousBackup
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
 
 _RESTORE_TEST_S: Final = 86400.0
 _RESTORE_TEST_RETRY_S: Final = 3600.0
 _BACKUP_S_MAX: Final = 3600.0
-_FLUSH_S: Final = 25.0
-"""How long the archiver may take to store its last changes. systemd kills the service after 30 s."""
+COPY_FAILING: Final = "backup-copy-failing"
 _BACKUP: Final = "guard-backup"
 _VERIFICATION: Final = "guard-verify"
 _RESTORE_TEST: Final = "guard-drill"
@@ -40,7 +42,7 @@ class Backups:
         self._context, self._timings = context, timings
         self.tested_at = tested_at or time.time()
         """The time of the last successful restore test."""
-        self._archiver: Archiver | None = None
+        self._continuous = ContinuousBackup(context, self._on_event, timings.second_look_s)
         self._current_at = time.time()
         """When the archiver was last seen to keep up."""
         self._backing_up_until = 0.0
@@ -48,8 +50,7 @@ class Backups:
         self._failures = dict.fromkeys(_REMEDIES, "")
         """By alert ID, why the last attempt failed."""
         self._stop = threading.Event()
-        self._reconfigure = threading.Event()
-        self._archiving = threading.Thread(target=self._archive, name="archive", daemon=True)
+        self._archiving = threading.Thread(target=self._continuous.run, name="archive", daemon=True)
 
     def start(self) -> None:
         self._archiving.start()
@@ -57,12 +58,19 @@ class Backups:
 
     def restart(self) -> None:
         """Replace the archiver with one that has the current settings."""
-        self._reconfigure.set()
+        self._continuous.restart()
 
     def stop(self) -> None:
         self._stop.set()
-        self._reconfigure.set()
-        self._archiving.join(_FLUSH_S)
+        self._continuous.stop()
+
+    def join(self, timeout_s: float) -> None:
+        if self._archiving.is_alive():
+            self._archiving.join(timeout_s)
+
+    @property
+    def _archiver(self) -> Archiver | None:
+        return self._continuous.archiver
 
     @property
     def has_verified_target(self) -> bool:
@@ -73,6 +81,23 @@ class Backups:
         return at < self._backing_up_until
 
     def alerts(self, now: float) -> list[Alert]:
+        """The second target has one alert, under the ID of `doctor`'s finding."""
+        alerts = self._alerts(now)
+        if not self._context.selects_copy:
+            return alerts
+        with suppress(Problem):  # `doctor` reports invalid settings.
+            if self._context.has_target:
+                url = redact(self._context.backups.copy_url)
+                return [self._about_copy(alert, url) for alert in alerts[:1]]
+        self._current_at = now
+        self.forget_failures(_REMEDIES)
+        return []
+
+    def _about_copy(self, alert: Alert, url: str) -> Alert:
+        text = self._context.text("finding.backup-copy-failing", url=url, reason=alert.text)
+        return replace(alert, id=COPY_FAILING, text=text, remedy=f"{alert.remedy} --target {quote(url)}")
+
+    def _alerts(self, now: float) -> list[Alert]:
         texts, archiver, alerts = self._context.text, self._archiver, []
         if archiver is not None:
             status = archiver.status()
@@ -94,32 +119,6 @@ class Backups:
     def forget_failures(self, ids: Iterable[str]) -> None:
         """Raise these alerts only if the next attempt fails too."""
         self._failures.update({id: "" for id in ids if id in _REMEDIES})
-
-    def _archive(self) -> None:
-        """Run an archiver, however long the cluster or the target is unreachable."""
-        parent, reported = self._context, ""
-        while not self._stop.is_set():
-            self._reconfigure.clear()
-            # An archiver keeps the settings with which it was created.
-            context = Context(parent.command, parent.output.console, parent.text, parent.name)
-            context.session.connection = parent.session.connection
-            with closing(context.session):
-                try:
-                    archiver = make_archiver(context, self._on_event)
-                except FAILURES as error:
-                    problem = context.session.problem_of(error)
-                    if problem.id != reported:
-                        self._on_event(events.Interrupted(problem))
-                    reported = problem.id
-                    self._reconfigure.wait(self._timings.second_look_s)
-                    continue
-                self._archiver, reported = archiver, ""
-                archiver.start()
-                export_metrics(context, archiver)
-                if not self._stop.is_set():
-                    self._reconfigure.wait()
-                archiver.stop()
-                self._archiver = None
 
     def _on_event(self, event: events.Event) -> None:
         log_event(self._context, event)

@@ -90,6 +90,13 @@ def without_missing_backup(result: CheckResult) -> CheckResult:
     return replace(result, found=alerts, unchecked=result.unchecked | pending)
 
 
+def without_missing_copy(result: CheckResult) -> CheckResult:
+    """The same for the second target."""
+    pending = [alert for alert in result.found if alert.facts.get("cause") in ("no-backup", "backup-old")]
+    alerts = [alert for alert in result.found if alert not in pending]
+    return replace(result, found=alerts, unchecked=result.unchecked | {alert.id for alert in pending})
+
+
 def for_cluster(context: Context, alerts: Iterable[Alert]) -> list[Alert]:
     """Name the cluster in each command: the reader's machine may have another default."""
     name = context.session.connection.name

@@ -2,7 +2,7 @@
 
 main thread    checks the cluster, decides on actions, queues alerts, sends the heartbeat
 reload.py      polls the cluster file
-backups.py     one thread for the archiver, one for the daily restore test
+backups.py     for each target, threads for the archiver and the daily restore test
 recorder.py    one thread that stores samples
 delivery.py    one thread per channel
 actions.py     one thread while an action runs
@@ -17,6 +17,7 @@ import sys
 import threading
 import time
 from collections.abc import Mapping, Sequence
+from copy import copy
 from dataclasses import replace
 from typing import Final
 
@@ -27,7 +28,7 @@ from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.guard import checks, state
 from balsad.balsadm.guard.actions import Actions
 from balsad.balsadm.guard.alerts import Alert, CheckResult
-from balsad.balsadm.guard.backups import Backups
+from balsad.balsadm.guard.backups import COPY_FAILING, Backups
 from balsad.balsadm.guard.channels import Channel
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.messages import Log, problem_text
@@ -41,10 +42,13 @@ from balsad.balsadm.guard.upgrade import UpgradeWatcher
 from balsad.balsadm.invocation.context import Context
 
 _RELOAD_S: Final = 1.0
+_FLUSH_S: Final = 25.0
+"""How long the archivers may take to store their last changes. systemd kills the service after 30 s."""
 _NO_BACKUPS: Final = checks.OUTAGES | {"backup-target-full", "backup-target-unreachable", "cluster-mismatch"}
 _EXPLAINED_BY: Final[Mapping[str, frozenset[str]]] = {
     "guard-follow": _NO_BACKUPS | {"changes-behind"},
     "guard-backup": _NO_BACKUPS | {"alarm-corrupt", "hash-differs", "guard-follow"},
+    COPY_FAILING: checks.OUTAGES | {"cluster-mismatch", "alarm-corrupt", "hash-differs"},
     "guard-drill": _NO_BACKUPS | {"backup-verification-failed"},
     "guard-verify": _NO_BACKUPS | {"backup-verification-failed"},
 }
@@ -76,6 +80,9 @@ class Guard:
         self._upgrade = UpgradeWatcher(context)
         self._notifier = Notifier(context, settings.channels, stored.troubles, guard, timings)
         self._backups = Backups(context, timings, stored.drilled)
+        second = copy(context)
+        second.selects_copy = True  # It is idle until the policy has a second target.
+        self._copies = Backups(second, timings, stored.copy_drilled)
         self._actions = Actions(context, settings.policy, guard, self._notifier.announce, timings)
         self._stop = threading.Event()
 
@@ -87,6 +94,7 @@ class Guard:
         """Run until `stop`. Returns True instead if the package was upgraded and the process must restart."""
         self._log.say("guard.begins", name=self._name)
         self._backups.start()
+        self._copies.start()
         reloading = threading.Thread(target=self._watch_config, name="reload", daemon=True)
         reloading.start()
         threading.Thread(target=record_samples, args=(self._context, self._stop), name="samples", daemon=True).start()
@@ -104,6 +112,10 @@ class Guard:
             reloading.join(_RELOAD_S)
             self._notifier.close()
             self._backups.stop()
+            self._copies.stop()
+            deadline = time.monotonic() + _FLUSH_S
+            self._backups.join(_FLUSH_S)
+            self._copies.join(max(0.0, deadline - time.monotonic()))
             self._config.close()
             os.close(self._lock)
 
@@ -129,6 +141,8 @@ class Guard:
             result = checks.without_replacement_steps(result)
         if self._backups.was_backing_up(result.now):
             result = checks.without_missing_backup(result)
+        if self._copies.was_backing_up(result.now):
+            result = checks.without_missing_copy(result)
         known = self._notifier.tracker.alerts
         result = self._with_own_alerts(checks.as_one_outage(result, known), known)
         result = with_prefixes(self._context, result, known)
@@ -143,6 +157,8 @@ class Guard:
     def _with_own_alerts(self, result: CheckResult, known: Sequence[Alert]) -> CheckResult:
         """Add what `doctor` cannot know."""
         own = [*self._backups.alerts(result.now), *self._actions.failures, *self._actions.obstacles]
+        if all(alert.id != COPY_FAILING for alert in result.found):
+            own += self._copies.alerts(result.now)
         if (error := self._config.error) is not None:
             texts = self._context.text
             text = texts("finding.guard-config", reason=problem_text(texts, error))
@@ -159,7 +175,8 @@ class Guard:
     def _save(self, now: float) -> None:
         try:
             alerts = self._notifier.tracker.alerts
-            state.write(self._path, AlertState(looked=now, drilled=self._backups.tested_at, troubles=alerts))
+            tested = {"drilled": self._backups.tested_at, "copy_drilled": self._copies.tested_at}
+            state.write(self._path, AlertState(looked=now, troubles=alerts, **tested))
             if path := self._context.backups.text("metrics-file"):
                 values = {"guard_last_look_timestamp_seconds": now, "guard_stopped": bool(self._actions.failures)}
                 write_metrics(path, self._name, values)
@@ -190,6 +207,7 @@ class Guard:
         self._actions.policy = self._settings.policy
         if _archiver_settings(previous) != _archiver_settings(session.connection):
             self._backups.restart()
+            self._copies.restart()
         self._log.say("guard.reloaded")
 
 

@@ -12,10 +12,8 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from balsad.balsadm.backup.packing import make_packer
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
-from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.member_records import notes_path
 from balsad.balsadm.config import cluster_file as config
@@ -94,7 +92,7 @@ class ConfigWatcher:
             settings = load_settings(candidate)
             # What was already wrong at the start has its own alert, and must not block other changes.
             if connection.cluster.backup != current.cluster.backup:
-                _validate_backup_settings(candidate)
+                candidate.backups.validate()
             if (connection.cacert, connection.cert, connection.key) != (current.cacert, current.cert, current.key):
                 page_tls(connection)
         return Configuration(replace(connection, is_named=current.is_named), settings)
@@ -108,16 +106,6 @@ class ConfigWatcher:
             shutil.copyfile(notes_path(cluster.path), notes_path(path))
         os.environ["BALSAD_CONFIG"] = path
         self._copy, self._is_copy_in_use = Path(path), True
-
-
-def _validate_backup_settings(context: Context) -> None:
-    """Raises Problem."""
-    context.backups.target(patient=False)
-    make_packer(context.backups.recipients())
-    context.backups.identities()
-    context.backups.keep()
-    if lag := context.backups.text("max-lag"):
-        parse_duration(lag)
 
 
 def _read(path: str) -> bytes | None:

@@ -35,6 +35,7 @@ class AlertState:
     """The time of the last check."""
     drilled: float = 0.0
     """The time of the last restore test."""
+    copy_drilled: float = 0.0
     troubles: Sequence[Alert] = ()
 
 

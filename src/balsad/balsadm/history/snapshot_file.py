@@ -171,6 +171,11 @@ def _kind_of(path: str) -> str:
         return _kind(file.read(_HEAD_BYTES))
 
 
+def may_be_snapshot(head: bytes) -> bool:
+    """Whether a file that begins with these bytes is a db file, or something that may contain one."""
+    return _kind(head) not in ("", "sqlite", "changes")
+
+
 def _kind(head: bytes) -> str:
     if head[_BOLT_AT : _BOLT_AT + 4] == _BOLT:
         return "db"

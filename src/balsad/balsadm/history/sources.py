@@ -40,6 +40,7 @@ from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_d
 from balsad.balsadm.history.file import db_path, reading
 from balsad.balsadm.history.reporting import record_request, report_point, time_text
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
+from balsad.balsadm.history.stored_snapshots import find_snapshot, list_snapshots, local_file
 from balsad.balsadm.output.printer import Output
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import open_db
@@ -299,24 +300,39 @@ def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: b
     """
     given, name = name, name.removeprefix("file:").removeprefix("backup:")
     sources.output.result["backup"] = name
-    is_path = (
-        given.startswith("file:") or "/" in name.rstrip("/") or os.path.isfile(name) or member_dir(name) is not None
-    )
-    if given.startswith("backup:") or not is_path:
+    stored = None if given.startswith("file:") else find_snapshot(sources.backups, given.removeprefix("backup:"))
+    if stored is None and not is_file(given):
         with advising(sources, given), _restore_point(sources, name, when, needs_users=needs_users) as path:
             yield path
     elif when or sources.backups.timeline:
         raise Problem("at-of-file", code=USAGE, path=name)
+    elif stored is not None:
+        sources.output.result["backup"] = stored.url
+        with local_file(stored, sources.output) as file, _checked_file(sources, file) as path:
+            yield path
     elif member_dir(name) is not None:
         with db_of_data_dir(name) as path:
             yield path
     else:
-        with opened_snapshot(db_path(name)) as path:
-            with reading(name):
-                open_db(real_env().disk, path).close()
-            check_hash(path, name)
-            report_log_beside(sources, name)
+        with _checked_file(sources, name) as path:
             yield path
+
+
+def is_file(given: str) -> bool:
+    """Whether a source is a local file or data dir, rather than a restore point."""
+    if given.startswith(("backup:", "file:")):
+        return given.startswith("file:")
+    return "/" in given.rstrip("/") or os.path.isfile(given) or member_dir(given) is not None
+
+
+@contextmanager
+def _checked_file(sources: Sources, name: str) -> Iterator[str]:
+    with opened_snapshot(db_path(name)) as path:
+        with reading(name):
+            open_db(real_env().disk, path).close()
+        check_hash(path, name)
+        report_log_beside(sources, name)
+        yield path
 
 
 def report_log_beside(sources: Sources, db_file: str) -> None:
@@ -332,6 +348,9 @@ def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool)
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
     source, request = BackupSource.open(sources, name)
+    if not source.history.timelines and (snapshots := list_snapshots(source.archive.target, source.archive.items)):
+        # Copying changes the time of a file, so that is no evidence for which one is the latest.
+        raise Problem("only-snapshots", code=USAGE, url=source.archive.target.url, name=snapshots[0].url)
     request = replace(request, needs_users=needs_users)
     if when.isdecimal():
         if not int(when):

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import threading
 import time
+from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, fields
 from typing import Final
 
+from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.changes.options import Options, Timings
@@ -16,22 +18,20 @@ from balsad.balsadm.backup.changes.scheduler import BackupActions
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, Packer, make_packer
+from balsad.balsadm.backup.policy import identity_of, require_encryption
+from balsad.balsadm.backup.settings import KEEP_FLAGS
 from balsad.balsadm.backup.target_setup import check_new_target, spool_of
 from balsad.balsadm.backup.timelines.timeline import Reason
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client, page_tls
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
 
-FULL_BACKUP_INTERVAL: Final = "24h"
 _SEGMENT_SHARE: Final = 0.7
 """A segment is cut after this share of the permitted lag; the rest is for the upload."""
-_BACKUP_FLAGS: Final = (
-    *(*CONNECTION, "recipient", "metrics-file"),
-    *("keep-hourly", "keep-daily", "keep-weekly", "keep-monthly", "keep-within", "keep-changes"),
-)
+BACKUP_FLAGS: Final = (*CONNECTION, "recipient", "metrics-file", *KEEP_FLAGS)
+_ENCRYPTION_CHECK_S: Final = 60.0
 _METRICS_S: Final = 15.0
 
 
@@ -45,8 +45,9 @@ class _Settings:
 class _LiveSettings:
     """The settings that apply without a restart. The cluster file is read again when it has changed."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, context: Context, archive: Archive) -> None:
+        self._context, self._archive = context, archive
+        self._plain_until: tuple[_Settings | None, float] = (None, 0.0)
         self._connection = context.session.connection
         self._cached: tuple[object, _Settings] | None = None
 
@@ -56,6 +57,16 @@ class _LiveSettings:
         if cached is None or cached[0] != version:
             cached = self._cached = version, self._read()
         return cached[1]
+
+    def packer(self) -> Packer:
+        """Raises Problem instead of dropping encryption. Another host may turn it on at any time."""
+        settings, (checked, until_s) = self.get(), self._plain_until
+        if AGE not in settings.packer.steps and (checked is not settings or time.monotonic() >= until_s):
+            with closing(SilentContext(self._context)) as silent:
+                silent.session.connection = settings.connection
+                require_encryption(silent.backups, self._archive, identity_of(silent.backups))
+            self._plain_until = settings, time.monotonic() + _ENCRYPTION_CHECK_S
+        return settings.packer
 
     def read_connection(self) -> Connection:
         """Not cached, because the password file may have changed. Raises Problem."""
@@ -80,21 +91,22 @@ class _LiveSettings:
             return _Settings(connection, make_packer(silent.backups.recipients()), silent.session.recorded_id)
 
 
-def make_archiver(context: Context, on_event: events.Listener) -> Archiver:
+def make_archiver(context: Context, on_event: events.Listener, take_backup: Callable[[Context], object]) -> Archiver:
     """The archiver of the selected cluster. Raises Problem for invalid settings or an unavailable target."""
     archive = context.backups.archive()
     spool = spool_of(context.backups, archive)
-    live = _LiveSettings(context)
+    live = _LiveSettings(context, archive)
     identities = context.backups.identities()
     options = Options(
         directory=f"{spool.directory}-changes",
-        packer=lambda: live.get().packer,
+        packer=live.packer,
         cluster=context.session.connection.name,
         expected_id=lambda: live.get().cluster_id,
         user=context.session.connection.user_name,
         identities=identities,
         keep_s=context.backups.keep().changes.total_seconds(),
-        every_s=parse_duration(context.flag("every") or FULL_BACKUP_INTERVAL),
+        every_s=context.backups.every_s(context.flag("every")),
+        time_of_day_s=context.backups.time_of_day_s(),
         timings=Timings(segment_s=_SEGMENT_SHARE * context.backups.max_lag_s(archive.target.url)),
         member_http=lambda: MemberHttp(live.get().connection.endpoints, page_tls(live.get().connection)),
     )
@@ -102,6 +114,7 @@ def make_archiver(context: Context, on_event: events.Listener) -> Archiver:
     context.session.cluster_id()  # Report wrong credentials now, instead of retrying them forever.
     check_new_target(context.output, archive, spool)
     archive.target.check(was_used=spool.was_used)
+    live.packer()
 
     def verify_chain(name: str) -> None:
         run_backup(context, "verify", CONNECTION, "--changes", name)
@@ -117,7 +130,7 @@ def make_archiver(context: Context, on_event: events.Listener) -> Archiver:
             spool.set_target_full(is_full=False)
         on_event(event)
 
-    actions = BackupActions(lambda: run_backup(context, "run", _BACKUP_FLAGS), verify_chain if can_read else None)
+    actions = BackupActions(lambda: take_backup(context), verify_chain if can_read else None)
     console = context.output.console
     return Archiver(lambda loop: make_client(live.read_connection(), loop, console), archive, options, actions, listen)
 
@@ -143,12 +156,16 @@ def describe_reason(context: Context, reason: str) -> str:
 
 
 def log_event(context: Context, event: events.Event) -> None:
-    context.output.log(f"{time.strftime('%H:%M:%S')} {describe(context, event)}")
+    text = describe(context, event)
+    if context.selects_copy:
+        text = context.text("follow.in-copy", text=text)
+    context.output.log(f"{time.strftime('%H:%M:%S')} {text}")
 
 
 def export_metrics(context: Context, archiver: Archiver) -> None:
     """Write the lag to the metrics file, if there is one, in a thread that ends with the archiver."""
     path, cluster = context.backups.text("metrics-file"), context.session.connection.title
+    is_copy = context.backups.is_copy
 
     def write() -> None:
         reported = ""
@@ -157,7 +174,8 @@ def export_metrics(context: Context, archiver: Archiver) -> None:
             try:
                 # While no archiver is active, the last value ages, and the alert on it fires.
                 if status.works:
-                    write_metrics(path, cluster, {"changes_stored_timestamp_seconds": time.time() - status.behind_s})
+                    values = {"changes_stored_timestamp_seconds": time.time() - status.behind_s}
+                    write_metrics(path, cluster, values, is_copy=is_copy)
                 reported = ""
             except Problem as problem:
                 if str(problem) != reported:  # A disk may be full for hours.

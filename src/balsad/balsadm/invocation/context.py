@@ -6,6 +6,7 @@ import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from copy import copy
 from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -36,13 +37,40 @@ class Context:
         self.text = Texts(texts.language, self.session.etcdctl)
         output_format = self.flags.text("write-out")
         self.output = Output(console, self.text, format=output_format, command=name, session=self.session)
+        self.selects_copy = False
+        """Whether `backups` are those of the second target."""
 
     @property
     def backups(self) -> BackupSettings:
         from balsad.balsadm.backup.settings import OVERRIDES, BackupSettings
 
         flags = (self.flags.flags.get(name) for name in OVERRIDES)
-        return BackupSettings(self.session, {flag.name: flag.value for flag in flags if flag and flag.changed})
+        overrides = {flag.name: flag.value for flag in flags if flag and flag.changed}
+        for name in ("target", "recipient"):
+            # An unset shell variable must not select another target, or turn encryption off.
+            if overrides.get(name) in ("", [], [""]):
+                raise Problem("empty-value", code=USAGE, name=f"--{name}")
+        settings = BackupSettings(self.session, overrides)
+        return (self.selects_copy and settings.for_copy()) or settings
+
+    @property
+    def has_target(self) -> bool:
+        """False if it selects a second target, and the command has none."""
+        return not self.selects_copy or (not self.flag("target") and self.backups.is_copy)
+
+    def each_target(self) -> list[Context]:
+        """This context, and one for the second target if the command applies to that too. They share the output."""
+        if self.backups.for_copy() is None:
+            return [self]
+        second = copy(self)
+        second.selects_copy = True
+        return [self, second]
+
+    def separate(self) -> Context:
+        """The same command with a session of its own, for another thread. The caller closes that session."""
+        context = Context(self.command, self.output.console, self.text, self.name)
+        context.session.connection, context.selects_copy = self.session.connection, self.selects_copy
+        return context
 
     @property
     def sources(self) -> Sources:
@@ -56,6 +84,12 @@ class Context:
         needed = sum(1 for name in names if not name.startswith("["))
         if not needed <= len(self.args) <= len(names) and not any("..." in name for name in names):
             raise Problem("arguments", code=USAGE, use=f"{self.command.path.rpartition(' ')[0]} {self.command.use}")
+
+    def reject_flags(self, *names: str, because: str) -> None:
+        """Raises Problem if one of these flags was given. `because` is the flag or argument that voids them."""
+        for name in names:
+            if name in self.flags.flags and self.flags.flags[name].changed:
+                raise Problem("flag-without-effect", code=USAGE, flag=name, other=because)
 
     def flag(self, name: str) -> str:
         """The text of a flag; empty where the command does not have it."""
@@ -105,7 +139,7 @@ class SilentContext(Context):
         """`command`: run with the flags of this command instead of the parent's."""
         console = parent.output.console
         super().__init__(command or parent.command, console, parent.text, parent.name)
-        self.session.connection = parent.session.connection
+        self.session.connection, self.selects_copy = parent.session.connection, parent.selects_copy
         self.output = RecordingOutput(console, self.text, command=parent.name, session=self.session)
 
     def close(self) -> None:

@@ -52,7 +52,11 @@ def run_balsadm(
 
 
 def run_backup(context: Context, subcommand: str, passed_on: Sequence[str], *args: str) -> dict[str, Any]:
-    """The result of `balsadm backup SUBCOMMAND`. Raises Problem with its first error."""
+    """The result of `balsadm backup SUBCOMMAND` for the context's target alone. Raises Problem with its first error."""
+    settings = context.backups
+    if settings.copy_url and not context.flag("target"):
+        args = (f"--target={settings.text('target')}", *args)
+        passed_on = [name for name in passed_on if not (settings.is_copy and name.startswith("keep-"))]
     output = run_balsadm(context, f"follow-{subcommand}", passed_on, "backup", subcommand, *args)
     for finding in output["findings"]:
         if finding["id"] == "target-full":

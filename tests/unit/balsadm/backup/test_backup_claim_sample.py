@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.claims import Claim, OtherRunner, claim
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
@@ -31,3 +32,12 @@ def test_all_fields_of_the_claim_are_read(tmp_path: Path) -> None:
 @pytest.mark.parametrize("other", [ClusterIdentity("staging"), ClusterIdentity(addresses=("10.0.1.31:2379",))])
 def test_the_claim_does_not_block_another_cluster_with_the_same_id(other: ClusterIdentity, tmp_path: Path) -> None:
     assert isinstance(claim_again(other, tmp_path), Claim)
+
+
+def test_a_renewed_claim_and_a_mark_with_a_raft_index_are_read(tmp_path: Path) -> None:
+    target = DirectoryTarget(str(shutil.copytree(SAMPLE.with_name("renewed_claim"), tmp_path / "target")))
+    later = CLAIMED_AT.replace(minute=35)
+    holder = claim(target, "1ffab5c9fbd3e060", "etcd02:/spool", lambda: later, 3600, PROD)
+
+    assert (holder.backup, holder.renews, holder.alive) == ("20261226T150002Z", True, "20261226T153002Z")
+    assert ChangeStore(target, "1ffab5c9fbd3e060").read_mark(52).index == 57

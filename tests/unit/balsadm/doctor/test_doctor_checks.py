@@ -157,13 +157,13 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     "no-backup": (replace(HEALTHY, backups=()), "balsadm backup run"),
     "backup-old": (
         replace(HEALTHY, backups=(replace(HEALTHY.backups[0], taken=NOW - 3 * DAY),)),
-        "balsadm backup schedule --every 1h",
+        "balsadm protect",
     ),
     "backup-unproven": (
         replace(HEALTHY, backups=(replace(HEALTHY.backups[0], state="unproven"), *HEALTHY.backups[1:])),
         "balsadm backup verify --drill",
     ),
-    "backup-same-disk": (with_machine(shares_disk=True), "balsadm backup run --target"),
+    "backup-same-disk": (with_machine(shares_disk=True), "balsadm protect --copy"),
     "space-forecast": (with_member(2, size=1_500_000_000, in_use=1_400_000_000), "balsadm recover space"),
     "open-to-all": (
         replace(

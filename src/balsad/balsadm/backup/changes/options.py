@@ -58,6 +58,8 @@ class Options:
     keep_s: float = 7 * 86400.0
     every_s: float = 86400.0
     """The interval of full backups; 0: only when the segments need one."""
+    time_of_day_s: int | None = None
+    """The local time of one of them, in seconds after midnight. Without it, intervals count from midnight in UTC."""
     outbox_bytes_max: int = 1 << 30
     catch_up_revisions: int = 10_000
     """A larger backlog is read from a snapshot: the cost of a watch grows quadratically in the server."""

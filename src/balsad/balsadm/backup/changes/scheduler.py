@@ -44,10 +44,12 @@ def backup_cause(
     every_s: float,
     auth: AuthState | None = None,
     keys: frozenset[str] | None = None,
+    offset_ms: int = 0,
 ) -> BackupCause | None:
     """Why a timeline needs a full backup now; None if it does not.
 
     `auth` is the cluster's, and `keys` are the configured recipients; None where they need not be compared.
+    Intervals begin `offset_ms` after the multiples of `every_s`.
     """
     chain = reach(stored.bases, stored.usable_segments)
     if chain is None:
@@ -60,7 +62,7 @@ def backup_cause(
     if auth is not None and not (_has_users(chain.base.auth, auth) and users_periods(stored)[-1].bases):
         return BackupCause.USERS
     every_ms = int(every_s * 1000)
-    if every_ms and chain.base.time_ms // every_ms < now_ms // every_ms:
+    if every_ms and (chain.base.time_ms - offset_ms) // every_ms < (now_ms - offset_ms) // every_ms:
         return BackupCause.SCHEDULE
     return None
 
@@ -160,7 +162,10 @@ class Scheduler:
         every_s, now_ms = self._options.every_s, self._now_ms()
         self._archive.metadata.save()
         keys = None if self._keys == self._saved_keys else self._keys
-        if cause := backup_cause(stored, now_ms, every_s, self._auth, keys):
+        offset_ms, time_of_day_s = 0, self._options.time_of_day_s
+        if time_of_day_s is not None:
+            offset_ms = 1000 * (time_of_day_s - time.localtime(now_ms / 1000).tm_gmtoff)
+        if cause := backup_cause(stored, now_ms, every_s, self._auth, keys, offset_ms):
             pause_s = self._next_backup_s - time.monotonic()
             return pause_s if pause_s > 0 else self._take_backup(stored, cause)
         if self._has_failed:
@@ -175,7 +180,7 @@ class Scheduler:
                 self._emit(events.DeleteRefused(problem))
             self._is_delete_refused = True
         check_s = self._timings.backup_check_s
-        return min(check_s, every_s - now_ms / 1000 % every_s + 1) if every_s else check_s
+        return min(check_s, every_s - (now_ms - offset_ms) / 1000 % every_s + 1) if every_s else check_s
 
     def _take_backup(self, before: StoredTimeline, cause: BackupCause) -> float:
         if self._is_stopped:

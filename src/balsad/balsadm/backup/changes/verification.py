@@ -46,7 +46,7 @@ def base_before(stored: StoredTimeline, backup: Backup) -> Base | None:
 def needs_verification(stored: StoredTimeline, backup: Backup) -> bool:
     """Whether segments lead to a full backup and have not been compared with it."""
     before = base_before(stored, backup)
-    if before is None or any(file.startswith(CHAIN_VERDICT) for file in backup.files):
+    if before is None or backup.state != "proven" or any(file.startswith(CHAIN_VERDICT) for file in backup.files):
         return False
     if any(own.name == before.name and own.manifest.recipients != backup.manifest.recipients for own in stored.backups):
         return False  # The previous secret key may be gone.

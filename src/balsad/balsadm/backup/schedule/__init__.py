@@ -3,6 +3,8 @@
     job.py           what is scheduled: the command, its interval, and the environment that it needs
     requirements.py  variables and credentials of this session that an unattended command needs
     systemd.py       unit files, and their installation
+    installed.py     the units that are installed, and whether they can run
+    handshake.py     how an installer learns that the job itself has stored a backup
     cron.py          a crontab line
     kubernetes.py    a CronJob or Deployment with its Secret
 

@@ -8,19 +8,18 @@ from __future__ import annotations
 import os
 import re
 import subprocess
-import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.schedule.job import Interval, Job, JobKind
+from balsad.balsadm.base.files import PRIVATE_FILE, PUBLIC_FILE
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.config.cluster_file import write_file
+from balsad.balsadm.config.file_changes import FileChange
 from balsad.balsadm.output.printer import Output
 
 UNITS: Final = "/etc/systemd/system"
 SECRETS: Final = "/etc/balsad"
-_FIRST_LOG_LINE_S: Final = 20
 
 _BACKUP_SERVICE: Final = """[Unit]
 Description=Backup of the etcd cluster {name}
@@ -92,12 +91,11 @@ def unit_files(job: Job) -> dict[str, str]:
 
 def backup_units(name: str, interval: Interval, command: Sequence[str], environment: str = "") -> dict[str, str]:
     """The service and the timer of scheduled backups. The arguments are already quoted for systemd."""
-    calendar = f"*-*-* {interval.hour}:{interval.minute}:00".replace("*/", "0/")
     return {
         "service": _BACKUP_SERVICE.format(
             name=name, deadline_s=interval.deadline_s, environment=environment, command=" ".join(command)
         ),
-        "timer": _BACKUP_TIMER.format(name=name, every=interval.text, calendar=calendar),
+        "timer": _BACKUP_TIMER.format(name=name, every=interval.text, calendar=interval.calendar),
     }
 
 
@@ -116,82 +114,53 @@ def _double_quote(text: str) -> str:
 # ---- installation
 
 
-def install(job: Job, output: Output) -> None:
-    """Write and start the units, and show the log of their first run. Raises Problem."""
-    units, secrets = unit_files(job), job.requirements.secrets
-    _systemctl("is-system-running", check=False)
-    if secrets:
-        lines = [f"{name}={_double_quote(value)}\n" for name, value in secrets.items()]
-        write_file(secrets_path(job), "".join(lines), 0o600)
-    else:
-        Path(secrets_path(job)).unlink(missing_ok=True)  # left from an earlier installation
-    for name, text in units.items():
-        write_file(os.path.join(UNITS, name), text)
-    main_unit = list(units)[-1]
-    _systemctl("daemon-reload")
-    _systemctl("enable", main_unit)
-    _systemctl("restart", main_unit)  # a running unit would keep its old command
-    if job.kind is JobKind.BACKUP:
-        output.say("schedule.enabled", unit=main_unit, at=f"{job.interval.next_run():%H:%M}")
-        _run_first_backup(unit_name(job, ".service"), output)
-    else:
-        _check_started(main_unit, output)
-        output.say("schedule.follows", unit=main_unit)
+def main_unit(job: Job) -> str:
+    """The unit that is enabled."""
+    return unit_name(job, ".timer" if job.kind is JobKind.BACKUP else ".service")
+
+
+def file_changes(job: Job) -> list[FileChange]:
+    """The units and the file with their secrets. Raises Problem."""
+    lines = "".join(f"{name}={_double_quote(value)}\n" for name, value in job.requirements.secrets.items())
+    units = [FileChange(os.path.join(UNITS, name), text, PUBLIC_FILE) for name, text in unit_files(job).items()]
+    return [FileChange(secrets_path(job), lines or None, PRIVATE_FILE), *units]
+
+
+def require_systemd() -> None:
+    """Raises Problem if this user cannot install a unit here."""
+    systemctl("is-system-running", check=False)
+    if not os.access(UNITS, os.W_OK):
+        raise Problem("units-not-writable", code=USAGE, path=UNITS)
+
+
+def is_active(unit: str) -> bool:
+    return systemctl("is-active", unit, check=False).strip() == "active"
+
+
+def is_enabled(unit: str) -> bool:
+    return systemctl("is-enabled", unit, check=False).strip() == "enabled"
 
 
 def remove(job: Job, output: Output) -> None:
     """Raises Problem."""
     service = unit_name(job, ".service")
-    main_unit = unit_name(job, ".timer") if job.kind is JobKind.BACKUP else service
-    if not os.path.exists(os.path.join(UNITS, main_unit)):
-        raise Problem("no-schedule", unit=main_unit)
-    _systemctl("disable", "--now", main_unit)
+    unit = main_unit(job)
+    if not os.path.exists(os.path.join(UNITS, unit)):
+        raise Problem("no-schedule", unit=unit)
+    systemctl("disable", "--now", unit)
     # A service whose last run failed would stay listed and keep the host "degraded".
-    _systemctl("reset-failed", service, check=False)
-    for path in (Path(UNITS, service), Path(UNITS, main_unit), Path(secrets_path(job))):
+    systemctl("reset-failed", service, check=False)
+    for path in (Path(UNITS, service), Path(UNITS, unit), Path(secrets_path(job))):
         path.unlink(missing_ok=True)
-    _systemctl("daemon-reload")
-    output.say("schedule.removed", unit=main_unit)
+    systemctl("daemon-reload")
+    output.say("schedule.removed", unit=unit)
 
 
-def _run_first_backup(service: str, output: Output) -> None:
-    """Run the backup with the unit's user, variables and files, like all later ones. Raises Problem."""
-    output.say("schedule.first")
-    output.console.flush()
-    try:
-        _systemctl("start", service)
-    except Problem as problem:
-        lines = _show_log(_invocation_id(service), output)
-        reason = lines[-1] if lines else output.text.reason(problem.id, problem.facts)
-        raise Problem("schedule-first-failed", unit=service, reason=reason.rstrip(".")) from problem
-    _show_log(_invocation_id(service), output)
+def invocation_id(service: str) -> str:
+    return systemctl("show", "--property=InvocationID", "--value", service, check=False).strip()
 
 
-def _check_started(service: str, output: Output) -> None:
-    """Show the first log lines of a service. Raises Problem if it exits."""
-    invocation = _invocation_id(service)
-    for _ in range(_FIRST_LOG_LINE_S):
-        has_logged = bool(_read_log(invocation))
-        time.sleep(1)  # also after the first line, which may be a fatal error
-        if has_logged:
-            break
-    _show_log(invocation, output)
-    if _systemctl("is-active", service, check=False).strip() != "active" or _invocation_id(service) != invocation:
-        raise Problem("service-ends", unit=service)
-
-
-def _invocation_id(service: str) -> str:
-    return _systemctl("show", "--property=InvocationID", "--value", service, check=False).strip()
-
-
-def _show_log(invocation: str, output: Output) -> list[str]:
-    lines = _read_log(invocation)
-    for line in lines:
-        output.line(f"  {line}")
-    return lines
-
-
-def _read_log(invocation: str) -> list[str]:
+def read_log(invocation: str) -> list[str]:
     command = ["journalctl", "--no-pager", "--output=cat", f"_SYSTEMD_INVOCATION_ID={invocation}"]
     try:
         subprocess.run(["journalctl", "--sync"], capture_output=True)
@@ -200,7 +169,7 @@ def _read_log(invocation: str) -> list[str]:
         return []
 
 
-def _systemctl(*args: str, check: bool = True) -> str:
+def systemctl(*args: str, check: bool = True) -> str:
     """Run systemctl and return its output. Raises Problem."""
     try:
         done = subprocess.run(["systemctl", *args], capture_output=True, text=True)

@@ -30,6 +30,8 @@ class Item:
     size: int
     etag: str = field(default="", compare=False)
     """Changes with the contents; empty if the target has no such value."""
+    modified: float = field(default=0.0, compare=False)
+    """Seconds since 1970; 0 if unknown."""
 
 
 class Target(Protocol):
@@ -44,6 +46,9 @@ class Target(Protocol):
 
     def get(self, name: str) -> bytes | None:
         """Read a whole file; None if it does not exist."""
+
+    def get_range(self, name: str, start: int, length: int) -> bytes:
+        """Read a part of an existing file, which another tool may have made too large for `get`."""
 
     def list(self, prefix: str = "") -> list[Item]:
         """All files with this prefix, sorted by name."""
@@ -84,6 +89,19 @@ def open_target(url: str, settings: Mapping[str, Any], environ: Mapping[str, str
 
         return SftpTarget(url.strip(), settings, patient=patient)
     raise Problem("target-scheme", code=USAGE, url=url)
+
+
+def normalize_url(url: str) -> str:
+    """A target as it is saved and compared: a directory as an absolute path, no trailing slash. Raises Problem."""
+    scheme, separator, rest = url.strip().partition("://")
+    if not separator or scheme.lower() == "file":
+        return os.path.abspath(_local_path(rest if separator else url))
+    return f"{scheme.lower()}://{rest.rstrip('/')}"
+
+
+def is_same_target(url: str, other: str) -> bool:
+    """Raises Problem."""
+    return bool(url and other) and normalize_url(url) == normalize_url(other)
 
 
 def _local_path(text: str) -> str:

@@ -69,6 +69,11 @@ class DirectoryTarget:
             return Path(self.path, name).read_bytes()
         return None
 
+    def get_range(self, name: str, start: int, length: int) -> bytes:
+        with self._problems(), open(os.path.join(self.path, name), "rb") as file:
+            file.seek(start)
+            return file.read(length)
+
     def list(self, prefix: str = "") -> list[Item]:
         items: list[Item] = []
         start = os.path.join(self.path, os.path.dirname(prefix))
@@ -81,7 +86,8 @@ class DirectoryTarget:
                     relative = os.path.relpath(path, self.path)
                     if relative.startswith(prefix):
                         with contextlib.suppress(FileNotFoundError):
-                            items.append(Item(relative, os.stat(path).st_size))
+                            status = os.stat(path)
+                            items.append(Item(relative, status.st_size, modified=status.st_mtime))
         return sorted(items, key=lambda item: item.name)
 
     def delete(self, names: Sequence[str]) -> None:

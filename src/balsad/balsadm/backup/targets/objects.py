@@ -134,7 +134,7 @@ def _choice(settings: Mapping[str, Any], name: str, known: Sequence[str]) -> str
 def _s3_keys(url: str, settings: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, Any]:
     key, secret, token = settings.get("access-key-id"), settings.get("secret-access-key"), None
     if path := settings.get("secret-access-key-file"):
-        secret = read_text(path)
+        secret = read_text(path).strip()
     if not key and settings.get("profile"):
         profile = _profile(settings["profile"], environ)
         names = ("aws_access_key_id", "aws_secret_access_key", "aws_session_token")
@@ -279,11 +279,21 @@ class ObjectTarget:
         except FileNotFoundError:
             return None
 
+    def get_range(self, name: str, start: int, length: int) -> bytes:
+        try:
+            return self._call(lambda package, store: bytes(package.get_range(store, name, start=start, length=length)))
+        except FileNotFoundError as error:
+            raise Problem("target", url=self.url, reason=f"404 Not Found: {name}") from error
+
     def list(self, prefix: str = "") -> list[Item]:
         directory = prefix.rpartition("/")[0] or None  # obstore lists whole directories.
         try:
             pages = self._package.list(self._store, prefix=directory)
-            items = [Item(entry["path"], entry["size"], entry["e_tag"] or "") for page in pages for entry in page]
+            items = [
+                Item(entry["path"], entry["size"], entry["e_tag"] or "", entry["last_modified"].timestamp())
+                for page in pages
+                for entry in page
+            ]
         except self._errors.InvalidPathError as error:
             items = self._list_despite_odd_name(prefix, error)
         except (self._errors.BaseError, FileNotFoundError) as error:

@@ -42,7 +42,9 @@ class S3Listing:
                 key = entry.findtext("{*}Key", "")
                 name = (unquote_plus(key) if page.findtext("{*}EncodingType") else key).removeprefix(self.root)
                 if name.isprintable() and not {"", ".", ".."} & set(name.split("/")):
-                    yield Item(name, int(entry.findtext("{*}Size", "0")), entry.findtext("{*}ETag", ""))
+                    time = entry.findtext("{*}LastModified")
+                    modified = datetime.fromisoformat(time).timestamp() if time else 0
+                    yield Item(name, int(entry.findtext("{*}Size", "0")), entry.findtext("{*}ETag", ""), modified)
             if page.findtext("{*}IsTruncated") != "true":
                 return
             query["continuation-token"] = page.findtext("{*}NextContinuationToken", "")

@@ -123,7 +123,7 @@ class SftpTarget:
         except (ssh.Error, OSError, ValueError) as error:
             raise self._problem(error) from error
 
-    # ---- the five calls
+    # ---- the calls of `Target`
 
     def put_new(self, name: str, data: bytes) -> bool:
         return self._run(lambda client: self._put_new(client, self._at(name), data))
@@ -174,6 +174,13 @@ class SftpTarget:
 
         return self._run(read)
 
+    def get_range(self, name: str, start: int, length: int) -> bytes:
+        async def read(client: Any) -> bytes:
+            async with client.open(self._at(name), "rb") as file:
+                return bytes(await file.read(length, start))
+
+        return self._run(read)
+
     def list(self, prefix: str = "") -> Items:
         start = posixpath.dirname(prefix)
         items = self._run(lambda client: self._walk(client, start))
@@ -194,7 +201,7 @@ class SftpTarget:
             if entry.attrs.type == self._ssh.FILEXFER_TYPE_DIRECTORY:
                 items += await self._walk(client, name)
             else:
-                items.append(Item(name, entry.attrs.size or 0))
+                items.append(Item(name, entry.attrs.size or 0, modified=entry.attrs.mtime or 0))
         return items
 
     def delete(self, names: Sequence[str]) -> None:

@@ -302,6 +302,9 @@ class Catalog:
         if cluster.name:
             return replace(history, unnamed_backup=self._unnamed_backup(cluster.addresses))
         clusters = self.clusters()
+        if len(clusters) > 1 and not cluster.cluster_id:  # The cluster is down, so only its addresses are known.
+            here = [own for own in clusters if set(cluster.addresses) & set(own.timelines[-1].timeline.addresses)]
+            clusters = here or clusters
         if len(clusters) > 1:
             raise self._several_clusters()
         return clusters[0] if clusters else history

@@ -39,6 +39,8 @@ FIRST_BACKUP_S: Final = 900.0
 """How long a new timeline may be without a full backup before that is reported."""
 USERS_BACKUP_S: Final = 180.0
 """The same after a change of users."""
+OLD_HOURS: Final = 25
+"""A day, plus the duration of the backup itself."""
 _RECHECK_S: Final = 1.0
 
 
@@ -112,6 +114,17 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
     archive.metadata.save()
     expiring = expired_backups(history, settings.keep(), datetime.now(UTC))
     return replace(health, expiring=frozenset(backup.name for backup in expiring))
+
+
+def copy_failure(health: BackupHealth, now: float) -> Finding | None:
+    """The most important reason why the second target is not up to date. It is not about the cluster itself."""
+    if health.last_verified is None:
+        return Finding(id="no-backup", remedy="")
+    for finding in health.findings:
+        if finding.id not in ("data-lost", "timeline-started") and finding.facts.get("cause") != "timeline-reset":
+            return finding
+    hours = int((now - health.last_verified.manifest.taken.timestamp()) // 3600)
+    return Finding(id="backup-old", remedy="", facts={"age": f"{hours}h"}) if hours >= OLD_HOURS else None
 
 
 def stored_revision(settings: BackupSettings) -> int:

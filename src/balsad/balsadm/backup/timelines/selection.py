@@ -58,7 +58,9 @@ def find_backup(settings: BackupSettings, archive: Archive, name: str) -> tuple[
     if name not in ("", LATEST):
         backup = archive.find(name)
         for history in catalog.clusters():
-            if history.timeline_of(backup.name) is not None:
+            if (owner := history.timeline_of(backup.name)) is not None:
+                if settings.timeline not in ("", owner.label, owner.timeline.id):
+                    raise Problem("backup-not-in-timeline", code=USAGE, name=backup.name, timeline=settings.timeline)
                 return history, backup
     else:
         history = select_history(settings, catalog)

@@ -29,8 +29,10 @@ FROM_BACKUP_TARGET: Final = (
     "latest-not-restorable",
     "changes-behind",
     "timeline-started",
+    "backup-copy-failing",
+    "backup-job-broken",
 )
-"""Findings that `timelines.health` makes while it reads the backup target."""
+"""Findings that are made while the backup targets and the installed jobs are read."""
 
 
 @dataclass(frozen=True, slots=True)

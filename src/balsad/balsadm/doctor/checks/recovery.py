@@ -23,7 +23,7 @@ def backup_old(facts: Facts) -> Iterator[Finding]:
     verified_times = [backup.taken for backup in facts.backups or () if backup.state == "proven"]
     hours = int((facts.now - max(verified_times)) // _HOUR_S) if verified_times else 0
     if hours >= _OLD_HOURS:
-        yield Finding(id="backup-old", remedy="balsadm backup schedule --every 1h", facts={"age": f"{hours}h"})
+        yield Finding(id="backup-old", remedy="balsadm protect", facts={"age": f"{hours}h"})
 
 
 def backup_unproven(facts: Facts) -> Iterator[Finding]:
@@ -49,8 +49,8 @@ def from_backup_target(finding_id: str) -> Callable[[Facts], Iterable[Finding]]:
 
 
 def backup_same_disk(facts: Facts) -> Iterator[Finding]:
-    if facts.machine is not None and facts.machine.shares_disk:
-        remedy = f"balsadm backup run --target s3://BUCKET/{facts.title}"
+    if facts.machine is not None and facts.machine.shares_disk and facts.copy_health is None:
+        remedy = f"balsadm protect --copy s3://BUCKET/{facts.title}"
         yield Finding(id="backup-same-disk", remedy=remedy, facts={"path": facts.backup_target})
 
 

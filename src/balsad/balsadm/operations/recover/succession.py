@@ -78,8 +78,10 @@ def start_timeline(
 
 
 def _targets(session: ClusterSession, origin: RestoreOrigin) -> Iterator[BackupSettings]:
-    """The cluster's own target, and the source if that is another one."""
+    """The cluster's own targets, and the source if that is another one."""
     yield BackupSettings(session, {})
+    if second := BackupSettings(session, {}).policy.get("copy", {}).get("target"):
+        yield BackupSettings(session, {"target": second})
     if origin.target:
         yield BackupSettings(session, {"target": origin.target})
 

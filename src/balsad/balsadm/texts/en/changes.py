@@ -7,7 +7,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "help.backup follow": "Run continuous backup: store every change, for point-in-time recovery",
     "example.backup follow": "balsadm backup follow --keep-changes 14d",
-    "flag.backup follow.every": "Interval of full backups; 24h if not set",
+    "flag.backup follow.every": "Interval of full backups (default: from the cluster file, or 24h)",
     "flag.max-lag": "How far the target may be behind the cluster; if not set, 1s (object stores: 5s)",
     "flag.keep-changes": "How long point-in-time recovery is possible; 7d if not set",
     "flag.restore.at": "Restore to a time (15:04:05, 2026-12-18T15:04:05, 2h) or a revision",
@@ -76,9 +76,6 @@ TEXTS: Final[dict[str, str]] = {
     "changes.span-behind": "Any point in time from {first} to {behind} s ago can be restored.",
     "changes.verified": "All change segments ({count}) are present and readable: revisions {first} to {last}. To compare them with the full backups, use --changes.",
     "changes.proven": "{before} and the changes after it (revisions {first} to {last}) have the same hash as {name}.",
-    "changes.not-compared": "{name} could not be compared: it was never verified (balsadm backup verify --drill {name}), or not all changes before it are stored.",
-    "changes.nothing-before": "The timeline has no full backup before {name}.",
-    "changes.none": "This timeline has no change segments. To store changes: balsadm backup follow",
     "past.looked-back": "Searched back to {time}. For older versions, use --at TIME.",
     "finding.changes-behind": "{about}: no changes have been stored since {since}. Missing revisions: {count}.",
     "finding.changes-gap": "The change segments with revisions {first} to {last} are missing.",
@@ -143,4 +140,9 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.target-unread": "The backups could not be asked for the highest revision of the cluster: {reason}",
     "finding.restore-not-recorded": "The new cluster could not be recorded in the backup target: {reason} Until the next backup, `latest` means the replaced cluster.",
     "timeline.reason-index": "the raft log began again, as after a restore",
+    "problem.changes-not-compared": "Nothing was compared: not all changes before {name} are stored, or it was never verified (balsadm backup verify --drill {name}).",
+    "problem.changes-nothing-before": "Nothing was compared: the timeline has no full backup before {name}. Take another backup first.",
+    "problem.changes-not-stored": "Nothing was compared: the timeline of {name} has no change segments. To store changes: balsadm protect",
+    "follow.in-copy": "Second target: {text}",
+    "follow.ended-early": "Stopped before any change was read.",
 }

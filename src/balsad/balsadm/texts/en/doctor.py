@@ -36,7 +36,7 @@ TEXTS: Final[dict[str, str]] = {
     "front.none": "No cluster has been added, and no etcd is running on this machine.",
     "front.steps": "  balsadm cluster add prod      Detect its endpoints and certificates",
     "front.steps-elsewhere": "  balsadm cluster add prod --endpoints https://HOST:2379 --cacert CA --cert CERT --key KEY",
-    "front.then": "Then:\n  balsadm status                Check its health\n  balsadm backup run            Take a backup and verify that it restores\n\nAll commands: balsadm help          中文：balsadm --lang zh",
+    "front.then": "Then:\n  balsadm status                Check its health\n  balsadm protect --target URL  Set up backups and verify that they restore\n\nAll commands: balsadm help          中文：balsadm --lang zh",
     "status.well": "{name} is healthy: {alive} of {count} voting members are healthy, leader {leader}. It can lose {may_fail}.",
     "status.degraded": "{name} is degraded: {alive} of {count} voting members are healthy, leader {leader}. It can lose {may_fail} more.",
     "status.edge": "{name} is at risk: {alive} of {count} voting members are healthy, leader {leader}. It cannot lose another member.",
@@ -131,4 +131,8 @@ TEXTS: Final[dict[str, str]] = {
     "du.growing": "Most written in the last {count} revisions: {prefixes}.",
     "du.partial": "The measurement ran out of time, so these numbers are lower bounds.",
     "finding.member-hidden.advertised": "{about} is active according to {other}, but advertises the client URL {url}, which is unreachable from this machine: {reason}. Its --advertise-client-urls must be an address that clients can reach and that --listen-client-urls covers. To test the URL:",
+    "status.target": "Backups in {url}: {how}.",
+    "status.copy": "Second target {url}: {how}.",
+    "status.encrypted": "encrypted",
+    "status.unencrypted": "not encrypted",
 }

@@ -9,7 +9,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.guard": "Run as a service: continuous backup, alerts and optional automatic repairs",
     "example.guard": "balsadm guard --dry-run",
     "flag.guard.dry-run": "Check once and show the alerts and actions, without sending or running them",
-    "flag.guard.every": "Interval between full backups (one day if not set)",
+    "flag.guard.every": "Interval of full backups (default: from the cluster file, or 24h)",
     "help.guard status": "Show whether a guard runs on this machine, its open alerts and recent actions",
     "example.guard status": "balsadm guard status",
     "help.guard test": "Send a test alert to every notification channel",

@@ -7,7 +7,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "help.backup follow": "运行持续备份：存储每一次变更，用于时间点恢复",
     "example.backup follow": "balsadm backup follow --keep-changes 14d",
-    "flag.backup follow.every": "全量备份的间隔；未设置时为 24h",
+    "flag.backup follow.every": "完整备份的间隔（默认取自集群文件，否则为 24h）",
     "flag.max-lag": "目标最多可落后集群多久；未设置时为 1s（对象存储为 5s）",
     "flag.keep-changes": "可进行时间点恢复的时长；未设置时为 7d",
     "flag.restore.at": "恢复到某个时间（15:04:05、2026-12-18T15:04:05、2h）或修订版本",
@@ -76,9 +76,6 @@ TEXTS: Final[dict[str, str]] = {
     "changes.span-behind": "{first} 至 {behind} 秒前的任意时间点均可恢复。",
     "changes.verified": "所有变更段（{count} 个）均存在且可读：修订版本 {first} 至 {last}。如需与全量备份比对，请使用 --changes。",
     "changes.proven": "{before} 加上其后的变更（修订版本 {first} 至 {last}）与 {name} 的哈希一致。",
-    "changes.not-compared": "无法比对 {name}：它从未验证过（balsadm backup verify --drill {name}），或其之前的变更未全部存储。",
-    "changes.nothing-before": "该时间线在 {name} 之前没有全量备份。",
-    "changes.none": "此时间线没有变更段。如需存储变更：balsadm backup follow",
     "past.looked-back": "已向前搜索到 {time}。更早的版本请使用 --at TIME。",
     "finding.changes-behind": "{about}：自 {since} 起没有存储任何变更。缺少的修订版本：{count} 个。",
     "finding.changes-gap": "包含修订版本 {first} 至 {last} 的变更段缺失。",
@@ -143,4 +140,9 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.target-unread": "无法从备份中获知集群的最高修订版本：{reason}",
     "finding.restore-not-recorded": "无法在备份目标中记录新集群：{reason} 在下一次备份之前，`latest` 仍指被替换的集群。",
     "timeline.reason-index": "raft 日志重新开始，通常是因为执行过恢复",
+    "problem.changes-not-compared": "没有进行任何比对：{name} 之前的变更未全部存储，或该备份从未通过验证（balsadm backup verify --drill {name}）。",
+    "problem.changes-nothing-before": "没有进行任何比对：该时间线在 {name} 之前没有完整备份。请先再做一次备份。",
+    "problem.changes-not-stored": "没有进行任何比对：{name} 所在的时间线没有变更段。要存储变更：balsadm protect",
+    "follow.in-copy": "第二个备份目标：{text}",
+    "follow.ended-early": "已停止，尚未读取任何变更。",
 }

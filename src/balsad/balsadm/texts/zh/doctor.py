@@ -36,7 +36,7 @@ TEXTS: Final[dict[str, str]] = {
     "front.none": "还没有添加任何集群，本机也没有运行 etcd。",
     "front.steps": "  balsadm cluster add prod      自动识别其端点和证书",
     "front.steps-elsewhere": "  balsadm cluster add prod --endpoints https://HOST:2379 --cacert CA --cert CERT --key KEY",
-    "front.then": "然后：\n  balsadm status                检查健康状态\n  balsadm backup run            备份，并验证备份可以恢复\n\n全部命令：balsadm help          English: balsadm --lang en",
+    "front.then": "然后：\n  balsadm status                检查健康状态\n  balsadm protect --target URL  设置备份并验证可以恢复\n\n全部命令：balsadm help          English: balsadm --lang en",
     "status.well": "{name} 健康：{alive} / {count} 个投票成员健康，leader 为 {leader}。可容忍 {may_fail} 个成员故障。",
     "status.degraded": "{name} 已降级：{alive} / {count} 个投票成员健康，leader 为 {leader}。还可容忍 {may_fail} 个成员故障。",
     "status.edge": "{name} 存在风险：{alive} / {count} 个投票成员健康，leader 为 {leader}。不能再有成员故障。",
@@ -131,4 +131,8 @@ TEXTS: Final[dict[str, str]] = {
     "du.growing": "最近 {count} 个修订版本中写入最多的前缀：{prefixes}。",
     "du.partial": "统计超时，以上数字仅为下限。",
     "finding.member-hidden.advertised": "{other} 显示 {about} 工作正常，但本机无法访问它公布的客户端 URL {url}：{reason}。它的 --advertise-client-urls 必须是客户端可达、且包含在 --listen-client-urls 中的地址。测试该 URL：",
+    "status.target": "{url} 中的备份：{how}。",
+    "status.copy": "第二个备份目标 {url}：{how}。",
+    "status.encrypted": "已加密",
+    "status.unencrypted": "未加密",
 }

@@ -9,7 +9,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.guard": "作为服务运行：持续备份、发送告警，并可选择自动修复",
     "example.guard": "balsadm guard --dry-run",
     "flag.guard.dry-run": "只检查一次，显示告警和操作，但不发送也不执行",
-    "flag.guard.every": "完整备份的间隔（不设置则为一天）",
+    "flag.guard.every": "完整备份的间隔（默认取自集群文件，否则为 24h）",
     "help.guard status": "显示本机是否有 guard 在运行、未恢复的告警和最近的操作",
     "example.guard status": "balsadm guard status",
     "help.guard test": "向每个通知渠道发送一条测试告警",

@@ -1,0 +1,238 @@
+"""Installs a job with systemd, and observes that it works. `protect`, `guard install` and `backup schedule` end here.
+
+write the cluster file and the units -> start the job -> it reports a backup in each target -> restore test
+                                                               any failure: the earlier files and job are put back
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import Final
+
+from balsad.balsadm.backup.archive import Archive, Backup
+from balsad.balsadm.backup.packing import AGE
+from balsad.balsadm.backup.policy import identity_of, stored_recipients
+from balsad.balsadm.backup.schedule import systemd
+from balsad.balsadm.backup.schedule.handshake import Handshake, Response
+from balsad.balsadm.backup.schedule.job import Job, JobKind
+from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError, Refusal, Request
+from balsad.balsadm.backup.timelines.resolver import resolve
+from balsad.balsadm.backup.timelines.selection import load_history
+from balsad.balsadm.backup.verify import drill_backup
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.config import cluster_file
+from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.config.file_changes import FileChange, SavedFiles
+from balsad.balsadm.history.sources import advising
+from balsad.balsadm.invocation.context import Context
+
+_POLL_S: Final = 0.5
+_BACKUP_S_MAX: Final = 3600.0
+_HEARTBEAT_S_MAX: Final = 90.0
+"""Longer than an archiver takes to back up a change of users."""
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """What the job has stored in one target."""
+
+    url: str
+    backup: Backup
+    is_restored: bool
+    """False without the secret key: the restore test then ran before encryption."""
+    is_standby: bool
+
+
+class Installation:
+    """`job.cluster` has the settings to save; `earlier` has those in the cluster file. All methods raise Problem."""
+
+    def __init__(
+        self, context: Context, job: Job, earlier: KnownCluster | None, secrets: Sequence[FileChange] = ()
+    ) -> None:
+        self._context, self._job, self._earlier = context, job, earlier
+        self.unit = systemd.main_unit(job)
+        self._service = systemd.unit_name(job, ".service")
+        self.files = [change for change in (*secrets, *systemd.file_changes(job)) if change.is_needed]
+        self._was_enabled, self._was_active = systemd.is_enabled(self.unit), systemd.is_active(self.unit)
+        self._changes_settings = earlier is None or earlier.settings != job.cluster.settings
+        self._invocation = ""
+
+    @property
+    def is_needed(self) -> bool:
+        return bool(self.files) or self._changes_settings or not (self._was_enabled and self._was_active)
+
+    def run(self, *, restarts: bool) -> list[Observed]:
+        """Without `restarts`, a job that is installed as wanted is only observed."""
+        session = self._context.session
+        session.connection = replace(session.connection, cluster=self._job.cluster)
+        if not (restarts or self.is_needed):
+            return self._observe()
+        saved, has_started = SavedFiles(), False
+        try:
+            for change in self.files:
+                saved.save(change.path)
+                change.apply()
+            saved.save(self._job.cluster.path)
+            self._save_settings()
+            systemd.systemctl("daemon-reload")
+            has_started = True
+            systemd.systemctl("enable", self.unit)
+            systemd.systemctl("restart", self.unit)  # a running unit would keep its old command
+            return self._observe()
+        except BaseException:
+            self._undo(saved, has_started=has_started)
+            raise
+
+    def show_log(self) -> list[str]:
+        lines = systemd.read_log(self._invocation) if self._invocation else []
+        for line in lines:
+            self._context.output.line(f"  {line}")
+        return lines
+
+    def _save_settings(self) -> None:
+        cluster, earlier = self._job.cluster, self._earlier
+        if earlier is None:
+            is_first = not self._context.session.cluster_file.default
+            cluster_file.add(cluster.path, cluster.name, cluster.settings, make_default=is_first)
+        elif changes := cluster_file.changes_between(earlier.settings, cluster.settings):
+            cluster_file.update_cluster(cluster.path, cluster.name, changes)
+
+    def _undo(self, saved: SavedFiles, *, has_started: bool) -> None:
+        output = self._context.output
+        try:
+            if has_started:
+                systemd.systemctl("stop", self.unit, self._service, check=False)
+            if not self._was_enabled:
+                systemd.systemctl("disable", self.unit, check=False)
+            systemd.systemctl("reset-failed", self._service, check=False)
+            saved.restore()
+            self._keep_encryption()
+            systemd.systemctl("daemon-reload")
+            if self._was_active:
+                systemd.systemctl("start", self.unit)
+        except Problem as problem:
+            output.note("install.not-undone", reason=output.text(f"problem.{problem.id}", **problem.facts))
+        else:
+            output.note("install.undone-earlier" if self._was_active else "install.undone", unit=self.unit)
+
+    def _keep_encryption(self) -> None:
+        """Once an encrypted backup is in the earlier target, the earlier settings alone would be refused there."""
+        earlier, policy, session = self._earlier, self._job.cluster.backup, self._context.session
+        if earlier is None or earlier.backup.get("recipients") or not policy.get("recipients"):
+            return
+        session.connection = replace(session.connection, cluster=earlier)
+        for settings in BackupSettings(session, {}).each_target():
+            recipients = []
+            with suppress(Problem):  # That target may be the reason for the failure.
+                recipients = stored_recipients(settings.archive(patient=False), identity_of(settings))
+            if recipients:
+                keys = {"recipients": recipients, "identity": policy.get("identity")}
+                cluster_file.note_backup(earlier.path, earlier.name, keys)
+                self._context.output.note("install.encryption-kept", path=earlier.path)
+                return
+
+    # ---- observation
+
+    def _observe(self) -> list[Observed]:
+        job, output = self._job, self._context.output
+        overrides = {name: value for name, value in (("target", job.target), ("identity", job.identity)) if value}
+        targets = BackupSettings(self._context.session, overrides).each_target()
+        handshakes = [Handshake(job.kind, job.cluster.name, is_copy=bool(number)) for number in range(len(targets))]
+        output.say("install.waiting", unit=self._service)
+        output.console.flush()
+        try:
+            responses = self._run_timer(handshakes) if job.kind is JobKind.BACKUP else self._ask_service(handshakes)
+        finally:
+            for handshake in handshakes:
+                handshake.clear()
+        return [self._verify(settings, response) for settings, response in zip(targets, responses, strict=True)]
+
+    def _run_timer(self, handshakes: Sequence[Handshake]) -> list[Response]:
+        """Run the backup with the unit's user, variables and files, like all later ones."""
+        for handshake in handshakes:
+            handshake.request()
+        for _ in range(2):  # The first `start` may join a run that began before the request.
+            try:
+                systemd.systemctl("start", self._service)
+            except Problem as problem:
+                self._invocation = systemd.invocation_id(self._service)
+                lines = self.show_log()
+                reason = lines[-1] if lines else self._context.text.reason(problem.id, problem.facts)
+                raise Problem("schedule-first-failed", unit=self._service, reason=reason.rstrip(".")) from problem
+            self._invocation = systemd.invocation_id(self._service)
+            if len(responses := _responses(handshakes)) == len(handshakes):
+                return responses
+        self.show_log()
+        raise Problem("job-silent", unit=self._service)
+
+    def _ask_service(self, handshakes: Sequence[Handshake]) -> list[Response]:
+        service, deadline = self._service, time.monotonic() + _BACKUP_S_MAX
+        self._invocation = systemd.invocation_id(service)
+        for handshake in handshakes:
+            handshake.request(self._invocation)
+        while True:
+            responses = _responses(handshakes)
+            if errors := [response.error for response in responses if response.error]:
+                raise Problem("job-fails", unit=service, reason=errors[0])
+            if len(responses) == len(handshakes):
+                return responses
+            if not systemd.is_active(service) or systemd.invocation_id(service) != self._invocation:
+                lines = self.show_log()
+                raise Problem("service-ends", unit=service, reason=lines[-1] if lines else "-")
+            if time.monotonic() > deadline:
+                self.show_log()
+                raise Problem("job-silent", unit=service)
+            time.sleep(_POLL_S)
+
+    def _verify(self, settings: BackupSettings, response: Response) -> Observed:
+        archive, identities = settings.archive(), settings.identities()
+        backup, url = archive.find(response.backup), redact(archive.target.url)
+        is_readable = AGE not in backup.manifest.packed or bool(identities)
+        if is_readable:
+            expect, now = settings.table.get("expect", {}), datetime.now(UTC)
+            with scratch_dir(os.environ, "drills") as scratch:
+                failures = drill_backup(archive, backup, identities, scratch, expect=expect, read_all=False, now=now)[1]
+            self._context.output.find_errors(failures, backup.name)
+            backup = archive.find(response.backup)
+        else:
+            archive.read(backup, identities, None)
+        if backup.state != "proven" or not backup.is_usable:
+            raise Problem("job-backup-unusable", name=backup.name, url=url)
+        if self._job.kind is not JobKind.BACKUP:
+            self._await_heartbeat(settings, archive)
+        text_id = "install.restored" if is_readable else "install.read-back"
+        self._context.output.say(text_id, name=backup.name, url=url, keys=backup.manifest.keys)
+        return Observed(url, backup, is_readable, response.is_standby)
+
+    def _await_heartbeat(self, settings: BackupSettings, archive: Archive) -> None:
+        """Wait until the target shows an archiver's observation of the cluster, and `restore latest` is accepted."""
+        deadline = time.monotonic() + _HEARTBEAT_S_MAX
+        while True:
+            history, is_late = load_history(settings, archive), time.monotonic() > deadline
+            try:
+                with advising(self._context.sources, ""):
+                    resolve(history, Request())
+            except EmptiedClusterError as refusal:
+                self._context.output.find(refusal.id, about="", severity="warning", remedy="", **refusal.facts)
+                return
+            except Refusal:
+                if is_late:
+                    raise
+            else:
+                if history.timelines[-1].observations:
+                    return
+                if is_late:
+                    raise Problem("job-without-heartbeat", unit=self._service, url=redact(archive.target.url))
+            time.sleep(_POLL_S)
+
+
+def _responses(handshakes: Sequence[Handshake]) -> list[Response]:
+    return list(filter(None, (handshake.response() for handshake in handshakes)))

@@ -1,0 +1,73 @@
+"""Snapshots of other tools in `backup list` and `backup verify`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import closing
+from datetime import UTC, datetime
+
+from balsad.balsadm.backup.archive import LATEST
+from balsad.balsadm.backup.drill import Drill
+from balsad.balsadm.backup.manifest import format_time
+from balsad.balsadm.backup.run import read_revisions
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.history.sources import is_file, snapshot_file
+from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots
+from balsad.balsadm.invocation.context import Context
+from balsad.ctl.go_text import humanize_bytes
+
+_PAGE_BYTES_MIN = 512
+
+
+def print_snapshots(context: Context, snapshots: Sequence[StoredSnapshot]) -> None:
+    if not snapshots:
+        return
+    now, rows, listed = datetime.now(UTC), [], []
+    for item in (snapshot.item for snapshot in snapshots):
+        modified = datetime.fromtimestamp(item.modified, UTC)
+        listed.append({"name": item.name, "modified": format_time(modified), "size": item.size})
+        rows.append((item.name, context.text.ago(now - modified), humanize_bytes(item.size)))
+    context.output.result["snapshots"] = listed
+    context.output.say("snapshots.found")
+    context.output.table(("snapshot", "age", "size"), rows, header=True)
+
+
+def selected_snapshot(context: Context, name: str) -> str:
+    """The snapshot that `backup verify NAME` means; `latest` is the last modified one. Empty if there is none."""
+    if name != LATEST:
+        return name if is_file(name) or find_snapshot(context.backups, name) else ""
+    archive = context.backups.archive()
+    snapshots = list_snapshots(archive.target, archive.target.list())
+    if snapshots:
+        context.output.say("snapshots.newest", count=len(snapshots), url=archive.target.url)
+    return snapshots[0].url if snapshots else ""
+
+
+def verify_snapshot(context: Context, name: str) -> None:
+    """Always a restore test: a snapshot has no manifest to compare it with. Nothing is written beside it."""
+    context.reject_flags("changes", because=name)
+    output, expect = context.output, context.backups.table.get("expect", {})
+    with snapshot_file(context.sources, name) as path, scratch_dir(os.environ, "drills") as scratch:
+        name = str(output.result.pop("backup"))
+        size, link = os.path.getsize(path), os.path.join(scratch, "snapshot.db")
+        require_space(scratch, size)
+        os.symlink(os.path.abspath(path), link)
+        revision = read_revisions(path, name)[0]
+        try:
+            with closing(Drill()) as drill:
+                verdict = drill.run(link, revision, lambda: None, expect, read_all=context.flags.on("read-all"))
+        except Problem as problem:
+            problem.facts |= {field: name for field, value in problem.facts.items() if value == link}
+            raise
+    output.result.update(name=name, drilled=True, parts=0, keys=verdict.keys, revision=revision)
+    for prefix, (count, wanted) in verdict.missing.items():
+        output.find("keys-missing", severity="error", prefix=prefix, count=count, wanted=wanted)
+    if not verdict.missing:
+        output.say("snapshots.verified", name=name, revision=revision, keys=verdict.keys)
+    if size % _PAGE_BYTES_MIN == 0:
+        output.find("snapshot-without-checksum", about=name)
+    if not verdict.keys:
+        output.find("snapshot-without-keys", about=name)

@@ -1,0 +1,239 @@
+"""The backup policy: what a backup saves, encryption that is never dropped, the second target, and `protect`'s plan."""
+
+import shutil
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from balsad.balsadm.backup.packing import new_identity
+from balsad.balsadm.backup.policy import load_policy
+from balsad.balsadm.backup.schedule import systemd
+from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.testing import Member
+from tests.kit.balsadm.balsadm_kit import balsadm
+
+pytest.importorskip("pyrage")
+SAMPLE = Path(__file__).parents[1] / "backup" / "samples" / "policy"
+
+
+@pytest.fixture(scope="module")
+def etcd():
+    with Member() as member:
+        member.put("/app/a", "1")
+        yield member
+
+
+@pytest.fixture(autouse=True)
+def config(etcd, tmp_path, monkeypatch):
+    path = tmp_path / "clusters.toml"
+    monkeypatch.setenv("BALSAD_CONFIG", str(path))
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    monkeypatch.chdir(tmp_path)
+    path.write_text(f'[clusters.prod]\nendpoints = ["{etcd.endpoint}"]\n')
+    return path
+
+
+@pytest.fixture
+def recipient(tmp_path):
+    text, public = new_identity()
+    (tmp_path / "key").write_text(text)
+    return public
+
+
+def run(*words, code=0):
+    answer = balsadm("-w", "json", *words)
+    assert answer.code == code, answer.out + answer.error
+    return answer.json
+
+
+def failure(*words, code):
+    return run(*words, code=code)["findings"][-1]["id"]
+
+
+def back_up(*words, code=0):
+    return run("backup", "run", "--no-proof", *words, code=code)
+
+
+def policy_in(config):
+    return tomllib.loads(config.read_text())["clusters"]["prod"]["backup"]
+
+
+def with_policy(config, text):
+    config.write_text(config.read_text().partition("[clusters.prod.backup")[0] + f"[clusters.prod.backup]\n{text}\n")
+
+
+def test_the_first_backup_saves_all_its_settings(config, tmp_path, recipient):
+    back_up("--target=one", f"--recipient={recipient}", "--identity=key", "--keep-daily=3", "--metrics-file=m.prom")
+    shared = {"target": f"{tmp_path}/one", "recipients": [recipient], "keep": {"daily": 3}}
+
+    assert policy_in(config) == shared | {"identity": f"{tmp_path}/key", "metrics-file": f"{tmp_path}/m.prom"}
+    assert load_policy(DirectoryTarget("one"), "prod") == shared
+    assert back_up()["result"]["recipients"] == [recipient]
+    assert [backup["encrypted"] for backup in run("backup", "list")["result"]["backups"]] == [True]
+
+
+@pytest.mark.parametrize("loss", ["the recipients", "the name", "the stored policy"])
+def test_encryption_ends_only_on_request(loss, config, tmp_path, recipient):
+    back_up("--target=one", f"--recipient={recipient}")
+    with_policy(config, f'target = "{tmp_path}/one"')
+    if loss == "the name":
+        config.write_text(config.read_text().replace("clusters.prod", "clusters.renamed"))
+    elif loss == "the stored policy":
+        shutil.rmtree("one/policy")
+
+    assert failure("backup", "run", code=3) == "encryption-dropped"
+    assert failure("backup", "run", "--recipient=", code=2) == "empty-value"
+    assert len(list(tmp_path.glob("one/2*"))) == 1
+    back_up("--unencrypted")
+    assert not back_up()["result"]["recipients"]
+
+
+def test_the_stored_sample_is_read():
+    assert load_policy(DirectoryTarget(str(SAMPLE)), "prod") == {
+        "target": "s3://backups/prod",
+        "time": "02:30",
+        "recipients": ["age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"],
+        "copy": {"target": "/srv/backups", "keep": {"daily": 30}},
+    }
+
+
+@pytest.mark.long
+def test_each_target_has_its_own_retention_and_works_without_the_other(config, tmp_path, etcd):
+    copy = f'copy = {{ target = "{tmp_path}/two", keep = {{ within = "1d" }} }}'
+    with_policy(config, f'target = "{tmp_path}/one"\nkeep = {{ within = "1ms" }}\nmetrics-file = "m.prom"\n{copy}')
+    run("backup", "run")
+    result = run("backup", "run")["result"]
+    assert (result["kept"], result["copy"]["kept"]) == (1, 2)
+    assert [own["copy"] for own in run("status")["result"]["targets"] if own["last_proven_backup"]] == [False, True]
+
+    for lost, kept, metrics in (("two", "one", (1, 0)), ("one", "two", (0, 1))):
+        etcd.put("/app/lost", lost)
+        (tmp_path / lost).rename("away")
+        run("backup", "run", code=1)
+        assert run("get", "/app/lost", "--at=backup:latest", f"--target={kept}")["result"]["value"] == lost
+        finding = "backup-copy-failing" if lost == "two" else "backup-target-unreachable"
+        assert [own["id"] for own in run("status")["findings"]] == [finding]
+        for name, value in zip(("backup", "backup_copy"), metrics, strict=True):
+            assert f'balsad_{name}_last_run_success{{cluster="prod"}} {value}\n' in Path("m.prom").read_text()
+        Path("away").rename(lost)
+
+
+def test_a_comparison_of_nothing_fails(etcd):
+    back_up("--target=one")
+    assert failure("backup", "verify", "--changes", code=1) == "changes-nothing-before"
+    etcd.put("/app/b", "2")
+    back_up()
+    assert failure("backup", "verify", "--changes", code=1) == "changes-not-stored"
+    assert failure("backup", "verify", "--changes", "--drill", code=2) == "flag-without-effect"
+    assert failure("restore", "latest", "--prefix=/ap/", "--yes", code=2) == "prefix-not-in-source"
+    assert failure("restore", "latest", "--prefix=/ap/", "--delete-new", "--yes", code=2) == "prefix-not-in-source"
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "restore latest --to-dir out --delete-new",
+        "restore latest --to-dir out --only m1",
+        "restore latest --prefix /app/ --members m1=http://127.0.0.1:1",
+        "restore latest --print out --without-lease",
+        "backup run --no-proof --read-all",
+        "backup schedule --remove --print cron",
+        "backup schedule --print cron --secret backups",
+        "guard install --remove --print systemd",
+    ],
+)
+def test_a_flag_without_effect_is_rejected(command):
+    assert failure(*command.split(), code=2) == "flag-without-effect"
+
+
+@pytest.mark.parametrize(
+    ("every", "crontab", "calendar"),
+    [("24h", "35 8", "8:35:00"), ("6h", "35 2-23/6", "2/6:35:00"), ("15m", "5-59/15 *", "*:5/15:00")],
+)
+def test_schedules_follow_the_time_of_day(every, crontab, calendar, config):
+    with_policy(config, f'every = "{every}"\ntime = "08:35"')
+
+    assert balsadm("backup", "schedule", "--print", "cron").out.startswith(f"{crontab} * * * ")
+    assert f"OnCalendar=*-*-* {calendar}\n" in balsadm("backup", "schedule", "--print", "systemd").out
+
+
+def test_cluster_add_warns_of_credentials_that_cannot_back_up(config):
+    async def enable(client):
+        for user in ("root", "app"):
+            await client.auth.user_add(user, "password")
+        await client.auth.user_grant_role("root", "root")
+        await client.auth.enable()
+
+    with Member() as member:
+        member.call(enable)
+        for user, expected in (("root", ["password-not-saved"]), ("app", ["password-not-saved", "backup-access"])):
+            added = run("cluster", "add", user, "--endpoints", member.endpoint, "--user", f"{user}:password")
+            assert [finding["id"] for finding in added["findings"]] == expected
+
+
+# ---- the plan of `protect`; tests/operator/scenario_protect.py carries it out
+
+
+@pytest.fixture
+def units(tmp_path, monkeypatch):
+    """A machine on which no unit is running."""
+    (tmp_path / "units").mkdir()
+    monkeypatch.setattr(systemd, "UNITS", str(tmp_path / "units"))
+    monkeypatch.setattr(systemd, "systemctl", lambda *_, **__: "inactive")
+    return tmp_path / "units"
+
+
+def planned(*words):
+    return {line.strip() for step in run("protect", *words, "--dry-run")["result"]["plan"] for line in step.split("\n")}
+
+
+def test_a_new_machine_continues_with_the_stored_policy(units, config, tmp_path, recipient, etcd):
+    with_policy(config, f'target = "{tmp_path}/one"\nrecipients = ["{recipient}"]\ntime = "02:30"\nkeep.daily = 3')
+    back_up()
+    config.unlink()
+    before = sorted(tmp_path.rglob("*"))
+    plan = planned("--endpoints", etcd.endpoint, "--target=one", "--encrypt")
+
+    assert plan >= {f"backup.recipients = {recipient}", "backup.time = 02:30", "backup.keep.daily = 3"}
+    assert sorted(tmp_path.rglob("*")) == before
+    (tmp_path / "key").write_text(new_identity()[0])
+    words = "protect", "--endpoints", etcd.endpoint, "--target=one", "--identity=key", "--dry-run"
+    assert failure(*words, code=2) == "protect-other-key"
+
+
+@pytest.mark.parametrize(
+    ("flags", "finding"),
+    [
+        ("", "protect-no-target"),
+        ("--target=", "empty-value"),
+        ("--target one --copy one/below", "protect-same-target"),
+        ("--target one --copy-keep daily=3", "protect-no-copy"),
+        ("--target one --copy two --copy-keep daily=x", "protect-keep-count"),
+        ("--target one --target-option region=x", "flag-without-effect"),
+        ("--target one --time 25:00", "time-of-day"),
+        ("--target one --every 5h", "schedule-every"),
+        ("--target one --keep-daily -1", "keep-count"),
+        ("--target one --encrypt --unencrypted", "flag-without-effect"),
+        ("--target one --recipient age1x", "recipient"),
+        ("--target sftp://me:password@127.0.0.1:1/x", "protect-secret-url"),
+        ("--target s3://b/x --target-option secret-access-key=x", "protect-secret-option"),
+        ("--target s3://b/x --target-option access-key-id=x", "protect-half-key"),
+    ],
+)
+def test_protect_rejects(flags, finding, units, config):
+    before = config.read_text()
+    assert failure("protect", *flags.split(), "--yes", code=2) == finding
+    assert (config.read_text(), list(units.iterdir())) == (before, [])
+
+
+def test_status_reports_a_unit_whose_program_is_gone(units, config, tmp_path):
+    program = tmp_path / "balsadm"
+    program.write_text(f"#!{tmp_path}/old-venv/python\n")
+    program.chmod(0o755)
+    unit = f"[Service]\nEnvironment=BALSAD_CONFIG={config}\nExecStart={program} -C prod backup run --once-per 6h\n"
+    (units / "balsad-backup-prod.service").write_text(unit)
+    (finding,) = (own for own in run("status", code=1)["findings"] if own["id"] == "backup-job-broken")
+
+    assert finding["facts"]["path"] == f"{tmp_path}/old-venv/python"
+    assert finding["remedy"] == "balsadm backup schedule --every 6h"

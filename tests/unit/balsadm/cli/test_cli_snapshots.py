@@ -1,0 +1,73 @@
+"""Snapshots of `etcdctl snapshot save` in a directory, a bucket or on an SFTP server: list, verify and restore."""
+
+import gzip
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from balsad.balsadm.backup.targets import open_target
+from balsad.balsadm.config.cluster_file import toml_of
+from balsad.testing import Member
+from tests.kit.balsadm.backup_places import PLACES
+from tests.kit.balsadm.balsadm_kit import balsadm
+
+
+@pytest.fixture(scope="module")
+def snapshot(tmp_path_factory):
+    path = tmp_path_factory.mktemp("snapshot") / "snapshot.db"
+    with Member() as member:
+        member.put("/app/a", "the value")
+        etcdctl = Path(sys.executable).with_name("etcdctl")
+        subprocess.run([etcdctl, "--endpoints", member.endpoint, "snapshot", "save", path], check=True)
+    return path.read_bytes()
+
+
+@pytest.fixture(autouse=True)
+def config(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    return tmp_path / "clusters.toml"
+
+
+def run(*words, code=0):
+    answer = balsadm("-w", "json", *words)
+    assert answer.code == code, answer.out + answer.error
+    return answer.json
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("place", ["folder", "s3", "sftp"])
+def test_snapshots_are_listed_verified_and_restored(place, snapshot, config, tmp_path):
+    good = {"2026/etcd-2026-12-18T15:00:00+00:00": snapshot, "nightly.db.gz": gzip.compress(snapshot)}
+    bad = {"damaged.db": snapshot.replace(b"the value", b"THE VALUE"), "empty.db": b""}
+    with PLACES[place](tmp_path) as (url, settings):
+        config.write_text(toml_of("prod", {"endpoints": ["127.0.0.1:1"], "backup": {"target": url, **settings}}))
+        target = open_target(url, settings, {})
+        for name, data in {**good, **bad, "README": b"text" * 200, "next.db.part": snapshot}.items():
+            target.put_new(name, data)
+        before = target.list()
+
+        assert {own["name"] for own in run("backup", "list")["result"]["snapshots"]} == {*good, *bad}
+        for name in (next(iter(good)), f"{url}/nightly.db.gz"):
+            result = run("backup", "verify", name)["result"]
+            assert (result["drilled"], result["revision"], result["keys"]) == (True, 2, 1)
+        (finding,) = run("backup", "verify", "damaged.db", code=1)["findings"]
+        assert (finding["id"], finding["facts"]) == ("snapshot-damaged", {"path": f"{url}/damaged.db"})
+        run("backup", "verify", "empty.db", code=2)
+        assert run("restore", "latest", "--to-dir", tmp_path / "out", code=2)["findings"][0]["id"] == "only-snapshots"
+        run("restore", "nightly.db.gz", "--to-dir", tmp_path / "out")
+        assert target.list() == before
+    assert run("get", "/app/a", "--at", f"file:{tmp_path}/out")["result"]["value"] == "the value"
+
+
+def test_the_last_modified_snapshot_is_verified_even_if_a_failing_job_left_it_empty(snapshot, tmp_path):
+    (tmp_path / "cron").mkdir()
+    for number, (name, data) in enumerate({"b.db": snapshot, "a.db": b""}.items()):
+        (tmp_path / "cron" / name).write_bytes(data)
+        os.utime(tmp_path / "cron" / name, (number + 1, number + 1))
+    (finding,) = run("backup", "verify", "--target", tmp_path / "cron", code=2)["findings"]
+
+    assert finding["facts"]["path"] == f"{tmp_path}/cron/a.db"
