@@ -24,6 +24,8 @@ nav:
       - guides/audit-log.md
   - Back up and monitor:
       - guides/backup.md
+      - guides/bucket.md
+      - guides/existing-snapshots.md
       - guides/scheduling.md
       - guides/health.md
       - guides/guard.md
@@ -59,6 +61,8 @@ nav:
   - Reference:
       - reference/balsadm.md
       - reference/cluster-file.md
+      - reference/backups.md
+      - reference/guard-actions.md
       - reference/installations.md
       - reference/times.md
       - reference/exit-codes.md

@@ -24,7 +24,7 @@ ROOT = Path(__file__).resolve().parents[3]
 DOCS = ROOT / "docs"
 OBJECTS = ROOT / "tests" / "unit" / "balsadm" / "k8s" / "objects.json"
 KUBERNETES = {item["kind"]: b64decode(item["value"]) for item in json.loads(OBJECTS.read_text())}
-NEED_HOSTS = re.compile(r"balsadm (recover|restore latest$|backup follow|backup schedule (?!.*--print))")
+NEED_HOSTS = re.compile(r"balsadm (protect|recover|restore latest$|backup follow|backup schedule (?!.*--print))")
 """Commands that stop members, install services or run forever."""
 
 
@@ -118,7 +118,15 @@ def test_tls_and_authentication_are_enabled_as_described(tmp_path):
 def test_the_commands_of_the_guides_work(tmp_path, monkeypatch):
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
-    pages = ("backup", "health", "error-messages", "deleted-keys", "kubernetes-objects", "restore")
+    pages = (
+        "backup",
+        "health",
+        "error-messages",
+        "deleted-keys",
+        "kubernetes-objects",
+        "restore",
+        "existing-snapshots",
+    )
     lines = [line for page in pages for line in commands(f"guides/{page}.md") if not NEED_HOSTS.match(line)]
     with Member() as etcd:
         etcd.put("/app/config", "1")
@@ -126,6 +134,10 @@ def test_the_commands_of_the_guides_work(tmp_path, monkeypatch):
         etcd.put("/registry/namespaces/test", KUBERNETES["Namespace"])
         etcd.put("/registry/pods/test/web-0", KUBERNETES["Pod"])
         assert balsadm("cluster", "add", "prod", "--endpoints", etcd.url).code == 0
+        (tmp_path / "mnt" / "snapshots").mkdir(parents=True)
+        for day in (17, 18):
+            snapshot = tmp_path / "mnt" / "snapshots" / f"etcd-2026-12-{day}.db"
+            subprocess.run([BIN / "etcdctl", "--endpoints", etcd.url, "snapshot", "save", snapshot], check=True)
         for line in dict.fromkeys(lines):
             # This test's own directories, revisions and times.
             own = re.sub(r" /(mnt|tmp)", rf" {tmp_path}/\1", line).replace("48211907", "2")
