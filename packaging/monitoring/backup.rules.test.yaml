@@ -113,3 +113,16 @@ tests:
         eval_time: 27h
         exp_samples:
           - {labels: '{alertname="EtcdBackupOld"}', value: 1}
+
+  - name: a second target that stops is reported, although the first is up to date
+    interval: 1m
+    input_series:
+      - {series: 'balsad_backup_last_proven_timestamp_seconds{cluster="prod"}', values: 0+60x30}
+      - {series: 'balsad_backup_changes_stored_timestamp_seconds{cluster="prod"}', values: 0+60x30}
+      - {series: 'balsad_backup_copy_last_proven_timestamp_seconds{cluster="prod"}', values: 0x30}
+      - {series: 'balsad_backup_copy_changes_stored_timestamp_seconds{cluster="prod"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="EtcdBackupCopyBehind"}', value: 1}
