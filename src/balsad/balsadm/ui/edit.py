@@ -6,6 +6,7 @@ import asyncio
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.history import LiveState
 from balsad.balsadm.history.rollback import KeyWrite, Plan
 from balsad.balsadm.k8s import How, find_stored
@@ -41,7 +42,7 @@ async def page(visit: Visit) -> Page:
     now = await LiveState.at(visit.client, key)
     kv = (await now.load([key])).get(key) if key else None
     if kv is None:
-        raise Problem("no-key", key=plain(key), revision=now.revision)
+        raise Problem("no-key", key=plain(key), quoted=quote(key), revision=now.revision)
     if not is_editable(kv.value):
         raise Problem("ui-not-editable", key=plain(key))
     if not visit.is_post:

@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import quote_from_bytes
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.history import LiveState, State, Version
 from balsad.balsadm.ui.edit import is_editable
@@ -239,7 +240,7 @@ async def value(visit: Visit) -> Page:
     opened = await visit.visitor.open(visit.query.text("at"), key, visit.source)
     kv = (await opened.state.load([key])).get(key) if key else None
     if kv is None:
-        raise Problem("no-key", key=plain(key), revision=opened.state.revision)
+        raise Problem("no-key", key=plain(key), quoted=quote(key), revision=opened.state.revision)
     name = quote_from_bytes(key.rstrip(b"/").rpartition(b"/")[2] or b"value", safe="")
     headers = {
         "Content-Type": "application/octet-stream",

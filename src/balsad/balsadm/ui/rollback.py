@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.history import Difference, LiveState, State, Version, differences
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.rollback import TXN_OPS, KeyWrite, Plan, batches, live_leases, plan_rollback, write_steps
@@ -34,7 +35,7 @@ async def page(visit: Visit) -> Page:
 async def _plan(visit: Visit) -> Page:
     prefix, key, when = visit.query.data("prefix"), visit.query.data("key"), visit.query.text("to")
     if not when:
-        raise Problem("rollback-when", key=plain(key or prefix))
+        raise Problem("rollback-when", key=plain(key or prefix), quoted=quote(key or prefix))
     name = key or prefix
     opened = await visit.visitor.open(when, name, visit.source)
     now = await LiveState.at(visit.client, name)

@@ -122,7 +122,7 @@ class Site:
         elif request.method not in ("GET", "HEAD", "POST"):
             responder.respond(405, {**TEXT, "Allow": "GET, HEAD, POST"}, b"Method Not Allowed\n")
         else:
-            task = asyncio.ensure_future(self._respond(request, responder, texts))
+            task = asyncio.ensure_future(self._respond_always(request, responder, texts))
             self._tasks.add(task)
             if request.method == "GET":
                 # The browser has gone. Only reads are cancelled: a write runs to completion.
@@ -133,6 +133,15 @@ class Site:
         for task in self._tasks:
             task.cancel()
         self._sessions.end()
+
+    async def _respond_always(self, request: HttpRequest, responder: HttpResponder, texts: Texts) -> None:
+        """The last resort uses no message and no layout, because either may be what failed."""
+        try:
+            await self._respond(request, responder, texts)
+        except Exception as error:
+            _log.error("an error page failed", exc_info=error)
+            if not responder.closed:
+                responder.respond(500, TEXT, b"Internal Server Error. The log of this program has the details.\n")
 
     async def _respond(self, request: HttpRequest, responder: HttpResponder, texts: Texts) -> None:
         visitor: Visitor | None = None

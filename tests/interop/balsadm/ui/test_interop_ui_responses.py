@@ -52,6 +52,14 @@ def test_ui_shows_quota_usage(asked: tuple[Member, Pages, str]) -> None:
     until(asked[1], "/", asked[2], r"Space used \d+ kB of the 2\.1 GB quota \(< 1%\)")
 
 
+@pytest.mark.parametrize("path", ["/edit?key=/missing", "/value?key=/missing", "/rollback?key=/other"])
+def test_ui_explains_a_missing_key_or_time(asked: tuple[Member, Pages, str], path: str) -> None:
+    response = asked[1].ask(path, cookie=asked[2])
+
+    assert response.status == 400
+    assert "balsadm history /" in response.text
+
+
 def test_ui_lists_skipped_checks(asked: tuple[Member, Pages, str]) -> None:
     """Endpoints alone name no place for backups."""
     until(asked[1], "/", asked[2], "Not checked: backups")
