@@ -2,13 +2,26 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cli.space import advising_if_stopped, report_responsible
 from balsad.balsadm.cluster.probing import reach
-from balsad.balsadm.history.usage import Usage, describe_growth, label, measure_cluster, measure_file
+from balsad.balsadm.history.usage import (
+    FileUsage,
+    Usage,
+    describe_growth,
+    label,
+    measure_cluster,
+    measure_file,
+    measure_largest_file,
+)
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
+from balsad.errors import RequestError
+
+_DEFRAGMENT_BYTES_MIN: Final = 1 << 20
 
 
 def run(context: Context) -> None:
@@ -34,11 +47,41 @@ def run(context: Context) -> None:
     if len(shown) < len(everything):
         output.say("du.more", count=len(everything) - len(shown))
     output.say("du.total", keys=keys, size=humanize_bytes(size), revision=usage.revision)
-    report_responsible(context.session, output, usage.responsible, size)
+    if usage.file is not None:
+        _report_file(context, usage.file, size if usage.is_complete and not usage.root else None)
+    if usage.is_mostly_history():
+        _report_history(context, usage)
+    else:
+        report_responsible(context.session, output, usage.responsible, size)
     if growth := describe_growth(texts, usage):
         output.line(growth)
     if not usage.is_complete:
         output.note("du.partial")
+
+
+def _report_file(context: Context, file: FileUsage, current: int | None) -> None:
+    """Account for the whole file. `current` is the size of all current keys, if all were measured."""
+    parts = {"current": current, "history": file.history, "free": file.free}
+    known = {name: size for name, size in parts.items() if size is not None}
+    known["other"] = max(0, file.size - sum(known.values()))
+    context.output.result["file"] = {"size": file.size, **known}
+    other = "du.part.other-keys" if current is None else "du.part.other-live" if file.history is None else ""
+    rows = [
+        (context.text(other if name == "other" and other else f"du.part.{name}"), humanize_bytes(size))
+        for name, size in known.items()
+    ]
+    context.output.say("du.file", size=humanize_bytes(file.size))
+    context.output.table(("part", "size"), rows)
+    if file.free is not None and 2 * file.free > file.size > _DEFRAGMENT_BYTES_MIN:
+        context.output.say("du.mostly-free", command=context.output.advice("balsadm recover space --dry-run"))
+
+
+def _report_history(context: Context, usage: Usage) -> None:
+    tree = usage.file.history_prefix if usage.file else None
+    if tree is None:
+        context.output.say("du.mostly-history", command=context.output.advice("balsadm recover space --dry-run"))
+    else:
+        context.output.say("du.history-prefix", prefix=label(context.text, tree.prefix), size=humanize_bytes(tree.size))
 
 
 def _measure(context: Context, root: bytes, depth: int) -> Usage:
@@ -46,7 +89,14 @@ def _measure(context: Context, root: bytes, depth: int) -> Usage:
     if not backup:
         with advising_if_stopped(context.session, context.output):
             context.session.call(reach(context.session.client, context.session.timeout_s))
-            return context.session.call(measure_cluster(context.session.client, root, depth))
+            usage = context.session.call(measure_cluster(context.session.client, root, depth))
+        try:
+            usage.file = context.session.loop.run(
+                measure_largest_file(context.session.client, context.session.timeout_s)
+            )
+        except RequestError as error:  # newer releases report the size only to an administrator
+            context.output.note("du.no-file-size", reason=str(error))
+        return usage
     from balsad.balsadm.history.file import reading
     from balsad.balsadm.history.sources import snapshot_file
 

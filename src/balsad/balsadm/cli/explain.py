@@ -9,14 +9,18 @@ from typing import IO, Final
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
 from balsad.balsadm.cli.top_view import LOGGED_COLUMNS, logged_cells
 from balsad.balsadm.doctor import messages
+from balsad.balsadm.doctor.log_ranking import LoggedMessage, rank_messages
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.slow_log import SlowLog
+from balsad.balsadm.texts import Texts
 
 _ROWS_MAX: Final = 5
-_LOG_BYTES_MAX: Final = 1 << 20
+_LOG_BYTES_MAX: Final = 64 << 20
 """Only this much of the end of a log is searched."""
+_SLOW_LOG_CHARACTERS_MAX: Final = 1 << 20
+"""The tables of slow requests cover only this much of the end."""
 
 
 def run(context: Context) -> None:
@@ -25,33 +29,40 @@ def run(context: Context) -> None:
     named = messages.by_id(text.strip())
     if named is None and len(context.args) == 1 and os.path.isfile(text):
         text = _file(text)
-    known = [named] if named else messages.found_in_log(text)
+    known = [LoggedMessage(named, count=1)] if named else rank_messages(text)
     if not known:
         near = messages.nearest(text)
         if near is None:
             raise Problem("unknown-message", code=FAILED)
         raise Problem("unknown-message-near", code=FAILED, near=near.phrase, name=near.id)
-    explained = [
-        {
-            "id": message.id,
-            "message": message.phrase,
-            "means": context.text(f"means.{message.id}"),
-            "do": context.text(f"do.{message.id}"),
-        }
-        for message in known
-    ]
+    explained = [_describe(context.text, logged) for logged in known]
     context.output.result["messages"] = explained
-    for number, message in enumerate(explained):
+    for number, (logged, fields) in enumerate(zip(known, explained, strict=True)):
         if number:
             context.output.line()
-        context.output.line(message["message"])
-        context.output.say("explain.means", text=message["means"])
-        context.output.say("explain.do", text=message["do"])
-    _show_slow_requests(context.output, SlowLog(text))
+        context.output.line(logged.message.phrase)
+        if logged.last_seen is not None and "\n" in text.strip():
+            text_id = "explain.past" if logged.is_past else "explain.seen"
+            context.output.say(text_id, count=logged.count, time=logged.last_seen)
+        context.output.say("explain.means", text=fields["means"])
+        context.output.say("explain.do", text=fields["do"])
+    _show_slow_requests(context.output, SlowLog(text[-_SLOW_LOG_CHARACTERS_MAX:]))
     # The messages may come from any cluster, so the commands cannot name its endpoints.
-    if any("`etcdctl " in message["do"] for message in explained):
+    if any("`etcdctl " in str(fields["do"]) for fields in explained):
         context.output.line()
         context.output.say("explain.etcdctl")
+
+
+def _describe(texts: Texts, logged: LoggedMessage) -> dict[str, object]:
+    return {
+        "id": logged.message.id,
+        "message": logged.message.phrase,
+        "means": texts(f"means.{logged.message.id}"),
+        "do": texts(f"do.{logged.message.id}"),
+        "count": logged.count,
+        "last_seen": logged.last_seen.isoformat() if logged.last_seen else "",
+        "past": logged.is_past,
+    }
 
 
 def _show_slow_requests(output: Output, log: SlowLog) -> None:

@@ -225,6 +225,7 @@ RESULTS: Final[dict[str, Any]] = {
         "backup": str,
         "revision": int,
         "recent_revisions": int,
+        "file": {"size": int, "current": Maybe(int), "free": Maybe(int), "history": Maybe(int), "other": int},
         "keys": int,
         "size": int,
         "complete": bool,
@@ -232,7 +233,9 @@ RESULTS: Final[dict[str, Any]] = {
         "prefixes": [{"prefix": TEXT, "keys": int, "size": int, "written": int}],
     },
     "explain": {
-        "messages": [{"id": str, "message": str, "means": str, "do": str}],
+        "messages": [
+            {"id": str, "message": str, "means": str, "do": str, "count": int, "last_seen": str, "past": bool}
+        ],
         "logged_prefixes": [LOGGED],
         "logged_clients": [LOGGED],
     },

@@ -18,16 +18,16 @@ from typing import Final
 from balsad import errors
 from balsad.errors import RequestError
 
-_SHOWN_MAX: Final = 3
+SHOWN_MAX: Final = 3
 _NEAR_ENOUGH: Final = 0.35
 _NEAR_WORDS_MAX: Final = 100
 
-_ENDS: Final = re.compile(r'"level": ?"(?:fatal|panic)"|\bpanic: | C \| ')
-"""Marks a fatal line: in a JSON log, from the Go runtime, in a log of etcd 3.4."""
 _WRAPPERS: Final = frozenset({"write-failed", "log-broken", "log-missing", "database-broken"})
-_ENVIRONMENT: Final = frozenset({"disk-full", "data-dir-not-accessible", "file-locked", "too-many-files"})
+_ENVIRONMENT: Final = frozenset(
+    {"disk-full", "data-dir-not-accessible", "file-locked", "too-many-files", "file-system-damaged"}
+)
 """etcd reports these inside messages such as "failed to open database". The data is then not damaged."""
-_GENERIC: Final = frozenset({"start-failed", "internal-error"})
+GENERIC: Final = frozenset({"start-failed", "internal-error"})
 """Explained only if the text has no other known message."""
 
 PHRASES: Final[dict[str, tuple[str, ...]]] = {
@@ -201,6 +201,21 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "the process that syncs the log is gone",
         "pwrite: wrote * of * bytes",
     ),
+    "file-system-damaged": ("structure needs cleaning",),
+    "out-of-memory": (
+        "killed by the OOM killer",
+        "Failed with result 'oom-kill'",
+        "Out of memory: Killed process",
+        "OOMKilled",
+        "runtime: out of memory",
+    ),
+    "no-voter-left": ("removed all voters",),
+    "lease-without-lessor": ("no lessor to attach lease",),
+    "learners-at-start": (
+        "membership: too many learner members in cluster",
+        "discovery failed*too many learner members in cluster",
+    ),
+    "unit-timeout": ("operation timed out. Terminating", "timed out. Terminating", "timed out. Killing"),
     "disk-full": ("no space left on device",),
     "too-many-files": ("too many open files", "file descriptor limit of etcd process is too low"),
     "foreign-history": ("has another history than this member",),
@@ -256,6 +271,13 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "snapshot-damaged": ("expected sha256 * got",),
     "snapshot-of-several": ("snapshot must be requested to one selected node, not multiple",),
     "compact-needs-revision": ("compaction command needs 1 argument",),
+    "restore-moved": (
+        "unknown flag: --data-dir",
+        "unknown flag: --skip-hash-check",
+        "unknown flag: --initial-cluster",
+        "unknown flag: --initial-advertise-peer-urls",
+        "Manages etcd node snapshots",
+    ),
     "other-api": (
         "No help topic for",
         "flag provided but not defined: -cacert",
@@ -284,7 +306,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "client didn't provide a certificate",
         "rejected connection",
     ),
-    # Fatal messages that name no cause; see _GENERIC.
+    # Fatal messages that name no cause; see GENERIC.
     "start-failed": (
         "discovery failed",
         "listener failed",
@@ -374,10 +396,9 @@ def found(text: str) -> list[Message]:
     """The messages in a text, in its order; none twice, none that is only a part of another."""
     plain = _plain(text)
     hits = [
-        (match.start(), match.end(), Message(id, phrases[0]))
-        for id, phrases in catalogue().items()
-        for phrase in phrases
-        if (match := _pattern(phrase).search(plain))
+        (match.start(), match.end(), Message(id, title))
+        for id, title, word, pattern in _searches()
+        if word in plain and (match := pattern.search(plain))
     ]
     hits.sort(key=lambda hit: (hit[0] - hit[1], hit[0]))
     kept: list[tuple[int, int, Message]] = []
@@ -387,15 +408,8 @@ def found(text: str) -> list[Message]:
             kept.append((start, end, message))
     if any(message.id in _ENVIRONMENT for _, _, message in kept):
         kept = [hit for hit in kept if hit[2].id not in _WRAPPERS]
-    kept = [hit for hit in kept if hit[2].id not in _GENERIC] or kept
-    return [message for _, _, message in sorted(kept, key=lambda hit: hit[0])][:_SHOWN_MAX]
-
-
-def found_in_log(text: str) -> list[Message]:
-    """Like `found`, but the reason why the server exited comes first."""
-    fatal_lines = [line for line in text.splitlines() if _ENDS.search(line)]
-    ends = found("\n".join(fatal_lines[-2:]))  # Go repeats a part of the log's line
-    return [*ends, *(message for message in found(text) if message not in ends)][:_SHOWN_MAX]
+    kept = [hit for hit in kept if hit[2].id not in GENERIC] or kept
+    return [message for _, _, message in sorted(kept, key=lambda hit: hit[0])][:SHOWN_MAX]
 
 
 def by_id(id: str) -> Message | None:
@@ -427,9 +441,23 @@ def _plain(text: str) -> str:
 
 
 @cache
+def _searches() -> list[tuple[str, str, str, re.Pattern[str]]]:
+    """For each phrase: its message's ID and title, its longest word, which is cheap to look for, and its pattern."""
+    return [
+        (id, phrases[0], max(re.split(r"[ *]", _plain(_without_prefix(phrase))), key=len), _pattern(phrase))
+        for id, phrases in catalogue().items()
+        for phrase in phrases
+    ]
+
+
+def _without_prefix(phrase: str) -> str:
+    """Other programs often omit the prefix of etcd's errors."""
+    return re.sub(r"^etcdserver: (mvcc: )?", "", phrase)
+
+
 def _pattern(phrase: str) -> re.Pattern[str]:
-    """A pattern of whole words. Other programs often omit the prefix of etcd's errors."""
-    short = re.sub(r"^etcdserver: (mvcc: )?", "", phrase)
+    """A pattern of whole words."""
+    short = _without_prefix(phrase)
     parts = [re.escape(part) for part in _plain(short).split("*")]
     body = "[^\n]{1,200}?".join(parts)
     return re.compile((r"\b" if short[0].isalnum() else "") + body + (r"\b" if short[-1].isalnum() else ""))

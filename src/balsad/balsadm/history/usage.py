@@ -6,12 +6,14 @@ every write occupies space until it is compacted, so a small key that is rewritt
 
 from __future__ import annotations
 
-from collections import deque
+import os
+from collections import Counter, deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.paging import PAGE_KEYS_MAX, PrefixScan, is_too_large
+from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.history.descent import Descent, Subtree, descend
 from balsad.balsadm.history.objects import kind_name
 from balsad.client.encoding import decode
@@ -31,6 +33,9 @@ RECENT_REVISIONS: Final = 1000
 """One batch of an etcd watch. Each further batch would reread all later revisions under a lock that blocks writes."""
 _SILENCE_S: Final = 0.5
 _REQUEST_TIMEOUT_S: Final = 30.0
+_KEY_OVERHEAD_BYTES: Final = 50
+"""What a record takes besides its key and value: its revision, its other fields and its entry in the page."""
+_HISTORY_BYTES_MIN: Final = 1 << 20
 _REVISION_BYTES: Final = 17
 """The length of a key in the db's key bucket. A tombstone has one more byte."""
 
@@ -43,6 +48,19 @@ class PrefixUsage:
     """Bytes of the current keys and values."""
     written: int = 0
     """Bytes of the keys and values that were written in the recent revisions."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileUsage:
+    """The parts of a database file besides the current keys. A part is None if the source does not report it."""
+
+    size: int
+    free: int | None = None
+    """Free pages, as a running member reports them."""
+    history: int | None = None
+    """Old revisions and tombstones, as counted in a file."""
+    history_prefix: Subtree | None = None
+    """The prefix that has most of the history."""
 
 
 @dataclass(slots=True)
@@ -59,6 +77,16 @@ class Usage:
     prefixes: dict[bytes, PrefixUsage] = field(default_factory=dict)
     responsible: Subtree | None = None
     """The deepest prefix, or the kind, that has most of the current bytes."""
+    file: FileUsage | None = None
+
+    def is_mostly_history(self) -> bool:
+        """Whether the used pages are far more than all current keys need, even with every page half empty."""
+        if self.file is None or self.root or not self.is_complete:
+            return False
+        current = sum(part.size + part.keys * _KEY_OVERHEAD_BYTES for part in self.prefixes.values())
+        if self.file.history is not None:
+            return self.file.history > max(current, _HISTORY_BYTES_MIN)
+        return self.file.size - (self.file.free or 0) > 3 * current + _HISTORY_BYTES_MIN
 
     def largest(self, count: int | None = None) -> list[PrefixUsage]:
         return sorted(self.prefixes.values(), key=lambda usage: (-usage.size, -usage.written, usage.prefix))[:count]
@@ -111,6 +139,25 @@ async def measure_cluster(
     return usage
 
 
+async def measure_largest_file(client: Client, timeout_s: float) -> FileUsage:
+    """The largest database among the endpoints that respond. Raises RequestError if none does."""
+    files: list[FileUsage] = []
+    errors: list[RequestError] = []
+    for endpoint in client.endpoints:
+        member = client.only(endpoint)
+        try:
+            await reach(member, timeout_s)
+            status = await member.maintenance.status(timeout=timeout_s)
+            files.append(FileUsage(status.dbSize, free=status.dbSize - status.dbSizeInUse))
+        except RequestError as error:
+            errors.append(error)
+        finally:
+            await member.close()
+    if not files:
+        raise errors[0]
+    return max(files, key=lambda file: file.size)
+
+
 async def _add_recent_writes(client: Client, usage: Usage, deadline: float) -> None:
     """Replay the recent revisions that have not been compacted. Revision 1 is the empty store."""
     next_revision = max(2, usage.revision - RECENT_REVISIONS + 1)
@@ -158,6 +205,7 @@ def measure_file(path: str, root: bytes = b"", depth: int = DEPTH) -> Usage:
 
     usage = Usage(root, depth)
     sizes: dict[bytes, int] = {}
+    history: Counter[bytes] = Counter()
     recent: deque[tuple[int, bytes, int]] = deque()
     with open_buckets(path) as buckets:
         start = b""
@@ -171,9 +219,13 @@ def measure_file(path: str, root: bytes = b"", depth: int = DEPTH) -> Usage:
                 recent.append((usage.revision, kv.key, size))
                 while recent[0][0] <= usage.revision - RECENT_REVISIONS:
                     recent.popleft()
+                if not kv.key.startswith(root):
+                    continue
+                if kv.key in sizes:
+                    history[kv.key] += sizes.pop(kv.key)
                 if len(position) > _REVISION_BYTES:
-                    sizes.pop(kv.key, None)
-                elif kv.key.startswith(root):
+                    history[kv.key] += size
+                else:
                     sizes[kv.key] = size
             start = page[-1][0] + b"\0"
     for key, size in sizes.items():
@@ -181,6 +233,7 @@ def measure_file(path: str, root: bytes = b"", depth: int = DEPTH) -> Usage:
     for _, key, size in recent:
         usage.add_write(key, size)
     usage.responsible = descend(sizes, root)
+    usage.file = FileUsage(os.path.getsize(path), history=history.total(), history_prefix=descend(history, root))
     usage.recent_revisions = len({revision for revision, _, _ in recent})
     return usage
 

@@ -65,3 +65,20 @@ def test_a_negative_depth_is_a_usage_error() -> None:
     result = balsadm("du", "--depth=-1", "-w", "json")
 
     assert (result.code, result.json["findings"][0]["id"]) == (2, "du-negative")
+
+
+def test_the_history_of_deleted_keys_is_not_blamed_on_a_current_prefix(member: Member) -> None:
+    with Client([member.url]) as client:
+        for number in range(30):
+            client.put(f"/batch/{number}", "b" * 100_000)
+        client.kv.delete("/batch/", prefix=True)
+    assert balsadm("backup", "run").code == 0  # also commits the backend
+
+    live, stored = (balsadm("du", *source, "-w", "json").json["result"] for source in ((), ("--backup", "latest")))
+
+    for result in (live, stored):
+        parts = dict(result["file"])
+        assert parts.pop("size") == sum(parts.values())
+        assert "responsible" not in result
+    assert min(live["file"]["other"], stored["file"]["history"]) >= 3_000_000
+    assert "of which /batch/ has 3.0 MB" in balsadm("du", "--backup", "latest", "--lang", "en").out

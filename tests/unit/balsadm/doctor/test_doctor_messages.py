@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.cli.tree import make_root
-from balsad.balsadm.doctor.messages import catalogue, found, found_in_log, id_of, nearest, table
+from balsad.balsadm.doctor.log_ranking import rank_messages
+from balsad.balsadm.doctor.messages import catalogue, found, id_of, nearest, table
 from balsad.balsadm.texts.en.messages import TEXTS as ENGLISH
 from balsad.balsadm.texts.zh.messages import TEXTS as CHINESE
 from balsad.errors import RequestError, status_text
@@ -63,6 +64,10 @@ GUIDE = [
 ]  # fmt: skip
 
 
+def ranked(text: str) -> list[str]:
+    return [logged.message.id for logged in rank_messages(text)]
+
+
 def commands(text: str) -> list[str]:
     return sorted(re.findall("`.*?`", text))
 
@@ -109,12 +114,23 @@ FATAL = [
     ('"msg":"failed to commit tx","error":"write /d/member/snap/db: no space left on device"', "disk-full"),
     ('"msg":"failed to open database","error":"open /d/member/snap/db: permission denied"', "data-dir-not-accessible"),
     ('"msg":"failed to open WAL","error":"fileutil: file already locked"', "file-locked"),
+    (
+        '"msg":"failed to open database","error":"read /d/db: structure needs cleaning"',
+        "file-system-damaged",
+    ),
+    ("panic: removed all voters", "no-voter-left"),
+    ("panic: no lessor to attach lease", "lease-without-lessor"),
+    ('"msg":"discovery failed","error":"membership: too many learner members in cluster"', "learners-at-start"),
+    ("systemd[1]: etcd.service: start operation timed out. Terminating.", "unit-timeout"),
+    ("systemd[1]: etcd.service: A process of this unit has been killed by the OOM killer.", "out-of-memory"),
+    ("Error: unknown flag: --data-dir", "restore-moved"),
+    ("etcdserver: mvcc: database\n  space exceeded", "no-space"),
 ]
 
 
 @pytest.mark.parametrize(("text", "id"), FATAL)
 def test_a_fatal_message_is_explained_by_its_cause_alone(text: str, id: str) -> None:
-    assert [message.id for message in found_in_log(text)] == [id]
+    assert ranked(text) == [id]
 
 
 @pytest.mark.parametrize("id", ["log-lost", "log-broken", "log-missing", "database-broken", "database-missing"])
@@ -202,9 +218,9 @@ def test_the_cause_of_a_server_exit_is_listed_first() -> None:
 panic: failed to open database
 goroutine 131 [running]:"""
 
-    assert [message.id for message in found_in_log(log)] == [
+    assert ranked(log) == [
         "database-broken",
-        "peer-lost",
+        "disk-slow",
         "certificate-refused",
     ]
 
@@ -223,3 +239,40 @@ goroutine 131 [running]:"""
 )
 def test_only_the_most_specific_cause_in_a_line_is_explained(text: str, id: str) -> None:
     assert [message.id for message in found(text)] == [id]
+
+
+def log_line(time: str, text: str, level: str = "warn") -> str:
+    return json.dumps({"level": level, "ts": f"2026-03-{time}:00.000Z", "msg": text}) + "\n"
+
+
+ROUTINE = ("lost TCP streaming connection with remote peer", "apply request took too long", "rejected connection")
+
+
+def test_a_cause_precedes_the_routine_warnings_around_it() -> None:
+    routine = "".join(log_line("05T10:00", text) for text in ROUTINE)
+
+    assert ranked(routine + log_line("05T10:00", "x509: certificate has expired or is not yet valid") + routine) == [
+        "certificate-expired",
+        "certificate-refused",
+        "peer-lost",
+    ]
+
+
+def test_an_exit_before_a_successful_start_is_past() -> None:
+    log = log_line("05T10:00", "no space left on device", "fatal")
+    log += log_line("05T10:01", "ready to serve client requests", "info") + log_line("05T10:02", "slow fdatasync")
+
+    assert [(logged.message.id, logged.is_past) for logged in rank_messages(log)] == [
+        ("disk-slow", False),
+        ("disk-full", True),
+    ]
+
+
+def test_a_cause_of_days_ago_is_past_unless_it_is_an_alarm() -> None:
+    log = log_line("02T08:00", "certificate signed by unknown authority") + log_line("02T09:00", "alarm:NOSPACE")
+    log += "".join(log_line(f"05T10:{minute:02}", "slow fdatasync") for minute in range(60))
+
+    messages = rank_messages(log)
+
+    assert [logged.message.id for logged in messages] == ["no-space", "disk-slow", "authority-unknown"]
+    assert (messages[1].count, str(messages[1].last_seen)) == (60, "2026-03-05 10:59:00")
