@@ -10,7 +10,7 @@ BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip install -q --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo test quick lint judges bench compiled soak dist dist-test proto reference docs clean
+.PHONY: help run demo test quick lint etcds judges bench compiled soak dist dist-test proto reference docs clean
 
 help:
 	@echo 'make run        Start a member on localhost:2379, with its data in ./default.etcd'
@@ -18,7 +18,7 @@ help:
 	@echo 'make demo       Run a disposable three-member cluster to try balsadm on'
 	@echo 'make quick      Run only the unit tests that start no members'
 	@echo 'make lint       Run only ruff, mypy and import-linter'
-	@echo 'make judges     Build the etcd releases that the tests compare with (needs Go)'
+	@echo 'make etcds      Build the etcd releases that the tests compare with (needs Go)'
 	@echo 'make bench      Benchmark balsad against etcd'
 	@echo 'make compiled   Compile the hot modules with mypyc into build/compiled'
 	@echo 'make soak       Run the soak tests, which take hours (ARGS=--list lists the parts, ARGS=nemesis runs one)'
@@ -61,7 +61,7 @@ quick: WORKERS = 6
 quick: $(VENV)/.ready
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m 'not real and not slow' tests/unit tests/scenarios $(ARGS)
 
-judges: $(VENV)/.ready
+etcds judges: $(VENV)/.ready
 	$(BIN)/python -m tests.judges $(ARGS)
 
 lint: $(VENV)/.ready

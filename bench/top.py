@@ -1,6 +1,6 @@
 """Cost of `balsadm top`: the throughput of three etcd members under an unlimited Kubernetes load, with and without it.
 
-    python -m bench.top    takes under 6 minutes; needs Go and `make judges`
+    python -m bench.top    takes under 6 minutes; needs Go and `make etcds`
 
 One load runs throughout. It is measured in pairs of short slices, in random order, with `top` suspended in one of each.
 `top` refreshes a terminal on the same machine, so its own CPU time counts against the throughput. The result is the

@@ -2,7 +2,7 @@
 
 | A test asks for | It gets |
 |---|---|
-| `real_etcd()` | the newest 3.5 if `make judges` has built it, else 3.5.1, which comes with the Python packages |
+| `real_etcd()` | the newest 3.5 if `make etcds` has built it, else 3.5.1, which comes with the Python packages |
 | `real_etcd(recent=True)` | the newest 3.5, or is skipped: 3.5.1 answers otherwise |
 | `need_recent()` | the same, where a fixture has started the real etcd for several tests |
 | `judges.judge("3.6")` | the newest 3.6, or is skipped |
@@ -49,7 +49,7 @@ def _line() -> str | None:
 def need_recent() -> None:
     """Skip the test where 3.5.1 takes the place of the newest 3.5."""
     if _line() is None:
-        pytest.skip(f"compares with etcd {judges.release('3.5')}, not with {OLD}: make judges (needs Go)")
+        pytest.skip(f"compares with etcd {judges.release('3.5')}, not with {OLD}: make etcds (needs Go)")
 
 
 def _first(name: str, recent: bool) -> str:

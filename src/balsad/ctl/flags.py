@@ -34,7 +34,18 @@ class Flag:
     An extra one, which etcd 3.5 does not have, is listed in a separate help section.
     """
 
-    __slots__ = ("_default", "changed", "extra", "kind", "name", "required", "shorthand", "usage", "value")
+    __slots__ = (
+        "_default",
+        "changed",
+        "extra",
+        "former_name",
+        "kind",
+        "name",
+        "required",
+        "shorthand",
+        "usage",
+        "value",
+    )
 
     def __init__(
         self, kind: str, name: str, default: Value, usage: str, shorthand: str = "", *, extra: bool = False
@@ -47,6 +58,8 @@ class Flag:
         self.changed = False
         self.required = False
         self.extra = extra
+        self.former_name = ""
+        """The name in earlier releases, which is accepted but not listed."""
         self._default = default
 
     @property
@@ -211,7 +224,7 @@ class FlagSet:
         if name[0] in "-=":
             raise FlagError(f"bad flag syntax: {arg}")
         name, equals, value = name.partition("=")
-        flag = self.flags.get(name)
+        flag = self.flags.get(name) or next((flag for flag in self.flags.values() if flag.former_name == name), None)
         if flag is None:
             raise FlagError(f"unknown flag: --{name}")
         if not equals:

@@ -29,7 +29,7 @@ GROUPS = {
     r"BALSAD_LONG": "long tests: BALSAD_LONG=1 make test",
     r"BALSAD_SOAK": "soak tests: make soak",
     r"make dist": "tests of the release files: make dist dist-test",
-    r"\(needs Go\)": "tests that need programs built with Go: make judges",
+    r"\(needs Go\)": "tests that need programs built with Go: make etcds",
     r"compiled modules ": "tests that cannot run on a compiled build",
     r"": "tests that need root or other programs: .ci/run installs these; make test ARGS=-rs lists each reason",
 }

@@ -10,6 +10,7 @@ from typing import Final
 
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.cli.etcdctl_names import redirect
 from balsad.balsadm.cli.help import print_help
 from balsad.balsadm.cli.tree import make_root
 from balsad.balsadm.invocation.context import Context, Done
@@ -39,7 +40,7 @@ def run(console: Console, args: list[str]) -> int:
             print_help(command, console, texts)
             return EXIT_OK
         if not command.run:
-            raise _unknown(command, flags.args[0])
+            raise _unknown(command, flags.args[0], args)
         if flags.on("schema"):
             from balsad.balsadm.cli.schemas import print_schema
 
@@ -86,10 +87,13 @@ def _find(root: Command, args: list[str]) -> tuple[Command, list[str], bool]:
             args.remove("help")
             command, rest, _ = _find(root, args)
             return command, rest, True
-        raise _unknown(error.command, error.word) from None
+        raise _unknown(error.command, error.word, args) from None
 
 
-def _unknown(command: Command, word: str) -> Problem:
+def _unknown(command: Command, word: str, args: list[str]) -> Problem:
+    following = args[args.index(word) + 1 :] if word in args else []
+    if problem := redirect([*command.path.split()[1:], word, *following]):
+        return problem
     below = command.suggestions(word)
     path = command.path
     if below:

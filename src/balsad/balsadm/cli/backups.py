@@ -49,9 +49,9 @@ from balsad.ctl.go_text import humanize_bytes
 
 
 def run(context: Context) -> None:
-    refuse_empty(context, "target", "recipient", "from", "every", "once-per")
-    if context.flags.on("no-proof"):
-        context.reject_flags("read-all", because="--no-proof")
+    refuse_empty(context, "target", "recipient", "member", "every", "once-per")
+    if context.flags.on("no-restore-test"):
+        context.reject_flags("read-all", because="--no-restore-test")
     if context.flags.on("unencrypted"):
         context.reject_flags("recipient", because="--unencrypted")
     every = context.flags.text("every")
@@ -103,7 +103,7 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
         check_new_target(context.output, archive, spool)
         source = Source(session.client, session.loop, session.timeout_s, page_tls(session.connection))
         options = _options(context, once_per_s)
-        if must_be_own or (not options.once_per_s and context.given("recipient", "unencrypted", "from")):
+        if must_be_own or (not options.once_per_s and context.given("recipient", "unencrypted", "member")):
             options = replace(options, must_be_own=True)
         require_encryption(
             context.backups, archive, ClusterIdentity(options.cluster, options.cluster_id, options.addresses)
@@ -135,10 +135,10 @@ def _options(context: Context, once_per_s: int) -> Options:
         packer=make_packer(recipients),
         recipients=recipients,
         identities=context.backups.identities(),
-        member=context.flags.text("from"),
+        member=context.flags.text("member"),
         once_per_s=once_per_s,
         revision_min=0 if once_per_s else max((status.revision for status in members if status.is_alive), default=0),
-        prove=not context.flags.on("no-proof"),
+        prove=not context.flags.on("no-restore-test"),
         read_all=context.flags.on("read-all"),
         expect=context.backups.table.get("expect", {}),
         keep=context.backups.keep(),
@@ -418,7 +418,7 @@ def by_hand(packed: Sequence[str]) -> str:
 
 
 def verify(context: Context) -> None:
-    """Check a backup's parts and its timeline's segments; with --drill or --read-all, also restore it."""
+    """Check a backup's parts and its timeline's segments; with --restore-test or --read-all, also restore it."""
     name = context.args[0] if context.args else "latest"
     if not name:
         raise Problem("empty-value", code=USAGE, name="BACKUP")
@@ -439,13 +439,13 @@ def _verify_backup(context: Context, name: str) -> None:
     stored = history.timeline_of(backup.name)
     assert stored is not None
     if context.flags.on("changes"):
-        context.reject_flags("drill", "read-all", because="--changes")
+        context.reject_flags("restore-test", "read-all", because="--changes")
         context.output.result.update(name=backup.name, drilled=True, parts=0)
         verify_changes(context, archive, stored, backup)
         return
     identities = context.backups.identities()
     archive.check_contents(backup)
-    is_drill = context.flags.on("drill") or context.flags.on("read-all")
+    is_drill = context.flags.on("restore-test") or context.flags.on("read-all")
     context.output.result.update(name=backup.name, drilled=is_drill, parts=len(backup.manifest.parts))
     if is_drill:
         _drill(context, archive, backup, identities)

@@ -1,4 +1,4 @@
-"""`balsadm cluster add|list|show|use`: the known clusters and the default one."""
+"""`balsadm cluster add|list|show|use|remove`: the known clusters and the default one."""
 
 from __future__ import annotations
 
@@ -10,9 +10,12 @@ from dataclasses import replace
 from typing import Any, Final
 
 from balsad.balsadm.backup.access import require_backup_access
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.files import replace_file
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.state_dir import new_dir, state_dir
 from balsad.balsadm.cluster.connection import Connection, make_client, with_flags
-from balsad.balsadm.cluster.member_records import Membership, listed_members, note, notes_path
+from balsad.balsadm.cluster.member_records import Membership, forget, listed_members, note, notes_path
 from balsad.balsadm.cluster.members import reach
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
@@ -212,3 +215,29 @@ def use(context: Context) -> None:
     cluster_file.set_default(path, cluster.name)
     context.output.result.update(_facts(cluster, is_default=True))
     context.output.say("cluster.used", name=cluster.name)
+
+
+def remove(context: Context) -> None:
+    """Its settings may hold the only copy of a target's credentials, so they are saved in the state directory."""
+    from balsad.balsadm.backup.schedule.installed import installed_jobs
+    from balsad.balsadm.operations.engine.journal import unfinished
+
+    known = context.session.cluster_file
+    cluster = known.get(context.args[0])
+    if installed := next(installed_jobs(cluster), None):
+        command = command_line("balsadm", "-C", cluster.name, *installed.installer[1:], "--remove")
+        raise Problem("cluster-has-job", code=REFUSED, name=cluster.name, command=command)
+    if unfinished(state_dir(os.environ, "repairs"), cluster.name):
+        command = command_line("balsadm", "-C", cluster.name, "recover", "resume")
+        raise Problem("cluster-has-operation", code=REFUSED, name=cluster.name, command=command)
+    copy = os.path.join(new_dir(state_dir(os.environ, "removed"), cluster.name), "clusters.toml")
+    with os_errors_as("no-state-dir", code=USAGE, path=copy):
+        replace_file(copy, cluster_file.toml_of(cluster.name, cluster.settings).encode())
+    cluster_file.remove(cluster.path, cluster.name)
+    if known.default == cluster.name and known.default_path != cluster.path:
+        cluster_file.remove(known.default_path, cluster.name)
+    forget(notes_path(cluster.path), cluster.name)
+    context.output.result.update(name=cluster.name, file=cluster.path, copy=copy)
+    context.output.say("cluster.removed", name=cluster.name, path=cluster.path, copy=copy)
+    if other := cluster_file.load(os.environ).clusters.get(cluster.name):
+        raise Problem("cluster-in-other-file", name=cluster.name, path=other.path)

@@ -78,7 +78,7 @@ def _candidates(context: Context, flag: str, typed: str) -> Sequence[str]:
         kind = value_name(context.flags.flags[flag], context.command).removesuffix(",...")
     else:
         kind = context.command.use.partition(" ")[2].strip("[].")
-    if flag == "cluster" or (not flag and path in ("cluster show", "cluster use")):
+    if flag == "cluster" or (not flag and path in ("cluster show", "cluster use", "cluster remove")):
         return list(context.session.cluster_file.clusters)
     if kind == "CHECK":
         from balsad.balsadm.doctor.checks import CHECKS

@@ -31,7 +31,7 @@ _VALUE_NAMES: Final = {
         "NAME": "secret cluster name namespace call unset context container",
         "NAMESPACE/NAME": "kubernetes",
         "IMAGE": "helper-image",
-        "MEMBER": "from only gone",
+        "MEMBER": "from member only gone",
         "NAME=URL": "members",
         "NAME=VALUE": "set target-option copy-option",
         "ID": "timeline",
@@ -45,7 +45,7 @@ _VALUE_NAMES: Final = {
         "LANGUAGE": "lang",
         "KEY": "recipient",
         "HOST": "host hosts",
-        "RELEASE": "create.from upgrade.to",
+        "RELEASE": "release upgrade.to",
         "SERIES": "level",
         "ADDRESS": "listen address move.to",
     }.items()

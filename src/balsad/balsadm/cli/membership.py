@@ -54,7 +54,7 @@ def move(context: Context) -> None:
 
 
 def create(context: Context) -> None:
-    name, release = context.args[0], os.path.abspath(_required(context, "from"))
+    name, release = context.args[0], os.path.abspath(_required(context, "release"))
     require_valid_name(name)
     if not context.flags.texts("hosts"):
         raise Problem("flag-required", code=USAGE, flag="hosts", example=context.text("example.cluster create"))

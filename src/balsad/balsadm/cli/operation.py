@@ -24,11 +24,13 @@ def make_runner(context: Context) -> Runner:
     given = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)
     flags = [word for name in given for word in _as_typed(context, name)]
     context.output.retry_command = command_line("balsadm", *context.name.split(), *context.args, *flags)
-    decisive = (name for name in given if name not in ("dry-run", "timeout", "observe"))
+    decisive = (context.flags.flags[name] for name in given if name not in ("dry-run", "timeout", "observe"))
+    values = {flag.former_name or flag.name: flag.value for flag in decisive}
     return Runner(
         session=context.session,
         output=context.output,
-        command=[context.name, *context.args, *(f"--{name}={context.flags.flags[name].value}" for name in decisive)],
+        # Journals keep a flag's first name, so that the same command resumes an operation of an earlier release.
+        command=[context.name, *context.args, *(f"--{name}={value}" for name, value in sorted(values.items()))],
         confirm=context.confirm,
         make_claim=partial(Window, context),
         observe_s=_observe_s(context.flag("observe")),

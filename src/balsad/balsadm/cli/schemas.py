@@ -397,6 +397,7 @@ RESULTS: Final[dict[str, Any]] = {
     "cluster list": {"clusters": [CLUSTER]},
     "cluster show": {**CLUSTER, "settings": {}},
     "cluster use": CLUSTER,
+    "cluster remove": {"name": str, "file": str, "copy": str},
     "demo": {},
     "demo break": {"scenario": str, "repair": str},
     "completion": {"script": str},

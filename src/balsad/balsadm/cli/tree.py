@@ -76,6 +76,11 @@ def switch(name: str, shorthand: str = "") -> Flag:
     return Flag(BOOL, name, False, "", shorthand)
 
 
+def renamed(former_name: str, flag: Flag) -> Flag:
+    flag.former_name = former_name
+    return flag
+
+
 def make_root() -> Command:
     """Build the command tree. Each run needs a new one, because flags hold their values."""
     restore = texts("at", "to-dir", "name", "prefix", "print") + [switch("delete-new"), switch("without-lease")]
@@ -147,7 +152,8 @@ def _protect() -> Command:
 
 
 def _backup() -> Command:
-    once = [*texts("from", "every", "once-per", "metrics-file"), switch("read-all"), switch("no-proof")]
+    once = [renamed("from", text("member")), *texts("every", "once-per", "metrics-file"), switch("read-all")]
+    once.append(renamed("no-proof", switch("no-restore-test")))
     schedule = [*texts("every", "time", "print", "secret"), switch("remove"), switch("follow")]
     return Command(
         "backup",
@@ -161,7 +167,7 @@ def _backup() -> Command:
             _subcommand(
                 "verify [BACKUP]",
                 "backups:verify",
-                switch("drill"),
+                renamed("drill", switch("restore-test")),
                 switch("read-all"),
                 switch("changes"),
                 text("timeline"),
@@ -300,12 +306,13 @@ def _cluster() -> Command:
                 "create NAME",
                 "membership:create",
                 *lists("hosts"),
-                text("from"),
+                renamed("from", text("release")),
                 text("program-dir", default="/opt"),
                 *_roll_flags(),
             ),
             _subcommand("list", "clusters:list_all"),
             _subcommand("show [NAME]", "clusters:show"),
             _subcommand("use NAME", "clusters:use"),
+            _subcommand("remove NAME", "clusters:remove"),
         ],
     )

@@ -157,6 +157,17 @@ def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) ->
     if whole is None:
         return False
     whole[cluster] = [asdict(membership) for membership in (*recorded, found)][-_KEPT:]
+    return _write(path, whole)
+
+
+def forget(path: str, cluster: str) -> None:
+    """Drop the record of a cluster. Does nothing where this user may not write."""
+    whole = _read(path)
+    if whole and whole.pop(cluster, None) is not None:
+        _write(path, whole)
+
+
+def _write(path: str, whole: Mapping[str, Any]) -> bool:
     temporary = f"{path}.{os.getpid()}"
     try:
         with open(temporary, "w") as file:

@@ -235,6 +235,15 @@ def add(path: str, name: str, settings: Mapping[str, Any], *, make_default: bool
         document.setdefault("clusters", {})[name] = dict(settings)
 
 
+def remove(path: str, name: str) -> None:
+    """Remove a cluster, and the default if it names that cluster. Raises Problem."""
+    with _edit(path) as document:
+        if document.get("default") == name:
+            del document["default"]
+        if document.get("clusters", {}).pop(name, None) is not None and not document["clusters"]:
+            del document["clusters"]
+
+
 def toml_of(name: str, settings: Mapping[str, Any]) -> str:
     """A cluster file with this cluster only."""
     import tomlkit

@@ -33,7 +33,7 @@ _RESTORE_TEST: Final = "guard-drill"
 _REMEDIES: Final = {
     _BACKUP: "balsadm backup run",
     _VERIFICATION: "balsadm backup list",
-    _RESTORE_TEST: "balsadm backup verify --drill",
+    _RESTORE_TEST: "balsadm backup verify --restore-test",
 }
 
 
@@ -142,7 +142,7 @@ class Backups:
             try:
                 # Without an identity the backups are unreadable here. Each was tested before it was encrypted.
                 if context.backups.identities() or not context.backups.recipients():
-                    run_backup(context, "verify", CONNECTION, "--drill")
+                    run_backup(context, "verify", CONNECTION, "--restore-test")
             except Problem as problem:
                 self._failures[_RESTORE_TEST] = context.text.reason(problem.id, problem.facts)
                 retry_at = now + _RESTORE_TEST_RETRY_S

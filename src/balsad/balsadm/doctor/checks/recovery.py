@@ -28,7 +28,7 @@ def backup_old(facts: Facts) -> Iterator[Finding]:
 
 def backup_unproven(facts: Facts) -> Iterator[Finding]:
     if facts.backups and max(facts.backups, key=lambda backup: backup.taken).state != "proven":
-        yield Finding(id="backup-unproven", remedy="balsadm backup verify --drill")
+        yield Finding(id="backup-unproven", remedy="balsadm backup verify --restore-test")
 
 
 def backup_target_unreachable(facts: Facts) -> Iterator[Finding]:

@@ -140,7 +140,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.target-unread": "The backups could not be asked for the highest revision of the cluster: {reason}",
     "finding.restore-not-recorded": "The new cluster could not be recorded in the backup target: {reason} Until the next backup, `latest` means the replaced cluster.",
     "timeline.reason-index": "the raft log began again, as after a restore",
-    "problem.changes-not-compared": "Nothing was compared: not all changes before {name} are stored, or it was never verified (balsadm backup verify --drill {name}).",
+    "problem.changes-not-compared": "Nothing was compared: not all changes before {name} are stored, or it was never verified (balsadm backup verify --restore-test {name}).",
     "problem.changes-nothing-before": "Nothing was compared: the timeline has no full backup before {name}. Take another backup first.",
     "problem.changes-not-stored": "Nothing was compared: the timeline of {name} has no change segments. To store changes: balsadm protect",
     "follow.in-copy": "Second target: {text}",
