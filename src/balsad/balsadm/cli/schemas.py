@@ -336,7 +336,7 @@ RESULTS: Final[dict[str, Any]] = {
     "certs": {"certificates": [CERTIFICATE]},
     "certs renew": {**REPAIR, **RENEWED, "requests": [str]},
     "certs install": {**REPAIR, **RENEWED},
-    "member add": {**REPAIR, "member": str, "id": str, "client_urls": [str], "voters": int},
+    "member add": {**REPAIR, "member": str, "id": str, "client_urls": [str], "voters": int, "lost_writes": LOST_WRITES},
     "member remove": {**REPAIR, "member": str, "id": str, "aside": str, "voters": int, "lost_writes": LOST_WRITES},
     "member move": {**REPAIR, **DIFFS, "member": str, "id": str, "peer_urls": [str], "client_urls": [str]},
     "cluster create": {**REPAIR, "name": str, "id": str, "endpoints": [str], "pki": str},

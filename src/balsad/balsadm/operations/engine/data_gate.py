@@ -165,9 +165,11 @@ class DataGate:
 
     def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
         """The members of clusters of which a majority runs. They may serve clients that this machine does not see."""
+        pids = on_all(hosts, lambda host: host.supervisor.pid())
+        if not any(pids) and not any(host.start for host in hosts):  # only a `start` command can hide a process
+            return []
         urls = [*self._cluster.client.endpoints, *(url for host in hosts for url in host.client_urls)]
         running = {(response.cluster_id, response.told_by) for response in self._cluster.memberships(urls)}
-        pids = on_all(hosts, lambda host: host.supervisor.pid())
         running |= {
             (f"{log.cluster_id:x}", f"{log.member_id:x}") for log, pid in zip(positions, pids, strict=True) if pid
         }

@@ -14,6 +14,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import cached_property
 from typing import Any
 
 from balsad.balsadm.base.problem import ignored
@@ -133,6 +134,8 @@ def _revisions(position: DataPosition, after: int) -> Loss | None:
 def _whole_history(position: DataPosition) -> Loss | None:
     if not position.has_writes:
         return None
+    if not position.revision:  # its db cannot be read
+        return _loss(position, LossKind.ENTRIES, position.index if position.begins else len(position.writes))
     count = max(position.revision - 1, len(position.writes))
     return _loss(position, LossKind.HISTORY, count, min(2, position.revision))
 
@@ -252,25 +255,31 @@ class KeptCluster(Kept):
     """The other members are asked after the files were read, so they are not behind a member of their cluster."""
 
     def __init__(self, cluster: ClusterClient, member_id: int) -> None:
-        def others() -> list[MemberStatus] | None:
+        self._cluster = cluster
+        self._member_id = member_id
+
+    @cached_property
+    def _others(self) -> list[MemberStatus]:
+        cluster = self._cluster
+
+        def probe() -> list[MemberStatus] | None:
             cluster.serving(cluster.client.endpoints)  # they learn the commit index from this read
-            members = [member for member in cluster.probe() if member_id != member.member.ID]
+            members = [member for member in cluster.probe() if self._member_id != member.member.ID]
             return members if any(member.is_alive for member in members) else None
 
-        members = cluster.until("members", others)
-        statuses = [member.status for member in members if member.is_alive and member.status is not None]
-        self._cluster_id = members[0].cluster_id
-        self._member_ids = {f"{member.member.ID:x}" for member in members}
-        self._index = max(status.raftIndex for status in statuses)
-        self._revision = max(status.header.revision for status in statuses)
+        return cluster.until("members", probe)
 
     def lacks(self, position: DataPosition) -> Loss | None:
         return None if self.follows(position) else _whole_history(position)
 
     def follows(self, position: DataPosition) -> bool:
-        is_ahead = position.commit > self._index or position.db_revision > self._revision
-        has_split = not position.removed.isdisjoint(self._member_ids)  # by --force-new-cluster
-        return position.cluster_id in (0, self._cluster_id) and not is_ahead and not has_split
+        if not position.cluster_id and not position.db_revision:
+            return True
+        statuses = [member.status for member in self._others if member.is_alive and member.status is not None]
+        index, revision = max(own.raftIndex for own in statuses), max(own.header.revision for own in statuses)
+        is_ahead = position.commit > index or position.db_revision > revision
+        has_split = any(f"{member.member.ID:x}" in position.removed for member in self._others)  # --force-new-cluster
+        return position.cluster_id in (0, self._others[0].cluster_id) and not is_ahead and not has_split
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         return True

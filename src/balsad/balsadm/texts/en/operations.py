@@ -60,7 +60,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.none": "No acknowledged write to a key is lost.",
     "loss.entries": "Lost writes: {member} has up to {count} writes that the source lacks. They remain only in its old data.",
     "loss.revisions": "Lost writes: {member} has revisions {first_revision} to {last_revision}, which the source lacks. They remain only in its old data.",
-    "loss.history": "Lost writes: the data of {member} (cluster {cluster_id}) has another history than the data that is kept. Its writes, up to {count}, are not merged and remain only in its old data.",
+    "loss.history": "Lost writes: the data of {member} (cluster {cluster_id}) has another history than the data that is kept. Its writes up to revision {last_revision} are not merged, and remain only in its old data.",
     "loss.serving": "Still serving: {members}. Writes that are accepted there until the stop can be lost too.",
     "loss.unexamined": "The data of {members} is missing, damaged or unreachable. Writes that only this data had are lost; their number is unknown.",
     "problem.writes-unannounced": "The data of {members} has writes that would be lost, and the confirmed plan did not say so. That data was not moved. Resuming checks it again: it includes those writes, or shows the loss and asks.",

@@ -60,7 +60,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.none": "不会丢失任何已确认的键写入。",
     "loss.entries": "将丢失写入：{member} 最多有 {count} 次写入不在数据源中。它们只保留在该成员的旧数据里。",
     "loss.revisions": "将丢失写入：{member} 的修订版本 {first_revision} 至 {last_revision} 不在数据源中。它们只保留在该成员的旧数据里。",
-    "loss.history": "将丢失写入：{member} 的数据（集群 {cluster_id}）与保留的数据历史不同。它的写入（最多 {count} 次）不会合并，只保留在该成员的旧数据里。",
+    "loss.history": "将丢失写入：{member} 的数据（集群 {cluster_id}）与保留的数据历史不同。它截至修订版本 {last_revision} 的写入不会合并，只保留在该成员的旧数据里。",
     "loss.serving": "仍在提供服务：{members}。停止之前在这些成员上接受的写入也可能丢失。",
     "loss.unexamined": "{members} 的数据缺失、损坏或无法访问。只存在于这些数据中的写入将丢失，数量未知。",
     "problem.writes-unannounced": "{members} 的数据中有将会丢失的写入，而已确认的计划并未说明。这些数据没有被移走。继续执行时会重新检查：要么包含这些写入，要么显示损失并请求确认。",
