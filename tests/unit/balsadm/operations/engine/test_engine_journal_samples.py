@@ -14,11 +14,13 @@ from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.intent import Baseline
 from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
+from balsad.balsadm.operations.engine.lost_writes import LostWrites
 from balsad.balsadm.operations.engine.runner import KINDS, Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
+from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.texts import Texts
 
 SAMPLES = sorted((Path(__file__).parent / "journals").glob("*.jsonl"))
@@ -153,3 +155,23 @@ def test_the_stored_observation_period_applies_unless_another_is_given(name, fla
 
 def test_a_leadership_transfer_has_its_member(tmp_path: Path) -> None:
     assert load(RESUMED.with_stem("leader"), tmp_path).plan.member == "n2"
+
+
+def test_a_restore_has_its_goal_its_source_and_the_confirmed_loss(tmp_path: Path) -> None:
+    operation = load(FIELD_SAMPLES / "lost-writes.jsonl", tmp_path)
+
+    (loss,) = of_plain(LostWrites, operation.journal.facts["lost_writes"]).members
+
+    assert operation.goal == RebuildGoal() != operation.implied_goal()
+    assert (operation.plan.source_mark.revision, len(operation.plan.source_digest)) == (2, 32)
+    assert (loss.member, loss.first_revision, loss.last_revision, loss.last_write) == ("m1", 3, 3, (2, 7))
+
+
+@pytest.mark.parametrize("sample", SAMPLES, ids=lambda path: path.stem)
+def test_a_goal_round_trips_through_the_journal(sample: Path, tmp_path: Path) -> None:
+    operation = load(sample, tmp_path)
+    goal = operation.goal
+
+    operation.journal.facts |= {"goal": json.loads(json.dumps(facts_of(goal)))}
+
+    assert operation.goal == goal
