@@ -28,11 +28,12 @@ CHANGED: Final = "the data has changed since it was checked"
 # Every write changes the last segment of the log, and every commit of the db one of its first two pages.
 _FINGERPRINT: Final = """
 fingerprint() {
-    command -v cksum > /dev/null || { echo "cksum is not installed" >&2; exit 1; }
+    # Debian's BusyBox has no cksum.
+    sum=$(command -v cksum || command -v md5sum) || { echo "neither cksum nor md5sum is installed" >&2; exit 1; }
     last=
     for last in "${wal:-$data/member/wal}"/*.wal; do :; done
     if [ -f "$last" ] || [ -f "$db" ]; then
-        echo "${last##*/} $(cksum 2> /dev/null < "$last") $(head -c 131072 "$db" 2> /dev/null | cksum)"
+        echo "${last##*/} $("$sum" 2> /dev/null < "$last") $(head -c 131072 "$db" 2> /dev/null | "$sum")"
     fi
 }
 """

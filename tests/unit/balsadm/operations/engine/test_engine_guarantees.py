@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import shutil
 from dataclasses import is_dataclass, replace
 from pathlib import Path
 from pkgutil import resolve_name
@@ -14,6 +15,8 @@ import pytest
 import balsad.balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.probe import Probe
 from balsad.balsadm.operations.engine.journal import Journal, new_stamp
 from balsad.balsadm.operations.engine.lost_writes import KeptLog, LostWrites
@@ -112,3 +115,27 @@ def test_only_logs_that_meet_every_quorum_rule_out_a_loss() -> None:
     assert covers_every_quorum(log(1, 20), [log(1, 20), log(2, 9)])
     assert not covers_every_quorum(log(1, 20), [log(1, 20)])
     assert not covers_every_quorum(log(1, 20), [log(1, 20), restarted_empty])
+
+
+@pytest.mark.parametrize("checksum", ["cksum", "md5sum"])
+@pytest.mark.parametrize("written", ["wal/1.wal", "snap/db"])
+def test_data_that_has_changed_since_its_check_is_not_moved(checksum, written, tmp_path, monkeypatch) -> None:
+    """A host needs only one of the two programs."""
+    programs, member = tmp_path / "bin", tmp_path / "data/member"
+    for directory in (programs, member / "wal", member / "snap"):
+        directory.mkdir(parents=True)
+    for name in (checksum, "sh", "head", "mkdir", "mv", "flock", "true"):
+        (programs / name).symlink_to(shutil.which(name))
+    for name in ("wal/0.wal", "wal/1.wal", "snap/db"):
+        (member / name).write_text("old")
+    monkeypatch.setenv("PATH", str(programs))
+    host = MemberHost(name="m1", data_dir=str(member.parent))
+    checked = placement.fingerprint(host)
+    (member / written).write_text("new")
+
+    with pytest.raises(Problem, match=placement.CHANGED):
+        placement.retire(host, "stamp", checked)
+    assert member.is_dir()
+
+    placement.retire(host, "stamp", placement.fingerprint(host))
+    assert (member.with_name("member.stamp") / written).read_text() == "new"
