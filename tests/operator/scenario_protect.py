@@ -171,6 +171,8 @@ def mistakes(cluster):
         host.write("/etc/balsad/clusters.toml", host.run("cat /etc/balsad/clusters.toml") + CHANNEL)
         output = on_host(host, "protect --copy /srv/second --encrypt --yes")
         assert "protect-no-alerts" not in findings(output) and "test" in host.run("cat /srv/alerts")
+        host.run(f"sed -i 1s/age/AGE/ /srv/second/{output['result']['targets'][1]['backup']}/part-0001")
+        assert "job-restarted" in findings(on_host(host, "protect"))
         output = on_host(other, f"protect --target {url} {login} --yes", variables=keys)["result"]
         assert [(own["encrypted"], own["standby"]) for own in output["targets"]] == [(True, True), (True, False)]
         other.run(f"{BALSADM} guard install --remove")

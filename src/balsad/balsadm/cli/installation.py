@@ -6,6 +6,7 @@ write the cluster file and the units -> start the job -> it reports a backup in 
 
 from __future__ import annotations
 
+import fcntl
 import os
 import time
 from collections.abc import Sequence
@@ -25,9 +26,10 @@ from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError, Refusa
 from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.backup.verify import drill_backup
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.files import PRIVATE_FILE
+from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.base.state_dir import scratch_dir, state_dir
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.config.file_changes import FileChange, SavedFiles
@@ -35,7 +37,10 @@ from balsad.balsadm.history.sources import advising
 from balsad.balsadm.invocation.context import Context
 
 _POLL_S: Final = 0.5
+_START_S_MAX: Final = 120.0
 _BACKUP_S_MAX: Final = 3600.0
+_FIXED_BY_RESTART: Final = ("job-silent", "part-missing", "part-altered", "backup-altered", "manifest-altered")
+"""A new process responds, and takes a new backup."""
 _HEARTBEAT_S_MAX: Final = 90.0
 """Longer than an archiver takes to back up a change of users."""
 
@@ -71,10 +76,29 @@ class Installation:
 
     def run(self, *, restarts: bool) -> list[Observed]:
         """Without `restarts`, a job that is installed as wanted is only observed."""
+        path = os.path.join(state_dir(os.environ, "jobs"), "lock")
+        with os_errors_as("system", path=path):
+            lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, PRIVATE_FILE)
+        try:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError as error:
+                raise Problem("install-runs", code=REFUSED) from error
+            return self._run(restarts=restarts)
+        finally:
+            os.close(lock)
+
+    def _run(self, *, restarts: bool) -> list[Observed]:
         session = self._context.session
         session.connection = replace(session.connection, cluster=self._job.cluster)
         if not (restarts or self.is_needed):
-            return self._observe()
+            try:
+                return self._observe()
+            except Problem as problem:
+                if problem.id not in _FIXED_BY_RESTART:
+                    raise
+                reason = self._context.text(f"problem.{problem.id}", **problem.facts)
+                self._context.output.find("job-restarted", about=self.unit, reason=reason)
         saved, has_started = SavedFiles(), False
         try:
             for change in self.files:
@@ -174,7 +198,7 @@ class Installation:
         raise Problem("job-silent", unit=self._service)
 
     def _ask_service(self, handshakes: Sequence[Handshake]) -> list[Response]:
-        service, deadline = self._service, time.monotonic() + _BACKUP_S_MAX
+        service, started_s = self._service, time.monotonic()
         self._invocation = systemd.invocation_id(service)
         for handshake in handshakes:
             handshake.request(self._invocation)
@@ -187,7 +211,8 @@ class Installation:
             if not systemd.is_active(service) or systemd.invocation_id(service) != self._invocation:
                 lines = self.show_log()
                 raise Problem("service-ends", unit=service, reason=lines[-1] if lines else "-")
-            if time.monotonic() > deadline:
+            is_working = all(handshake.is_acknowledged() for handshake in handshakes)
+            if time.monotonic() - started_s > (_BACKUP_S_MAX if is_working else _START_S_MAX):
                 self.show_log()
                 raise Problem("job-silent", unit=service)
             time.sleep(_POLL_S)

@@ -35,6 +35,7 @@ from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.backup_place import KEEP
 from balsad.balsadm.config.file_changes import FileChange
 from balsad.balsadm.config.keys import STORE, Kind
+from balsad.balsadm.guard.channels import is_http_url
 from balsad.balsadm.invocation.context import Context
 
 Table = dict[str, Any]
@@ -189,6 +190,8 @@ def _options(context: Context, flag: str, scheme: str) -> dict[str, str]:
             raise Problem("flag-without-effect", code=USAGE, flag=flag, other=context.text("protect.directory"))
         if not equals or name not in known:
             raise Problem("protect-option", code=USAGE, flag=flag, name=redact(name), known=", ".join(known))
+        if name == "endpoint" and value and (not is_http_url(value) or has_credentials(value)):
+            raise Problem("protect-endpoint", code=USAGE, flag=flag)
         if name == "credentials" and value not in ("", "instance"):
             raise Problem("setting-choice", code=USAGE, name=name, value=value, known="instance")
         options[name] = os.path.abspath(os.path.expanduser(value)) if value and STORE[name].kind is Kind.PATH else value

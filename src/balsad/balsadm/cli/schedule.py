@@ -12,11 +12,13 @@ from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.settings import BackupSettings, parse_time_of_day
 from balsad.balsadm.backup.targets import is_same_target, normalize_url
+from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cli.backup_place import KEEP
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.config.cluster_file import KnownCluster, note_backup
 from balsad.balsadm.invocation.context import Context
 
 _EVERY: Final = "1h"
@@ -97,12 +99,17 @@ def _install(context: Context, given: Job) -> None:
     policy = given.cluster.backup
     if keys := [name for name, value in job.cluster.backup.items() if value != policy.get(name)]:
         output.say("backup.settings-saved", keys=", ".join(keys), name=job.cluster.name, path=job.cluster.path)
+    settings = BackupSettings(context.session, {})
+    if given.target and not job.target and "keep" not in policy:
+        if len(load_history(settings, settings.archive()).backups) == 1:  # No backup may expire because of a default.
+            note_backup(job.cluster.path, job.cluster.name, {"keep": KEEP})
+            output.say("backup.keep-noted", path=job.cluster.path, daily=KEEP["daily"], weekly=KEEP["weekly"])
     replaced = earlier.target_url if earlier else "" if job.target else policy.get("target", "")
     if replaced and not is_same_target(replaced, job.target_url):
         output.find("schedule-replaced", remedy="balsadm protect --target URL --copy URL", url=redact(replaced))
     if job.target:
         output.find("schedule-own-target", unit=installation.unit, url=observed[0].url)
-    if not BackupSettings(context.session, {"target": job.target} if job.target else {}).text("target"):
+    if not job.target_url:
         output.find("backup-same-disk", remedy="balsadm protect --target URL", path=observed[0].url)
 
 

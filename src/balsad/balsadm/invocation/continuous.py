@@ -110,9 +110,11 @@ class ContinuousBackup:
         context = self._context
         handshake = Handshake(context.name.split()[-1], context.session.connection.title, is_copy=context.selects_copy)
         while not self._stop.wait(_POLL_S):
-            if (request := handshake.pending()) and (response := self._response(request)):
+            if request := handshake.pending():
                 with suppress(Problem):  # The installer times out.
-                    handshake.respond(response)
+                    handshake.acknowledge(request)
+                    if response := self._response(request):
+                        handshake.respond(response)
 
     def _response(self, request: Request) -> Response | None:
         """None while the archiver is starting."""

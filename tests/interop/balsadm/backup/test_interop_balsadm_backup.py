@@ -208,4 +208,4 @@ def test_the_next_step_after_a_first_backup_names_the_selected_cluster(tmp_path,
 
         done = balsadm("-C", "staging", "backup", "run", "--target", tmp_path / "backups")
 
-    assert "balsadm -C staging backup schedule" in done.out, done.error
+    assert "balsadm -C staging protect" in done.out, done.error

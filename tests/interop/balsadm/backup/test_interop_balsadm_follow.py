@@ -107,7 +107,7 @@ def test_every_version_of_a_key_is_archived_and_restorable(tmp_path: Path) -> No
         assert verified.code == 1 and segment.name in verified.out
         segment.unlink()
         verified = balsadm("backup", "verify", "--changes")
-        assert verified.code == 0 and "has no change segments" in verified.out
+        assert verified.code == 1 and "has no change segments" in verified.error
 
 
 @pytest.mark.long

@@ -218,6 +218,7 @@ def test_a_new_machine_continues_with_the_stored_policy(units, config, tmp_path,
         ("--target one --recipient age1x", "recipient"),
         ("--target sftp://me:password@127.0.0.1:1/x", "protect-secret-url"),
         ("--target s3://b/x --target-option secret-access-key=x", "protect-secret-option"),
+        ("--target s3://b/x --target-option endpoint=localhost", "protect-endpoint"),
         ("--target s3://b/x --target-option access-key-id=x", "protect-half-key"),
     ],
 )

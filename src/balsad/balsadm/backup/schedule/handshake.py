@@ -1,7 +1,8 @@
-"""How an installer learns that the job itself has stored a backup: two files in the state directory for each target.
+"""How an installer learns that the job itself has stored a backup: files in the state directory for each target.
 
     installer: jobs/KIND-CLUSTER/first.request  --> the job takes a backup, unless this process already has a recent one
-    job:       jobs/KIND-CLUSTER/first.response --> the installer restores that backup, and removes both files
+    job:       jobs/KIND-CLUSTER/first.seen     --> the installer keeps waiting, because a backup can take long
+    job:       jobs/KIND-CLUSTER/first.response --> the installer restores that backup, and removes the files
 
 The target alone cannot show this: a backup there may come from the operator's shell, or from another host.
 """
@@ -55,6 +56,14 @@ class Handshake:
             return None
         return request
 
+    def acknowledge(self, request: Request) -> None:
+        """Raises Problem."""
+        if not self.is_acknowledged():
+            self._write("seen", request)
+
+    def is_acknowledged(self) -> bool:
+        return self._read("seen", Request) == self._read("request", Request)
+
     def respond(self, response: Response) -> None:
         """Raises Problem."""
         self._write("response", response)
@@ -64,7 +73,7 @@ class Handshake:
         return response if request and response and request.nonce == response.nonce else None
 
     def clear(self) -> None:
-        for suffix in ("request", "response"):
+        for suffix in ("request", "seen", "response"):
             with suppress(OSError, Problem):
                 self._path(suffix).unlink()
 

@@ -70,4 +70,5 @@ TEXTS: Final[dict[str, str]] = {
     "sheet.restore": "From {url}:",
     "sheet.at": "To restore an earlier state, replace `latest` with --at 'YYYY-MM-DD HH:MM:SS'. `balsadm backup list --target URL`\nshows the times. If the hosts have new addresses, add --members NAME=PEER-URL,... and change --endpoints.",
     "protect.copy-unread": "The second target {url} cannot be read. Give its settings with --copy-option, choose another with --copy, or pass --no-copy.",
+    "problem.protect-endpoint": "--{flag} endpoint: give a URL without credentials, such as https://s3.example.com",
 }

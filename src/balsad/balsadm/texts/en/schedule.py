@@ -53,4 +53,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.units-not-writable": "Installing a service requires write access to {path}. Run this command as root.",
     "problem.secret-name": "`{name}` is not a valid name for a Secret. Use lower-case letters, digits, `-` and `.`.",
     "problem.schedule-directory-for-pods": "The target {path} is a directory, which would be lost with the pod. Use an s3://, gs://, az:// or sftp:// target.",
+    "problem.install-runs": "Another command is installing a job on this machine. Run this one again when it has ended.",
+    "finding.job-restarted": "{about} is restarted to take a new backup. {reason}",
 }

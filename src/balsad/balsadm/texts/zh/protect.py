@@ -70,4 +70,5 @@ TEXTS: Final[dict[str, str]] = {
     "sheet.restore": "从 {url} 恢复：",
     "sheet.at": "要恢复较早的状态，请把 `latest` 换成 --at 'YYYY-MM-DD HH:MM:SS'。`balsadm backup list --target URL`\n会显示可用的时间。如果主机地址已改变，请加上 --members NAME=PEER-URL,... 并修改 --endpoints。",
     "protect.copy-unread": "无法读取第二个备份目标 {url}。请用 --copy-option 给出其设置、用 --copy 另选一个，或加上 --no-copy。",
+    "problem.protect-endpoint": "--{flag} endpoint：请给出不含凭据的 URL，如 https://s3.example.com",
 }

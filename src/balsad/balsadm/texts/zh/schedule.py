@@ -53,4 +53,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.units-not-writable": "安装服务需要 {path} 的写权限。请以 root 身份运行此命令。",
     "problem.secret-name": "`{name}` 不是有效的 Secret 名称。请使用小写字母、数字、`-` 和 `.`。",
     "problem.schedule-directory-for-pods": "备份目标 {path} 是目录，会随 Pod 一起丢失。请使用 s3://、gs://、az:// 或 sftp:// 备份目标。",
+    "problem.install-runs": "另一条命令正在本机上安装任务。请等它结束后再运行。",
+    "finding.job-restarted": "将重启 {about} 以重新备份。{reason}",
 }
