@@ -16,7 +16,8 @@ def require_backup_access(session: ClusterSession) -> None:
     try:
         session.call(_begin(session.client, session.timeout_s))
     except Problem as problem:
-        if problem.id in ("user-wanted", "not-permitted"):
+        # etcd 3.5 has its own text for a snapshot request whose certificate names no user.
+        if problem.id in ("user-wanted", "not-permitted") or "user not found" in str(problem.facts.get("reason")):
             raise Problem("backup-not-permitted", code=USAGE, reason=problem.facts["reason"]) from problem
         raise
 
