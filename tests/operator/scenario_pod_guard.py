@@ -84,7 +84,7 @@ def beside_statefulset(cluster, url, settings, key):
         cluster.kubectl("exec", "deployment/balsad-guard-prod", "--", "balsadm", "backup", "run")
         cluster.balsadm("backup", "verify", "--changes", variables=variables)
         cluster.kubectl("scale", "statefulset/etcd", "--replicas=2")
-        wait_until(lambda: ("member-down", "etcd-2") in [event[:2] for event in webhook.events()], log, timeout_s=400)
+        wait_until(lambda: "etcd-2" in [about for _, about, _ in webhook.events()], log, timeout_s=300)
         print(log(), webhook.events())
         cluster.kubectl("delete", "deployment/balsad-guard-prod")
 

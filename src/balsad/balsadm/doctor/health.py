@@ -10,7 +10,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final, Protocol
 
 from balsad.balsadm.base.finding import Finding, without_advice
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
@@ -47,6 +47,8 @@ if TYPE_CHECKING:
 
 _SAMPLE_S: Final = 1.1
 """Long enough to notice a client that acts once a second. Anything suspicious extends it."""
+_NO_SHELL: Final = "no-ssh"
+"""balsad's image has no shell, and no member to find with one. A guard there must still check the cluster."""
 _NO_MEMBER_LIST: Final = ("unreachable", "no-answer", "no-login")
 """Problems after which the recorded members are probed instead."""
 
@@ -241,7 +243,9 @@ def _start_command(sources: Sources, member: MemberFacts) -> str:
 
     settings = sources.session.connection.host_settings(member.name)
     is_running = member.health is not Health.STOPPED
-    return start_of(member.name, member.peer_urls, settings, are_pods=lambda: _are_pods(sources), runs=is_running)
+    with ignored(_NO_SHELL):
+        return start_of(member.name, member.peer_urls, settings, are_pods=lambda: _are_pods(sources), runs=is_running)
+    return ""
 
 
 def _lost_data_dir(sources: Sources, member: MemberFacts) -> str:
@@ -398,7 +402,9 @@ def _gather_machine(gatherer: Gatherer, root: str) -> None:
 
     facts = gatherer.facts
     ours = {address(url) for member in facts.members for url in member.client_urls}
-    own = next((server for server in find_running(root) if ours & {address(url) for url in server.endpoints}), None)
+    own = None
+    with ignored(_NO_SHELL):
+        own = next((server for server in find_running(root) if ours & {address(url) for url in server.endpoints}), None)
     flags, data_dir = ({}, "") if own is None else (own.flags, own.data_dir)
     if data_dir and not data_dir.startswith(root):
         data_dir = os.path.join(root, data_dir.lstrip("/"))

@@ -10,6 +10,7 @@ from balsad.balsadm.backup.packing import new_identity
 from balsad.balsadm.backup.policy import load_policy
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.doctor.checks import CHECKS
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 
@@ -238,3 +239,10 @@ def test_status_reports_a_unit_whose_program_is_gone(units, config, tmp_path):
 
     assert finding["facts"]["path"] == f"{tmp_path}/old-venv/python"
     assert finding["remedy"] == "balsadm backup schedule --every 6h"
+
+
+def test_doctor_works_in_an_image_without_a_shell(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    back_up()
+    found = {finding["id"] for finding in run("doctor", "--skip-hosts", code=1)["findings"]}
+    assert "no-backup" in found and found <= CHECKS.keys()
