@@ -376,9 +376,11 @@ def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[Install
     names = {member.name for member in alive}
     served = [use for other in inventory.files for use in other.uses if use.role is Role.SERVER]
     down = {url for use in served if use.member not in names for url in use.urls}
+    up = {url for use in served if use.member in names for url in use.urls}
     checks = []
     for use in file.uses:
-        urls = [url for url in use.urls if url not in down]
+        # The cluster file may still have the endpoint of a member that was removed or has moved.
+        urls = sorted((url for url in use.urls if url not in down), key=lambda url: url not in up)
         if use.key_path and urls and (use.member in names or (names and not use.member)):
             checks.append(Check(role=use.role.value, url=urls[0]))
     old = pem.encode(file.certificates)

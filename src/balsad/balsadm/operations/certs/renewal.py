@@ -107,7 +107,7 @@ class RenewalPlan:
 
     def content(self, target: Target) -> list[x509.Certificate]:
         """The new certificates of a file."""
-        successors = {pem.parse(item.old)[0]: item for item in self.replacements}
+        successors = {pem.parse(item.old)[0]: item for item in self.replacements if item.new}
         content: list[x509.Certificate] = []
         for certificate in pem.parse(target.old):
             item = successors.get(certificate)
