@@ -155,9 +155,12 @@ PARTS: Final = (
         "tests/operator/test_operator_installations.py",
         "tests/operator/test_operator_host_model.py",
     ), workers=1),
-    Part("operator", "random commands and faults: 1,000 seeds on thread hosts, 10 on real ones, planted faults", 120, (
+    Part("operator", "random commands, unseen changes and faults: 1,000 seeds on thread hosts, 10 on real ones", 90, (
         "tests/operator/test_operator_random.py",
-    ), workers=8),
+    ), workers=4),
+    Part("sabotage", "each step of each operation, on each host, silently does nothing", 10, (
+        "tests/operator/test_operator_sabotage.py",
+    ), workers=2),
     Part("pods", "repairs, refusals and random faults in StatefulSets; needs the Kubernetes node of .ci/run", 100, (
         "tests/operator/test_operator_pods.py",
     ), workers=1),

@@ -9,6 +9,7 @@ from pathlib import Path
 from balsad.client.sync import Client
 from balsad.errors import RequestError
 from tests.kit.pods.cluster import QUOTA_BYTES, pod_cluster
+from tests.kit.random_operator.ledger import Write
 from tests.kit.random_operator.oracle import RequestFailed, encode
 from tests.kit.waiting import wait_for_success, wait_until
 
@@ -108,12 +109,13 @@ def all_data_lost(cluster):
     for address in oracle.addresses():
         oracle.keys(address)  # whichever member is backed up, it has applied all writes
     cluster.balsadm("backup", "run", target)
-    saved = set(oracle.acknowledged)
+    saved = list(oracle.ledger.writes)
     cluster.write("etcd-0")
-    lost, oracle.acknowledged = oracle.acknowledged - saved, saved
+    lost, oracle.ledger.writes = oracle.ledger.writes[len(saved) :], saved
     cluster.kubectl("delete", "pvc,pods", "--all", "--grace-period=1")
     repair(cluster, "restore", "latest", target)
-    assert not lost & oracle.keys(oracle.addresses()[0])
+    values = {value for value, _ in oracle.rows(oracle.addresses()[0]).values()}
+    assert lost and values.isdisjoint(write.value for write in lost)
 
 
 def restart(cluster):
@@ -144,7 +146,7 @@ def large(cluster):
         for number in range(4 * LARGE_MIB):
             key, value = f"app/large/{number}", b"".join(os.urandom(1024) * 8 for _ in range(32))
             wait_for_success(partial(client.kv.put, key, value), (RequestError,), key, interval_s=5)
-            cluster.oracle.acknowledged.add(encode(key))
+            cluster.oracle.ledger.writes.append(Write(encode(key)))
 
 
 def main():

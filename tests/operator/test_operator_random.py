@@ -3,6 +3,7 @@
 import os
 import re
 import subprocess
+import sys
 
 import pytest
 
@@ -17,7 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 
 
-@pytest.mark.parametrize("seed", [1, 7, 8, 39, 182, 457, 609, 722])
+@pytest.mark.parametrize("seed", [1, 5, 7, 18, 21, 24, 44, 54])
 def test_a_seed_on_thread_hosts(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
 
@@ -57,6 +58,8 @@ def test_operations_that_the_previous_release_left_unfinished(subcommand, tmp_pa
     sandbox.run(subcommand, tmp_path, 2400, body=f"{PROGRAM}.earlier_release")
 
 
-def test_the_oracle_imports_only_the_standard_library():
-    source = (sandbox.ROOT / "tests/kit/random_operator/oracle.py").read_text()
-    assert set(re.findall(r"^\s*(?:from|import) (\w+)", source, re.MULTILINE)).isdisjoint({"balsad", "tests"})
+@pytest.mark.parametrize("name", ["oracle", "ledger"])
+def test_the_oracle_imports_only_the_standard_library(name):
+    source = (sandbox.ROOT / f"tests/kit/random_operator/{name}.py").read_text()
+    modules = set(re.findall(r"^\s*(?:from|import) (\S+)", source, re.MULTILINE)) - {f"{PROGRAM}.ledger"}
+    assert {module.partition(".")[0] for module in modules} <= sys.stdlib_module_names

@@ -57,8 +57,13 @@ class InstalledCluster:
         key = self.pki.new_key()
         return self.pki.leaf(name, key, ["127.0.0.1", *(host.address for host in hosts)]), key_pem(key)
 
-    def _install_member(self, host, ca, shared):
-        installation, settings = self.installation, self._settings(host)
+    def install_member(self, host, settings):
+        """Install and start one more member. `settings` name its cluster."""
+        self._install_member(host, self.files["cacert"].read_text(), None, settings)
+        self.installation.start(host)
+
+    def _install_member(self, host, ca, shared, overrides=()):
+        installation, settings = self.installation, self._settings(host) | dict(overrides)
         installation.install_program(host)
         paths = (installation.ca, installation.ca_key, settings["cert-file"], settings["key-file"])
         texts = (ca, key_pem(self.pki.key), *(shared or self._issue(host.name, [host])))

@@ -3,13 +3,21 @@
 __main__.py      runs seeds inside the sandbox
 operator.py      one seed: runs the commands, injects the faults, and follows the printed advice
 tasks.py         the situations, their commands and their intended results
+changes.py       what changes behind balsadm's back before a command
+neighbour.py     another cluster on the same hosts
 faults.py        what goes wrong during a command
 oracle.py        what really happened; imports nothing from balsad
+ledger.py        the acknowledged writes, and which of them may be missing; imports nothing from balsad
+statements.py    what balsadm has claimed about lost writes
+sabotage.py      runs each operation with one step that silently does nothing
+scenarios.py     the situations for that
 command.py       balsadm in a child process that pauses at its prompt and around each step
-planted.py       known faults of balsadm, put back to show that the oracle finds them
+planted.py       known faults of balsadm, put back to show that the oracle finds them; the skipping of a step
 thread_hosts.py  hosts whose members are threads of this process
+thread_service.py  one such member
 platform.py      those hosts behind balsadm's host interface
 shortcuts.py     what those hosts do differently to save CPU time
+clock.py         their clock, which skips idle time
 real_hosts.py    hosts with real systemd and etcd
 earlier_release.py  finishes the operations that an earlier release began
 """

@@ -10,13 +10,11 @@ import traceback
 from pathlib import Path
 from random import Random
 
-from tests.kit.hosts.network import command
-from tests.kit.random_operator import shortcuts
 from tests.kit.random_operator.command import preload
 from tests.kit.random_operator.operator import RandomOperator
 from tests.kit.random_operator.planted import PLANTED
 from tests.kit.random_operator.real_hosts import real_site
-from tests.kit.random_operator.thread_hosts import prepare_network, thread_site
+from tests.kit.random_operator.thread_hosts import prepare_sandbox, thread_site
 
 SITES = {"threads": thread_site, "real": real_site}
 TASK_COUNT = 2
@@ -24,7 +22,7 @@ TASK_COUNT = 2
 
 def play(kind, seed, directory, planted):
     """Returns the violation, or an empty string."""
-    random, violation, began = Random(seed), "", time.monotonic()
+    random, violation, began = Random(seed), "", time.time()
     directory.mkdir()
     try:
         with SITES[kind](directory, random) as site:
@@ -37,7 +35,7 @@ def play(kind, seed, directory, planted):
         violation = repr(error)
         print(traceback.format_exc(-3))
     shutil.rmtree(directory)
-    print(f"seed {seed}: {violation or 'passed'} ({time.monotonic() - began:.0f} s)", flush=True)
+    print(f"seed {seed}: {violation or 'passed'} ({time.time() - began:.1f} s)", flush=True)
     return violation
 
 
@@ -49,10 +47,7 @@ def main():
     gc.freeze()
     gc.set_threshold(20_000)
     if kind == "threads":
-        command("mount", "-t", "tmpfs", "tmpfs", str(directory))
-        prepare_network()
-        shortcuts.use_small_wal_segments()
-        shortcuts.reduce_idle_work()
+        prepare_sandbox(directory)
     violations = (play(kind, seed, directory / str(seed), planted) for seed in range(first, last + 1))
     if planted:
         return 0 if any(re.search(PLANTED[planted].violation, violation) for violation in violations) else 1

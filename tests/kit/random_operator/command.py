@@ -15,7 +15,7 @@ import sys
 import tempfile
 import threading
 import time
-from contextlib import nullcontext, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from unittest.mock import patch
 
@@ -23,11 +23,14 @@ import balsad.balsadm
 from balsad.balsadm.cli.app import run
 from balsad.balsadm.hosts.platform import use_platform
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine.journal import END, Journal
+from balsad.balsadm.operations.engine.journal import END, PLAN, Journal
+from balsad.balsadm.operations.engine.steps import Action
+from balsad.balsadm.output.printer import Output
 from balsad.ctl.console import Console
-from tests.kit.random_operator import shortcuts
-from tests.kit.random_operator.planted import PLANTED
+from tests.kit.random_operator import clock, shortcuts
+from tests.kit.random_operator.planted import ACTION, PLANTED, skip_step
 from tests.kit.random_operator.platform import ThreadPlatform
+from tests.kit.random_operator.statements import Message
 
 KILLED = -signal.SIGKILL
 SILENCE_S = 400
@@ -48,6 +51,12 @@ class Workstation:
     timing: str
     planted: str = ""
     clock_offset_s: float = 0
+    starts_at: float = 0
+    """What its clock shows when balsadm starts; 0 for the real time."""
+    cluster_file: str = "clusters.toml"
+    """The record of the members is beside it."""
+    sabotage: tuple = ()
+    """The arguments of `planted.skip_step`."""
 
 
 @dataclass
@@ -55,6 +64,10 @@ class Result:
     code: int
     log: str
     output: dict = field(default_factory=dict)
+    messages: list = field(default_factory=list)
+    """What it has printed, or would have printed without `-w json`."""
+    plan: list = field(default_factory=list)
+    """Those of the messages that came before the prompt and the first step."""
 
 
 def preload():
@@ -67,8 +80,8 @@ def preload():
 
 
 def run_balsadm(workstation, arguments, on_event):
-    """`on_event(kind, subject)` gets "prompt", "begun" and "done", and for thread hosts "start" and "stop"."""
-    near, far = _FORKS.Pipe()
+    """`on_event(kind, subject)` gets "prompt", "operation", "begun", "done", and on thread hosts "start" and "stop"."""
+    (near, far), messages, plan_lengths = _FORKS.Pipe(), [], []
     with near, tempfile.NamedTemporaryFile("r") as out, tempfile.NamedTemporaryFile("r") as log:
         child = _FORKS.Process(target=_main, args=(workstation, arguments, far, out.name, log.name, os.environ["PATH"]))
         child.start()
@@ -78,12 +91,17 @@ def run_balsadm(workstation, arguments, on_event):
                 with suppress(EOFError):
                     while True:
                         assert near.poll(SILENCE_S), f"balsadm hangs:\n{log.read()}"
-                        near.send(on_event(*near.recv()))
+                        kind, subject = near.recv()
+                        if kind == "message":
+                            messages.append(subject)
+                        else:
+                            plan_lengths.append(len(messages))
+                            near.send(on_event(kind, subject))
                 child.join()
         finally:
             child.kill()
             child.join()
-        result = Result(child.exitcode, log.read())
+        result = Result(child.exitcode, log.read(), messages=messages, plan=messages[: min(plan_lengths, default=None)])
         assert "Traceback" not in result.log, result.log
         if result.code != KILLED:
             result.output = json.loads(out.read() or "{}")
@@ -95,7 +113,7 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
     for descriptor, target in ((1, out_path), (2, log_path)):
         os.dup2(os.open(target, os.O_WRONLY), descriptor)
     os.environ |= {
-        "BALSAD_CONFIG": f"{workstation.directory}/clusters.toml",
+        "BALSAD_CONFIG": f"{workstation.directory}/{workstation.cluster_file}",
         "BALSAD_STATE_DIR": f"{workstation.directory}/{workstation.name}",
         "BALSAD_TIMING": workstation.timing,
         "PATH": path,
@@ -107,15 +125,22 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
     def report(kind, subject=""):
         with mutex:
             pipe.send((kind, subject))
-            pipe.recv()
+            if kind != "message":
+                pipe.recv()
 
     _report_progress(report)
+    _report_messages(report)
     if workstation.has_thread_hosts:
+        clock.follow()
         os.environ["LC_ALL"] = "C"  # or each program on a host would load a locale
         shortcuts.use_small_wal_segments()
         shortcuts.run_restore_tests_in_process()
     if workstation.clock_offset_s:
         _shift_clock(workstation.clock_offset_s)
+    if workstation.starts_at:
+        _shift_clock(workstation.starts_at - time.time())
+    if workstation.sabotage:
+        skip_step(*workstation.sabotage)
     if workstation.planted:
         for name, replacement in PLANTED[workstation.planted].replacements.items():
             patch(f"balsad.balsadm.operations.{name}", replacement).start()
@@ -128,7 +153,7 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
 
 
 def _report_progress(report):
-    confirm, write = Context.confirm, Journal.write
+    confirm, write, create_action = Context.confirm, Journal.write, Action.__init__
 
     def confirm_and_report(context, *arguments, **options):
         confirm(context, *arguments, **options)
@@ -136,10 +161,55 @@ def _report_progress(report):
 
     def write_and_report(journal, step, state, **facts):
         write(journal, step, state, **facts)
+        if step == PLAN:
+            report("operation", facts["kind"])
         if step != END and state in ("begun", "done"):
             report(str(state), step)
 
-    Context.confirm, Journal.write = confirm_and_report, write_and_report
+    def create_reporting_action(action, *, do, **options):
+        def do_and_report(cluster):
+            report("begun", ACTION)
+            do(cluster)
+            report("done", ACTION)
+
+        create_action(action, do=do_and_report, **options)
+
+    Context.confirm, Journal.write, Action.__init__ = confirm_and_report, write_and_report, create_reporting_action
+
+
+def _report_messages(report):
+    """The second plan is muted, so the user does not see what it says."""
+    muted, report_findings, is_muted = Output.muted, Output.report, False
+
+    @contextmanager
+    def mute(output):
+        nonlocal is_muted
+        was_muted, is_muted = is_muted, True
+        try:
+            with muted(output):
+                yield
+        finally:
+            is_muted = was_muted
+
+    def send(text_id, fields, text):
+        if not is_muted:
+            report("message", Message(text_id, json.loads(json.dumps(fields, default=str)), text))
+
+    def reporting(method):
+        def print_and_report(output, text_id, /, **fields):
+            send(text_id, fields, output.text(text_id, **fields))
+            method(output, text_id, **fields)
+
+        return print_and_report
+
+    def print_and_report_findings(output, *findings):
+        for finding in findings:
+            text = output.text.finding(finding.id, finding.about, finding.facts)
+            send(f"finding.{finding.id}", {**finding.facts, "remedy": output.advice(finding.remedy)}, text)
+        report_findings(output, *findings)
+
+    Output.say, Output.note = reporting(Output.say), reporting(Output.note)
+    Output.muted, Output.report = mute, print_and_report_findings
 
 
 def _shift_clock(offset_s):

@@ -16,6 +16,24 @@ def killed(operator, host):
     raise Kill
 
 
+def killed_before_reboot(operator, host):
+    """Before the operator returns, the members that have data start and acknowledge writes. They may stop again."""
+
+    def reboot():
+        names = [name for name in operator.task_hosts if name not in operator.gone]
+        started = [name for name in names if not operator.hosts[name].process() and operator.hosts[name].has_data()]
+        for name in started:
+            operator.hosts[name].start_if_enabled()
+        with suppress(WaitTimeout):  # without a quorum
+            for _ in range(3):
+                operator.await_writes(timeout_s=12)
+        for name in started if operator.random.random() < 0.6 else ():
+            operator.hosts[name].stop()
+
+    operator.remove_fault = reboot
+    raise Kill
+
+
 def host_lost(operator, host):
     host.power_off()
     return host.power_on
@@ -90,7 +108,8 @@ def second_operator(operator, host):
 
 FAULTS = {
     none: 3,
-    killed: 5,
+    killed: 4,
+    killed_before_reboot: 2,
     host_lost: 3,
     host_destroyed: 1.5,
     hosts_return: 1,

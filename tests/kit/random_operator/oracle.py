@@ -3,11 +3,18 @@
 import base64
 import http.client
 import json
+import re
 import socket
-from contextlib import closing, suppress
+import threading
+from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
+from tests.kit.random_operator.ledger import Ledger, Write
+
+LEASE_TTL_S = 1_000_000
+_WRITES = "app/write/"
+"""The prefix of the keys whose values and leases are compared."""
 TIMEOUT_S = 10
 
 
@@ -35,22 +42,66 @@ def majority(count):
     return count // 2 + 1
 
 
-class Oracle:
-    def __init__(self, hosts, tls):
-        self.hosts, self.tls = hosts, tls
-        self.acknowledged = set()
-        self._write_count = 0
-        self._initial_keys = None
+@contextmanager
+def _deadline(connection, timeout_s):
+    """Unlike a socket's own timeout, a timer follows the clock of thread hosts."""
 
+    def interrupt():
+        with suppress(OSError):
+            duplicate.shutdown(socket.SHUT_RDWR)
+
+    with connection.dup() as duplicate:
+        timer = threading.Timer(timeout_s, interrupt)
+        timer.start()
+        try:
+            yield
+        finally:
+            timer.cancel()
+            timer.join()
+
+
+class Oracle:
+    def __init__(self, hosts, tls, port=2379):
+        self.hosts, self.tls, self.port = hosts, tls, port
+        self._write_count = 0
+        self.forget_cluster()
+
+    def forget_cluster(self):
+        self.ledger = Ledger()
+        self.password = ""
+        """That of root, once authentication is enabled."""
+        self._initial_keys = None
+        self._tokens = {}
+
+    @contextmanager
     def connect(self, address, timeout_s=TIMEOUT_S):
-        if self.tls:
-            return closing(http.client.HTTPSConnection(address, 2379, timeout=timeout_s, context=self.tls))
-        return closing(http.client.HTTPConnection(address, 2379, timeout=timeout_s))
+        with closing(http.client.HTTPConnection(address, self.port, timeout=timeout_s)) as connection:
+            connection.connect()
+            with _deadline(connection.sock, timeout_s):
+                if self.tls:
+                    connection.sock = self.tls.wrap_socket(connection.sock, server_hostname=address)
+                yield connection
 
     def fetch(self, address, path, body=None, timeout_s=TIMEOUT_S):
+        if not self.password or body is None:
+            return self._request(address, path, body, timeout_s, {})
+        # A token lasts as long as its process. A restored member would even wait for the log index that is in it.
+        server = (address, *(process.pid for process in self.processes().values() if process.address == address))
+        try:
+            return self._request(address, path, body, timeout_s, self._tokens.get(server, {}))
+        except RequestFailed as error:
+            if not re.search("auth token|user name is empty|auth store", str(error)):
+                raise
+        login = {"name": "root", "password": self.password}
+        token = json.loads(self._request(address, "/v3/auth/authenticate", login, timeout_s, {}))["token"]
+        self._tokens[server] = {"Authorization": token}
+        return self._request(address, path, body, timeout_s, self._tokens[server])
+
+    def _request(self, address, path, body, timeout_s, headers):
         try:
             with self.connect(address, timeout_s) as connection:
-                connection.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body))
+                method, content = ("GET", None) if body is None else ("POST", json.dumps(body))
+                connection.request(method, path, content, headers)
                 response = connection.getresponse()
                 text = response.read().decode()
         except (OSError, http.client.HTTPException) as error:
@@ -79,12 +130,30 @@ class Oracle:
         return sorted(member.get("name", "") for member in self.members(timeout_s=TIMEOUT_S))
 
     def write(self, address, timeout_s=TIMEOUT_S):
-        """Returns the ID of the cluster that acknowledged the write."""
-        self._write_count += 1
-        key = encode(f"app/{self._write_count}")
-        header = self.call(address, "kv/put", timeout_s, key=key, value=encode("x" * 100))["header"]
-        self.acknowledged.add(key)
+        """Each value is new. Every third write changes an earlier key, and every fourth has a new lease."""
+        number = self._write_count = self._write_count + 1
+        key, value = encode(f"{_WRITES}{number if number % 3 else number - 2}"), encode(f"{number:100}")
+        lease = 0 if number % 4 else int(self.call(address, "lease/grant", timeout_s, TTL=LEASE_TTL_S)["ID"])
+        attempt = Write(key, value, lease)
+        self.ledger.unacknowledged.add(attempt)
+        header = self.call(address, "kv/put", timeout_s, key=key, value=value, lease=lease)["header"]
+        self.ledger.unacknowledged.remove(attempt)
+        self.ledger.writes.append(attempt._replace(revision=int(header["revision"])))
         return header["cluster_id"]
+
+    def rows(self, address, **options):
+        """The value and the lease of each key that `write` has made."""
+        bounds = {"key": encode(_WRITES), "range_end": encode(f"{_WRITES}~")}
+        rows = self.call(address, "kv/range", **bounds, **options).get("kvs", ())
+        return {row["key"]: (row.get("value"), int(row.get("lease", 0))) for row in rows}
+
+    def leader(self):
+        """Its name."""
+        leader_id = self.call(self.addresses()[0], "maintenance/status").get("leader")
+        return next((member["name"] for member in self.members() if member["ID"] == leader_id), "")
+
+    def member_id(self, name):
+        return next(member["ID"] for member in self.members(timeout_s=TIMEOUT_S) if member.get("name") == name)
 
     def keys(self, address):
         response = self.call(address, "kv/range", key=encode("\0"), range_end=encode("\0"), keys_only=True)
@@ -94,8 +163,13 @@ class Oracle:
         lines = self.fetch(address, "/metrics").splitlines()
         return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
 
+    def series(self):
+        """Of each running member, by name."""
+        versions = {name: self.fetch(process.address, "/version") for name, process in self.processes().items()}
+        return {name: json.loads(text)["etcdserver"][:3] for name, text in versions.items()}
+
     def versions(self):
-        return sorted(json.loads(self.fetch(address, "/version"))["etcdserver"][:3] for address in self.addresses())
+        return sorted(self.series().values())
 
     def snapshot(self):
         lines = self.fetch(self.addresses()[0], "/v3/maintenance/snapshot", {}).splitlines()
@@ -114,7 +188,7 @@ class Oracle:
     # ---- the rules
 
     def defect(self, may_be_down=()):
-        """Why the cluster is not healthy; empty if it is. Lost and foreign keys fail at once."""
+        """Why the cluster is not healthy; empty if it is. Lost writes and foreign keys fail at once."""
         processes, members = self.processes(), self.members()
         names = {member.get("name", "") for member in members}
         if not members or names - set(may_be_down) != processes.keys() - set(may_be_down):
@@ -130,7 +204,12 @@ class Oracle:
 
     def _check_member(self, name, address):
         keys = self.keys(address)
-        assert self.acknowledged <= keys, f"{name} has lost {[*map(base64.b64decode, self.acknowledged - keys)]}"
+        rows = dict.fromkeys(keys, (None, 0)) | self.rows(address)
+        leases = {int(lease["ID"]) for lease in self.call(address, "lease/leases").get("leases", ())}
+        self.ledger.compare(name, rows, leases)
+        for lease in [lease for _, lease in rows.values() if lease][-1:]:
+            granted_s = int(self.call(address, "lease/timetolive", ID=lease).get("grantedTTL", 0))
+            assert granted_s == LEASE_TTL_S, f"{name} has a lease of {granted_s} s"
         if self._initial_keys is None:  # before the first command
             self._initial_keys = keys
         added = keys - self._initial_keys

@@ -2,6 +2,12 @@
 
 from typing import NamedTuple
 
+from balsad.balsadm.operations.engine.steps import Action, Step
+from balsad.client.maintenance import Maintenance
+
+ACTION = "action"
+"""Stands for the one step of a change without a journal."""
+
 
 class Planted(NamedTuple):
     task: str
@@ -16,6 +22,26 @@ class Planted(NamedTuple):
 
 def _skip(*arguments, **options):
     return None
+
+
+def skip_step(step_id, address=""):
+    """Make a step do nothing and succeed. With an `address`, only its defragmentation of that member does."""
+    create_step, create_action, defragment = Step.__init__, Action.__init__, Maintenance.defragment
+
+    def create_skipped_step(step, id, do, *arguments, **options):
+        create_step(step, id, _skip if id == step_id else do, *arguments, **options)
+
+    def create_skipped_action(action, *, do, **options):
+        create_action(action, do=_skip if step_id == ACTION else do, **options)
+
+    async def defragment_others(maintenance, **options):
+        if not any(f"//{address}:" in endpoint for endpoint in maintenance._channel.endpoints):
+            await defragment(maintenance, **options)
+
+    if address:
+        Maintenance.defragment = defragment_others
+    else:
+        Step.__init__, Action.__init__ = create_skipped_step, create_skipped_action
 
 
 PLANTED = {
@@ -44,5 +70,11 @@ PLANTED = {
         "set_fatal_value", "none", "got the fatal setting|the quorum was lost", {"engine.observation.observe": _skip}
     ),
     "no-peer-check": Planted("add_member", "port_closed", "is closed", {"engine.peer_ports.require_peer_ports": _skip}),
+    "no-announcement": Planted(
+        "restore",
+        "killed_before_reboot",
+        "no statement announced",
+        {"engine.data_gate.DataGate._report": _skip},
+    ),
     "no-abandon": Planted("upgrade", "host_destroyed", "dead end", {"engine.journal.Journal.abandon": _skip}),
 }

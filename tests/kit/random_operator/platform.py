@@ -1,6 +1,7 @@
 """The hosts of thread_hosts.py behind balsadm's host interface. This runs in balsadm's process."""
 
 import json
+import re
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,8 +14,16 @@ from balsad.balsadm.hosts.supervisor import Supervisor
 from balsad.balsadm.hosts.unit_settings import UnitSettings
 
 SERVICE = "etcd.service"
-UNIT = f"/etc/systemd/system/{SERVICE}"
-SETTINGS = "/srv/etcd.env"
+UNITS = "/etc/systemd/system"
+
+
+def unit_files(disk, unit_path):
+    """The text of a unit and of its environment file, by their paths on the host. Empty if one is missing."""
+    with suppress(FileNotFoundError):
+        unit = Path(f"{disk}{unit_path}").read_text()
+        settings_path = re.findall(r"EnvironmentFile=(.+)", unit)[-1]
+        return {unit_path: unit, settings_path: Path(f"{disk}{settings_path}").read_text()}
+    return {}
 
 
 class ThreadPlatform(Platform):
@@ -38,16 +47,21 @@ class ThreadPlatform(Platform):
         if not host.ssh:
             return HostSurvey()
         root, servers = self.root(host.ssh), []
-        with suppress(FileNotFoundError):
-            pid, program, environment = json.loads((root / "process").read_text())
-            running = MemberSettings(member=host.name, arguments=(program,), environment=environment)
-            servers.append(describe_server(running, source=f"pid {pid}", pid=pid, unit=SERVICE))
-        with suppress(FileNotFoundError):
-            files = {path: Path(f"{root}/disk{path}").read_text() for path in (UNIT, SETTINGS)}
-            stored = UnitSettings(
-                member=host.name, service=SERVICE, unit_paths=(UNIT,), environment_files=(SETTINGS,), files=files
-            )
-            servers.append(describe_server(stored, source=SERVICE, unit=SERVICE))
+        for unit in sorted(path.name for path in Path(f"{root}/disk{UNITS}").glob("*.service")):
+            with suppress(FileNotFoundError):
+                pid, program, environment = json.loads((root / f"{unit}.process").read_text())
+                running = MemberSettings(member=host.name, arguments=(program,), environment=environment)
+                servers.append(describe_server(running, source=f"pid {pid}", pid=pid, unit=unit))
+            if files := unit_files(root / "disk", f"{UNITS}/{unit}"):
+                unit_path, settings_path = files
+                stored = UnitSettings(
+                    member=host.name,
+                    service=unit,
+                    unit_paths=(unit_path,),
+                    environment_files=(settings_path,),
+                    files=files,
+                )
+                servers.append(describe_server(stored, source=unit, unit=unit))
         return HostSurvey(servers=tuple(servers), has_systemd=True)
 
     def supervisor(self, host):
@@ -60,10 +74,10 @@ class ThreadSupervisor(Supervisor):
         self.platform = platform
 
     def stop(self, timeout_s=0):
-        self.platform.report("stop", self.platform.root(self.host.ssh).name)
+        self.platform.report("stop", f"{self.platform.root(self.host.ssh).name} {self.host.service}")
 
     def start(self):
-        self.platform.report("start", self.platform.root(self.host.ssh).name)
+        self.platform.report("start", f"{self.platform.root(self.host.ssh).name} {self.host.service}")
 
     def release_of(self, program):
         """The programs are scripts, which a real supervisor would not run."""

@@ -77,7 +77,7 @@ class PodOperator(RandomOperator):
     def play_fault(self, fault):
         prepare, names = self._choose(TASKS), self.oracle.names()
         print(f"== {self.cluster.shape}: {prepare.__name__} with the fault {fault.__name__}")
-        self._attempt(prepare(self, names), fault, names)
+        self.attempt(prepare(self, names), fault, names)
         wait_until(lambda: not self.cluster.leftovers(), self.cluster.leftovers, interval_s=1)
 
     def _choose_moment(self, fault):

@@ -1,9 +1,10 @@
 """Installations on real systemd with real etcd, behind the same methods as thread_hosts.py."""
 
+import os
 import re
 from contextlib import contextmanager
 
-from tests.kit.installations.cluster import WATCHED, installed_cluster
+from tests.kit.installations.cluster import WATCHED, client_url, installed_cluster, peer_url
 from tests.kit.random_operator.command import Workstation
 from tests.kit.random_operator.operator import Site
 from tests.kit.random_operator.oracle import Process
@@ -18,8 +19,10 @@ SETTINGS_PATHS = {
 
 
 class RealHost:
-    def __init__(self, machine, installation, settings_path):
-        self.machine, self.installation, self.settings_path = machine, installation, settings_path
+    def __init__(self, machine, cluster, settings_path):
+        self.machine, self.cluster, self.settings_path = machine, cluster, settings_path
+        self.installation = cluster.installation
+        self.client_url, self.peer_url = client_url(machine), peer_url(machine)
         self.name, self.write = machine.name, machine.write
         self.address = self.ssh = machine.address
         self.other_address = f"10.0.0.4{machine.name[1:]}"
@@ -40,6 +43,38 @@ class RealHost:
 
     def run_advice(self, text):
         self.machine.run(f"timeout 20 sh -c {text!r}", check=False)
+
+    def install(self, settings):
+        self.kill()
+        self.machine.run(f"rm -rf {self.installation.data_dir}/member /etc/systemd/system/etcd.service.d")
+        self.cluster.install_member(self.machine, settings)
+
+    def replace_program(self):
+        """Like a package manager, it gives the path to another file."""
+        path = self.machine.run("command -v etcd", check=False).strip()
+        if not path:
+            return lambda: None
+        self.machine.run(f"mv {path} /var/etcd.old")
+        self.machine.copy(os.path.join(self.installation.next_release(), "etcd"), path)
+        return lambda: self.machine.run(f"mv /var/etcd.old {path}")
+
+    def exists(self, path):
+        return bool(self.machine.run(f"test ! -e {path} || echo present"))
+
+    def has_data(self):
+        return self.exists(f"{self.installation.data_dir}/member/wal")
+
+    def kill(self):
+        self.installation.stop(self.machine)
+
+    def stop(self):
+        self.machine.run("systemctl stop etcd")
+
+    def start(self):
+        self.installation.start(self.machine)
+
+    def disable(self):
+        self.machine.run("systemctl disable etcd")
 
     def erase_data(self):
         self.installation.stop(self.machine)
@@ -75,7 +110,9 @@ def real_site(directory, random, name=""):
     print(f"installation: {name}")
     with installed_cluster(name, directory, {"quota-backend-bytes": QUOTA_BYTES}) as cluster:
         installation = cluster.installation
-        hosts = {machine.name: RealHost(machine, installation, SETTINGS_PATHS[name]) for machine in cluster.hosts}
+        hosts = {machine.name: RealHost(machine, cluster, SETTINGS_PATHS[name]) for machine in cluster.hosts}
         workstation = Workstation("ops1", str(directory), has_thread_hosts=False, timing="observe_s=1,wait_s=45")
         release = installation.next_release()
-        yield Site(hosts, workstation, cluster.tls_context(), installation.next_series, release, "45s")
+        yield Site(
+            hosts, workstation, cluster.tls_context(), installation.next_series, release, "45s", installation.series
+        )

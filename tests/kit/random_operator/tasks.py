@@ -3,10 +3,12 @@
 import ssl
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
-from tests.kit.random_operator.oracle import RequestFailed, encode, majority
+from tests.kit.random_operator.oracle import Oracle, RequestFailed, encode, majority
+from tests.kit.waiting import wait_for_success, wait_until
 
 QUOTA_BYTES = 1 << 20
 FATAL_VALUE, FATAL_AFTER_S = "666", 5
@@ -24,6 +26,15 @@ class Task:
     may_fail: bool = False
     """Whether the command may fail although no fault is injected."""
     invariant: Callable = lambda: None
+    may_refuse: bool = False
+    """Whether exit code 3 is acceptable without a fault, because the evidence contradicts itself."""
+    faults: tuple = ()
+    """If given, the names of the only faults that make sense."""
+    likely_fault: str = ""
+    observe_result: Callable = lambda: None
+    """What the operator does after exit code 0, before the result can be observed."""
+    strands_writes: bool = False
+    """Whether it sets data aside with writes that another cluster has acknowledged."""
 
 
 def restart(operator, names):
@@ -50,10 +61,10 @@ def set_fatal_value(operator, names):
     if not operator.site.workstation.has_thread_hosts:
         return None
     for host in operator.hosts.values():
-        host.had_fatal_setting = False
+        host.member.had_fatal_setting = False
 
     def check_one_victim():
-        victims = [host.name for host in operator.hosts.values() if host.had_fatal_setting]
+        victims = [host.name for host in operator.hosts.values() if host.member.had_fatal_setting]
         assert len(victims) <= 1, f"{victims} got the fatal setting"
 
     arguments = ["restart", f"--set=max-txn-ops={FATAL_VALUE}", f"--observe={4 * FATAL_AFTER_S}s", *operator.timeout]
@@ -64,9 +75,59 @@ def lose_data(operator, names):
     if len(names) < 3:
         return None
     name = operator.random.choice(names)
+    task = _recover_member(operator, names, name)
     operator.hosts[name].erase_data()
     operator.await_writes()
-    return Task(["recover", "member", name], names, subject=name)
+    return task
+
+
+def _recover_member(operator, names, name):
+    old_id = operator.oracle.member_id(name)
+    return Task(["recover", "member", name], names, lambda: operator.oracle.member_id(name) != old_id, name)
+
+
+def replace_running_member(operator, names):
+    return _recover_member(operator, names, operator.random.choice(names)) if len(names) >= 3 else None
+
+
+def _live_as_other_cluster(operator, name, *, keeps_data):
+    """The member serves alone for a while, and is left stopped with that data and its usual settings.
+
+    With its own data it keeps the cluster ID. Its log becomes longer than that of the others.
+    """
+    host, oracle = operator.hosts[name], operator.oracle
+    address = host.process().address
+    peer_url = f"http://{address}:2390"  # the others would exit on hearing that they were removed
+    if keeps_data:
+        host.kill()
+        host.start(ETCD_FORCE_NEW_CLUSTER="true", ETCD_LISTEN_PEER_URLS=peer_url)
+    else:
+        host.erase_data()
+        cluster = f"{name}=http://{address}:2380"
+        host.start(ETCD_INITIAL_CLUSTER=cluster, ETCD_INITIAL_CLUSTER_STATE="new", ETCD_LISTEN_PEER_URLS=peer_url)
+    for number in range(40):
+        put = partial(Oracle.call, oracle if keeps_data else Oracle({}, oracle.tls), address, "kv/put")
+        wait_for_success(partial(put, key=encode(f"other/{number}")), (RequestFailed,), "the member serves alone")
+    host.stop()
+
+
+def recover_member_of_other_cluster(operator, names):
+    if len(names) < 3 or not operator.site.workstation.has_thread_hosts:
+        return None
+    task = _recover_member(operator, names, operator.random.choice(names))
+    _live_as_other_cluster(operator, task.subject, keeps_data=operator.random.random() < 0.5)
+    operator.await_writes()
+    return replace(task, strands_writes=True, may_refuse=True, faults=("none",))
+
+
+def recover_quorum_beside_other_cluster(operator, names):
+    if len(names) < 3 or not operator.site.workstation.has_thread_hosts:
+        return None
+    stranger, *erased = operator.random.sample(lost := _choose_majority(operator, names), len(lost))
+    for name in erased:
+        operator.hosts[name].erase_data()
+    _live_as_other_cluster(operator, stranger, keeps_data=False)
+    return Task(["recover", "quorum"], names, strands_writes=True, may_refuse=True, faults=("none",))
 
 
 def _choose_majority(operator, names):
@@ -93,13 +154,81 @@ def lose_majority(operator, names):
     return Task(["recover", "quorum", f"--gone={','.join(lost)}"], [name for name in names if name not in lost])
 
 
+def stop_majority(operator, names):
+    """The old cluster can still come back. The operator rebuilds it all the same."""
+    for name in _choose_majority(operator, names) if len(names) > 1 else names:
+        operator.hosts[name].kill()
+    return Task(["recover", "quorum"], names, likely_fault="killed_before_reboot")
+
+
+def _leave_one_behind(operator, names):
+    """Stop one member, write to the others, and then kill those. Returns the names of the first and of the others."""
+    lagging, *others = names if operator.random.random() < 0.5 else operator.random.sample(names, len(names))
+    operator.oracle.keys(operator.hosts[lagging].process().address)
+    operator.hosts[lagging].stop()
+    for _ in range(5):
+        operator.await_writes()
+    for address in operator.oracle.addresses():
+        wait_for_success(partial(operator.oracle.keys, address), (RequestFailed,), "all have the writes")
+    for name in others:
+        operator.hosts[name].kill()
+    return lagging, others
+
+
+def lose_all_but_one_copy(operator, names):
+    """Two members have data, and only one of them has the last writes."""
+    if len(names) < 3:
+        return None
+    _, others = _leave_one_behind(operator, names)
+    for name in operator.random.sample(others, len(others) - 1):
+        operator.hosts[name].erase_data()
+    # A host that boots without its data would form a quorum with the member that is behind.
+    return Task(["recover", "quorum"], names, faults=("none", "killed", "killed_before_reboot", "wrong_clock"))
+
+
+def lose_last_writes(operator, names):
+    """All members that have the last writes lose their hosts, or their data."""
+    if len(names) < 3:
+        return None
+    ledger = operator.oracle.ledger
+    kept = set(ledger.writes)
+    lagging, others = _leave_one_behind(operator, names)
+    ledger.is_dispensable = (set(ledger.writes) - kept).__contains__
+    operator.hosts[lagging].start()
+    if operator.random.random() < 0.5:
+        for name in others:
+            operator.hosts[name].erase_data()
+        return Task(["recover", "quorum"], names, faults=("none", "killed", "killed_before_reboot", "wrong_clock"))
+    for name in others:
+        operator.destroy(name)
+    return Task(["recover", "quorum", f"--gone={','.join(sorted(others))}"], [lagging])
+
+
+def reset(operator, names):
+    old_id = operator.oracle.member_id(names[0])
+    return Task(["recover", "reset"], names, lambda: operator.oracle.member_id(names[0]) != old_id)
+
+
 def restore(operator, names):
     oracle, path = operator.oracle, Path(operator.site.workstation.directory, "snapshot.db")
     oracle.keys(oracle.addresses()[0])
     path.write_bytes(oracle.snapshot())
-    mistake = encode(f"app/mistake/{operator.random.random()}")
-    oracle.call(oracle.addresses()[0], "kv/put", key=mistake)
-    return Task(["restore", str(path)], names, lambda: all(mistake not in oracle.keys(at) for at in oracle.addresses()))
+    oracle.ledger.dispense_with_later_writes()
+    for _ in range(3):
+        operator.await_writes()
+    mistakes = {write.value for write in oracle.ledger.writes[-3:]}
+
+    def is_restored():
+        return all(value not in mistakes for at in oracle.addresses() for value, _ in oracle.rows(at).values())
+
+    return Task(["restore", str(path)], names, is_restored, likely_fault="killed_before_reboot")
+
+
+def move_leader(operator, names):
+    name = wait_until(operator.oracle.leader, "a leader")
+    # Another election may follow a fault.
+    task = Task(["recover", "leader", name], names, lambda: operator.oracle.leader() != name, faults=("none", "killed"))
+    return task if len(names) > 1 else None
 
 
 def _fill(operator, key_of):
@@ -116,7 +245,12 @@ def _fill(operator, key_of):
 
 def fill_with_history(operator, names):
     _fill(operator, lambda number: "app/large")
-    return Task(["recover", "space"], names)
+    oracle = operator.oracle
+
+    def has_space():
+        return all(int(oracle.call(at, "maintenance/status")["dbSize"]) < QUOTA_BYTES for at in oracle.addresses())
+
+    return Task(["recover", "space"], names, has_space)
 
 
 def fill_with_keys(operator, names):
@@ -126,10 +260,8 @@ def fill_with_keys(operator, names):
 
 
 def add_member(operator, names):
-    spare = operator.hosts[max(operator.hosts)]
-    if spare.name in operator.used:
+    if not (spare := operator.take_spare_host()):
         return None
-    operator.used.add(spare.name)
     arguments = ["member", "add", spare.name, f"--host={spare.ssh}", f"--address={spare.address}", *operator.timeout]
     return Task(arguments, [*names, spare.name], subject=spare.name)
 
@@ -137,7 +269,12 @@ def add_member(operator, names):
 def remove_member(operator, names):
     name = operator.random.choice(names)
     remaining = [other for other in names if other != name]
-    return Task(["member", "remove", name], remaining, subject=name, may_fail=not remaining)
+    host = operator.hosts[name]
+
+    def is_retired():
+        return not host.process() and not host.has_data()
+
+    return Task(["member", "remove", name], remaining, is_retired, name, may_fail=not remaining)
 
 
 def move_member(operator, names):
@@ -160,12 +297,19 @@ def renew_certificates(operator, names):
 
     def is_renewed(address):
         with oracle.connect(address) as connection:
-            connection.connect()
             expiry = ssl.cert_time_to_seconds(connection.sock.getpeercert()["notAfter"])
         return abs((expiry - time.time()) / 86400 - days) < 2
 
     arguments = ["certs", "renew", f"--days={days}", *operator.random.choice([[], ["--ca"]]), *operator.timeout]
     return oracle.tls and Task(arguments, names, lambda: all(map(is_renewed, oracle.addresses())))
+
+
+def expire_certificates(operator, names):
+    if not operator.oracle.tls or not operator.site.workstation.has_thread_hosts:
+        return None
+    for name in names:
+        operator.hosts[name].issue_certificate(days=-1)
+    return Task(["certs", "renew", *operator.timeout], names, faults=("none", "killed", "manual_edit"))
 
 
 def upgrade(operator, names):
@@ -186,13 +330,22 @@ TASKS = {
     lose_data: 3,
     lose_data_of_majority: 2,
     lose_majority: 2,
-    restore: 2,
+    replace_running_member: 0.5,
+    recover_member_of_other_cluster: 1,
+    recover_quorum_beside_other_cluster: 1,
+    stop_majority: 2,
+    lose_all_but_one_copy: 1,
+    lose_last_writes: 1.5,
+    reset: 0.5,
+    restore: 3,
+    move_leader: 0.5,
     fill_with_history: 2,
     fill_with_keys: 0.5,
     add_member: 3,
     remove_member: 2,
     move_member: 1.5,
     renew_certificates: 6,
+    expire_certificates: 3,
     upgrade: 1.5,
 }
 """With their relative frequencies."""

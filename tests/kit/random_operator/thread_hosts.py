@@ -3,69 +3,88 @@
 A host is a mount namespace with its own /srv, /opt and units on a tmpfs, so balsadm's shell commands really run.
 """
 
-import asyncio
-import itertools
 import json
 import os
 import re
-import shlex
 import shutil
 import ssl
 import subprocess
 import sys
-import threading
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from balsad.main import run
-from balsad.server import config
 from balsad.server.config.versions import LEVEL_3_5, LEVEL_3_6, LEVEL_3_7
-from balsad.server.env.real import real_env
-from balsad.server.storage import StorageError
-from balsad.testing.loop import MemberLoop
 from tests.kit.certs.pki import Pki, key_pem
 from tests.kit.hosts.network import command
 from tests.kit.installations.services import environment_file
+from tests.kit.random_operator import clock, shortcuts
 from tests.kit.random_operator.command import Workstation
 from tests.kit.random_operator.operator import Site
-from tests.kit.random_operator.oracle import Process
-from tests.kit.random_operator.platform import SETTINGS, UNIT
-from tests.kit.random_operator.tasks import FATAL_AFTER_S, FATAL_VALUE, QUOTA_BYTES
+from tests.kit.random_operator.platform import SERVICE, UNITS
+from tests.kit.random_operator.tasks import QUOTA_BYTES
+from tests.kit.random_operator.thread_service import ThreadService
 from tests.kit.waiting import wait_until
 
 _RELEASES = {"3.5": LEVEL_3_5.release, "3.6": LEVEL_3_6.release, "3.7": LEVEL_3_7.release}
-_OWN_DIRECTORIES = ("/srv", "/opt", os.path.dirname(UNIT))
-_PIDS = itertools.count(10_000_000)
-_TIMING = "observe_s=0,poll_s=0.5,settle_s=8,wait_s=25"
+_NEXT_SERIES = {"3.5": "3.6", "3.6": "3.7", "3.7": ""}
+_OWN_DIRECTORIES = ("/srv", "/opt", "/var/lib", "/etc/default", "/etc/etcd", UNITS)
+_PROGRAM = "/opt/bin/etcd"
+_TUNING = {
+    "heartbeat-interval": 400,
+    "election-timeout": 2000,
+    "backend-batch-interval": "400ms",
+    "backend-batch-limit": 12,  # or a database would overshoot its quota by megabytes
+    "bcrypt-cost": 4,
+    "strict-reconfig-check": "false",  # so that only balsadm protects the quorum
+    "unsafe-no-fsync": "true",
+}
+_TIMING = "observe_s=0,poll_s=1,settle_s=8,wait_s=25"
 
 
 def _write_program(path, series):
-    """The rehearsal of an upgrade runs this file. `ThreadHost.start` only reads the series from it."""
-    path.parent.mkdir(parents=True)
+    """The rehearsal of an upgrade runs this file. `ThreadService.start` only reads the series from it."""
+    path.parent.mkdir(parents=True, exist_ok=True)
     version = f'[ "$1" != --version ] || exec echo "etcd Version: {_RELEASES[series]}"'
     path.write_text(f'#!/bin/sh\n{version}\nexec {sys.executable} -m balsad --etcd-level={series} "$@"\n')
     path.chmod(0o755)
 
 
-class ThreadHost:
-    settings_path = SETTINGS
+def _hold_namespace(disk):
+    """A process in a mount namespace where the host's directories are those below `disk`."""
+    binds = "".join(f"mount --no-mtab --bind {disk}{path} {path} && " for path in _OWN_DIRECTORIES)
+    holder = ["unshare", "-m", "sh", "-c", f"{binds}echo && read line"]
+    process = subprocess.Popen(holder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    assert process.stdout.readline()
+    return process
 
-    def __init__(self, directory, number):
+
+class ThreadHost:
+    settings_path = "/srv/etcd.env"
+
+    def __init__(self, directory, number, series, pki):
         self.name = self.ssh = f"m{number}"
         self.address, self.other_address = f"10.0.0.3{number}", f"10.0.0.4{number}"
+        self.series, self.pki = series, pki
+        self.client_url = f"{'https' if pki else 'http'}://{self.address}:2379"
+        self.peer_url = f"http://{self.address}:2380"
         self.root = directory / self.name
         self.disk = self.root / "disk"
         self.disk.mkdir(parents=True)
         command("mount", "-t", "tmpfs", "-o", "size=4g", "tmpfs", str(self.disk))
         for path in _OWN_DIRECTORIES:
             self.path(path).mkdir(parents=True)
-        binds = "".join(f"mount --bind {self.path(path)} {path} && " for path in _OWN_DIRECTORIES)
-        holder = ["unshare", "-m", "sh", "-c", f"{binds}echo && read line"]
-        self._namespace = subprocess.Popen(holder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        assert self._namespace.stdout.readline()
-        (self.root / "pid").write_text(str(self._namespace.pid))
-        self._thread = self._running = None
-        self.had_fatal_setting = False
+        self._namespaces = [_hold_namespace(self.disk)]
+        self._run_commands_in(self._namespaces[0])
+        self.member = ThreadService(self, SERVICE)
+        self.services = {SERVICE: self.member}
+        self.process, self.start, self.stop = self.member.process, self.member.start, self.member.stop
+        self.kill = self.member.kill
+        self._ignores_changes = self._is_peer_port_closed = False
+        _write_program(self.path(_PROGRAM), series)
+
+    def _run_commands_in(self, namespace):
+        (self.root / "pid.new").write_text(str(namespace.pid))
+        (self.root / "pid.new").rename(self.root / "pid")
 
     def path(self, path):
         return Path(f"{self.disk}{path}")
@@ -84,13 +103,6 @@ class ThreadHost:
                 yield directory, os.stat(directory).st_ino
                 yield from ((directory, name, os.lstat(f"{directory}/{name}").st_mtime_ns) for name in names)
 
-    def process(self):
-        if running := self._running:
-            with suppress(FileNotFoundError):
-                return Process(*running, self.path("/srv/data/member/snap/db").stat().st_ino)
-            return Process(*running, 0)
-        return None
-
     def dependents(self):
         return []
 
@@ -101,60 +113,81 @@ class ThreadHost:
         if re.search(r"systemctl (re)?start", text):
             self.start()
 
-    def start(self):
-        if self._running or not self.path(UNIT).exists() or not self.path(SETTINGS).exists():
-            return
-        program = re.findall(r"ExecStart=(.+)", self.read(UNIT))[-1]
-        environment = dict(word.split("=", 1) for word in shlex.split(self.read(SETTINGS), comments=True))
-        local = {name: f"{self.disk}{value}" if value[:1] == "/" else value for name, value in environment.items()}
-        loaded = config.load(re.findall(r"--etcd-level=\S+", self.read(program)), local, config.default_host)
-        assert loaded.config and not loaded.problem, f"{self.name} has invalid settings: {loaded}"
-        loop = self._loop = MemberLoop()
-        self._task = loop.create_task(run(loaded.config, real_env(), owns_process=False))
-        if environment.get("ETCD_MAX_TXN_OPS") == FATAL_VALUE:
-            self.had_fatal_setting = True
-            loop.call_later(FATAL_AFTER_S, self._abort)
-        self._running = (str(next(_PIDS)), re.search(r"//([\d.]+)", environment["ETCD_LISTEN_CLIENT_URLS"])[1])
-        (self.root / "process.new").write_text(json.dumps([self._running[0], program, environment]))
-        (self.root / "process.new").rename(self.root / "process")
-        self._thread = threading.Thread(target=self._serve, args=(loop, self._task), daemon=True)
-        self._thread.start()
+    def control(self, action, unit):
+        """Start or stop a unit for balsadm."""
+        if not self._ignores_changes:
+            getattr(self.services[unit if unit.endswith(".service") else f"{unit}.service"], action)()
 
-    def _serve(self, loop, task):
-        asyncio.set_event_loop(loop)
+    @contextmanager
+    def ignoring_changes(self):
+        """Commands succeed, but on a copy of the disk that is then discarded. No unit starts or stops."""
+        copy = self.root / "copy"
+        subprocess.run(["cp", "-a", self.disk, copy], capture_output=True)  # a member's temporary file may vanish
+        self._namespaces.append(_hold_namespace(copy))
+        self._run_commands_in(self._namespaces[-1])
+        self._ignores_changes = True
         try:
-            loop.run_until_complete(task)
-        except asyncio.CancelledError:
-            pass
-        except (Exception, SystemExit) as error:
-            print(f"    {self.name} has exited: {error!r}")
-        loop.run_until_complete(loop.close_connections())
-        loop.run_until_complete(loop.shutdown_default_executor())
-        loop.close()
-        (self.root / "process").unlink()
-        self._running = None
+            yield
+        finally:
+            self._ignores_changes = False
+            self._run_commands_in(self._namespaces[0])
 
-    def _abort(self):
-        """A member abandons its files after an I/O error, as if it had been killed."""
-        self._loop.call_exception_handler({"message": "killed", "exception": StorageError(self.name, "killed")})
-        self._loop.call_later(1, self._task.cancel)  # during its start, it does not notice the error
+    def install(self, settings):
+        """Install and start a member without data, as an installer would. `settings` name its cluster."""
+        self.kill()
+        shutil.rmtree(self.path("/srv/data"), ignore_errors=True)
+        _write_program(self.path(_PROGRAM), self.series)
+        settings = {"data-dir": "/srv/data", "quota-backend-bytes": QUOTA_BYTES, **settings}
+        if self.pki:
+            self.write("/srv/ca-key.pem", key_pem(self.pki.key))
+            self.write("/srv/ca.pem", (self.root.parent / "ca.pem").read_text())
+            self.issue_certificate(days=100)
+            files = {"trusted-ca-file": "ca", "cert-file": "server", "key-file": "server-key"}
+            settings |= {name: f"/srv/{file}.pem" for name, file in files.items()}
+        self._add_unit(SERVICE, self.settings_path, self.client_url, self.peer_url, settings)
 
-    def _end(self, action):
-        self._loop.soon(action)
-        self._thread.join(60)
-        assert not self._running, f"{self.name} does not stop"
+    def issue_certificate(self, days):
+        key = self.pki.new_key()
+        self.write("/srv/server-key.pem", key_pem(key))
+        addresses = [process.address if (process := self.process()) else self.address]
+        self.write("/srv/server.pem", self.pki.leaf(self.name, key, addresses, days=days))
 
-    def stop(self):
-        if self._running:
-            self._end(self._task.cancel)
+    def install_neighbour(self, client_url, peer_url, settings):
+        """A member of another cluster, with the same name and program. Returns its service."""
+        settings = {"data-dir": "/srv/events", **settings}
+        return self._add_unit("etcd-events.service", "/srv/events.env", client_url, peer_url, settings)
 
-    def kill(self):
-        if self._running:
-            self._end(self._abort)
+    def _add_unit(self, unit, settings_path, client_url, peer_url, settings):
+        urls = dict.fromkeys(("listen-client-urls", "advertise-client-urls"), client_url)
+        urls |= dict.fromkeys(("listen-peer-urls", "initial-advertise-peer-urls"), peer_url)
+        self.write(settings_path, environment_file({"name": self.name, **urls, **_TUNING, **settings}))
+        self.write(f"{UNITS}/{unit}", f"[Service]\nEnvironmentFile={settings_path}\nExecStart={_PROGRAM}\n")
+        service = self.services.setdefault(unit, ThreadService(self, unit))
+        service.start()
+        return service
+
+    def replace_program(self):
+        """Put the next release in the place of the installed one. Returns the function that puts that back."""
+        _write_program(self.path(_PROGRAM), _NEXT_SERIES[self.series])
+        return lambda: _write_program(self.path(_PROGRAM), self.series)
+
+    def has_data(self):
+        return self.path("/srv/data/member").is_dir()
+
+    def exists(self, path):
+        return self.path(path).exists()
 
     def erase_data(self):
         self.kill()
         shutil.rmtree(self.path("/srv/data/member"))
+
+    def expire_lock(self):
+        """A lock expires by the wall clock, which does not skip."""
+        for lock in (*self.disk.glob("srv/*/repair.lock"), *self.disk.glob("var/lib/etcd/*/repair.lock")):
+            os.utime(lock, (0, 0), follow_symlinks=False)
+
+    def disable(self):
+        (self.root / "disabled").touch()
 
     def power_off(self):
         (self.root / "lost").touch()
@@ -183,53 +216,38 @@ class ThreadHost:
     def set_peer_port_closed(self, is_closed):
         rule = f"-d {self.address},{self.other_address} -p tcp --syn --dport 2380 -j REJECT --reject-with tcp-reset"
         command("iptables", "-w", "-A" if is_closed else "-D", "INPUT", *rule.split())
+        self._is_peer_port_closed = is_closed
 
     def close(self):
-        self.kill()
-        self._namespace.communicate()
+        if self._is_peer_port_closed:
+            self.set_peer_port_closed(False)
+        for service in self.services.values():
+            service.kill()
+        for namespace in self._namespaces:
+            namespace.communicate()
         command("umount", "--lazy", str(self.disk))
 
 
-def prepare_network():
+def prepare_sandbox(directory):
+    """Once, before the first site."""
+    for path in (directory, "/run"):
+        command("mount", "-t", "tmpfs", "tmpfs", str(path))
+    # `cluster create` adds a user, and /etc/etcd must exist as a mount point.
+    for path in ("/run/etc/changed", "/run/etc/work"):
+        os.makedirs(path)
+    command(
+        "mount", "-t", "overlay", "-o", "lowerdir=/etc,upperdir=/run/etc/changed,workdir=/run/etc/work", "etc", "/etc"
+    )
+    for path in _OWN_DIRECTORIES:
+        os.makedirs(path, exist_ok=True)
+    shortcuts.use_small_wal_segments()
+    shortcuts.reduce_idle_work()
+    clock.start()
+    clock.follow()
     command("ip", "link", "set", "lo", "up")
     command("ip", "link", "add", "lan", "up", "type", "bridge")
     for number in (*range(31, 37), *range(41, 47)):
         command("ip", "address", "add", f"10.0.0.{number}/24", "dev", "lan")
-
-
-def _install(host, members, pki):
-    client, peer = f"{'https' if pki else 'http'}://{host.address}:2379", f"http://{host.address}:2380"
-    settings = {
-        "name": host.name,
-        "data-dir": "/srv/data",
-        "listen-client-urls": client,
-        "advertise-client-urls": client,
-        "listen-peer-urls": peer,
-        "initial-advertise-peer-urls": peer,
-        "initial-cluster": ",".join(f"{member.name}=http://{member.address}:2380" for member in members),
-        "quota-backend-bytes": QUOTA_BYTES,
-        "heartbeat-interval": 400,
-        "election-timeout": 2000,
-        "backend-batch-interval": "400ms",
-        "backend-batch-limit": 12,  # or a database would overshoot its quota by megabytes
-        "strict-reconfig-check": "false",  # so that only balsadm protects the quorum
-        "unsafe-no-fsync": "true",
-    }
-    if pki:
-        key = pki.new_key()
-        host.write("/srv/ca-key.pem", key_pem(pki.key))
-        host.write("/srv/ca.pem", (host.root.parent / "ca.pem").read_text())
-        host.write("/srv/server-key.pem", key_pem(key))
-        host.write("/srv/server.pem", pki.leaf(host.name, key, [host.address]))
-        settings |= {
-            "trusted-ca-file": "/srv/ca.pem",
-            "cert-file": "/srv/server.pem",
-            "key-file": "/srv/server-key.pem",
-        }
-    host.write(SETTINGS, environment_file(settings))
-    host.write(UNIT, f"[Service]\nEnvironmentFile={SETTINGS}\nExecStart=/opt/bin/etcd\n")
-    host.start()
-    return client
 
 
 def _write_client_files(directory, pki):
@@ -245,26 +263,27 @@ def _write_client_files(directory, pki):
 
 
 @contextmanager
-def thread_site(directory, random):
-    size = random.choices([1, 3, 5], [2, 9, 1])[0]
-    series, next_series = random.choice([("3.5", "3.6"), ("3.6", "3.7"), ("3.7", "")])
-    pki = Pki() if random.random() < 0.15 else None
+def thread_site(directory, random, size=None, series="", has_tls=None):
+    """The seed chooses what is not given. At least one host is spare."""
+    size = random.choices([1, 3, 5], [2, 9, 1])[0] if size is None else size
+    series = series or random.choice(list(_NEXT_SERIES))
+    has_tls = random.random() < 0.15 if has_tls is None else has_tls
+    pki = Pki() if has_tls else None
     print(f"{size} members at {series}, {'with' if pki else 'without'} TLS")
     tls_lines, tls = _write_client_files(directory, pki) if pki else ("", None)
     with ExitStack() as stack:
-        stack.callback(command, "iptables", "-w", "-F", "INPUT")
-        hosts = [ThreadHost(directory, number) for number in range(1, size + 2)]
+        hosts = [ThreadHost(directory, number, series, pki) for number in range(1, max(3, size + 1) + 1)]
         for host in hosts:
             stack.callback(host.close)
-            _write_program(host.path("/opt/bin/etcd"), series)
-        endpoints = [_install(host, hosts[:size], pki) for host in hosts[:size]]
+        for host in hosts[:size]:
+            host.install({"initial-cluster": ",".join(f"{other.name}={other.peer_url}" for other in hosts[:size])})
+        endpoints = json.dumps([host.client_url for host in hosts[:size]])
         tables = "".join(f'[clusters.prod.hosts.{host.name}]\nssh = "{host.name}"\n' for host in hosts)
-        text = f"[clusters.prod]\nendpoints = {json.dumps(endpoints)}\n{tls_lines}{tables}"
-        (directory / "clusters.toml").write_text(text)
-        if next_series:
+        if size:
+            (directory / "clusters.toml").write_text(f"[clusters.prod]\nendpoints = {endpoints}\n{tls_lines}{tables}")
+        if next_series := _NEXT_SERIES[series]:
             _write_program(directory / "release" / "etcd", next_series)
             shutil.make_archive(str(directory / "release"), "gztar", directory, "release")
         workstation = Workstation("ops1", str(directory), has_thread_hosts=True, timing=_TIMING)
-        yield Site(
-            {host.name: host for host in hosts}, workstation, tls, next_series, f"{directory}/release.tar.gz", "20s"
-        )
+        release = f"{directory}/release.tar.gz"
+        yield Site({host.name: host for host in hosts}, workstation, tls, next_series, release, "20s", series)

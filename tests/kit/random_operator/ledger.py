@@ -1,0 +1,91 @@
+"""The writes that the cluster has acknowledged, and what balsadm has said about losing them.
+
+A write may be missing only if both hold:
+    it is dispensable   the user asked for an older state, or no disk that can be reached has it
+    it was announced    a command that changed the cluster printed a statement that covers it
+"""
+
+import math
+from base64 import b64decode
+from typing import NamedTuple
+
+
+class Write(NamedTuple):
+    key: str
+    value: str | None = None
+    """None if only the key is compared."""
+    lease: int = 0
+    revision: int = 0
+
+    def __repr__(self):
+        return f"{b64decode(self.key).decode()}@{self.revision}"
+
+
+class Claim(NamedTuple):
+    """A statement that the writes of these revisions are lost. An empty range says that none is."""
+
+    first: int = 1
+    last: float = math.inf
+    count_max: float = math.inf
+    is_certain: bool = False
+    """Otherwise, they only may be lost."""
+
+    def covers(self, write):
+        return self.first <= write.revision <= self.last
+
+
+NO_LOSS = Claim(1, 0)
+
+
+class Ledger:
+    def __init__(self):
+        self.writes = []
+        """In the order of their acknowledgement, without those that were lost legitimately."""
+        self.unacknowledged = set()
+        """Writes that have failed, and may have been applied all the same. Their revision is 0."""
+        self.is_dispensable = lambda write: False
+        self._announced = set()
+
+    @property
+    def revision(self):
+        return max((write.revision for write in self.writes), default=0)
+
+    def announce(self, claims):
+        """A statement covers the writes until the end of its command. A resumed operation must repeat it."""
+        self._announced |= {write for write in self.writes if any(claim.covers(write) for claim in claims)}
+
+    def end_task(self):
+        self.is_dispensable = lambda write: False
+        self._announced.clear()
+
+    def dispense_with_later_writes(self):
+        kept = set(self.writes)
+        self.is_dispensable = lambda write: write not in kept
+
+    def compare(self, name, rows, leases):
+        """`rows` has the value and the lease of each key of one member."""
+        lost = []
+        for key in dict.fromkeys(write.key for write in self.writes):
+            history, row = [write for write in self.writes if write.key == key], rows.get(key)
+            if row is not None and Write(key, *row) in self.unacknowledged:
+                continue
+            while history and (history[-1].value, history[-1].lease) != row:
+                lost.append(history.pop())
+            assert history or row is None, f"{name} has a value or lease that was not written: {lost[-1]}, {row}"
+            assert not row or not row[1] or row[1] in leases, f"{name} has lost the lease of {history[-1]}"
+        needed = [write for write in lost if not self.is_dispensable(write)]
+        assert not needed, f"{name} has lost acknowledged writes: {needed}"
+        unannounced = [write for write in lost if write not in self._announced]
+        assert not unannounced, f"{name} has lost writes that no statement announced: {unannounced}"
+        self.writes = [write for write in self.writes if write not in lost]
+
+    def check_claims(self, claims, earlier_writes):
+        """After a command that has succeeded, and a comparison. `earlier_writes` are those from before that."""
+        lost = [write for write in earlier_writes if write not in self.writes]
+        assert not (lost and NO_LOSS in claims), f"balsadm said that no write is lost, but these are: {lost}"
+        uncovered = [write for write in lost if not any(claim.covers(write) for claim in claims)]
+        assert not uncovered, f"balsadm said {claims}, but these writes are lost too: {uncovered}"
+        assert len(lost) <= max((claim.count_max for claim in claims), default=0), f"{lost} are more than {claims}"
+        for claim in claims:
+            kept = [write for write in earlier_writes if claim.covers(write) and write not in lost]
+            assert not (kept and claim.is_certain), f"balsadm said {claim}, but these writes remain: {kept}"

@@ -1,0 +1,54 @@
+"""What balsadm claims about lost writes, in its messages and in its JSON output."""
+
+from typing import NamedTuple
+
+from tests.kit.random_operator.ledger import NO_LOSS, Claim
+
+_PHRASES_OF_EARLIER_RELEASES = {
+    "so no data is lost": NO_LOSS,
+    "Writes that reached only other members are lost": Claim(),
+    "Later writes remain only in the old data": Claim(),
+}
+
+
+class Message(NamedTuple):
+    id: str
+    fields: dict
+    text: str
+
+
+def claims_in(messages, revision):
+    """`revision` is the last one that was acknowledged before the command."""
+    claims = [_claim_of(message, revision) for message in messages if message.id.startswith("loss.")]
+    for phrase, claim in _PHRASES_OF_EARLIER_RELEASES.items():
+        claims += [claim for message in messages if phrase in message.text]
+    return claims
+
+
+def _claim_of(message, revision):
+    match message.id:
+        case "loss.none":
+            return NO_LOSS
+        case "loss.revisions":
+            return _claim_of_member(message.fields)
+        case "loss.entries" | "loss.history":
+            return Claim(count_max=message.fields["count"])
+        case "loss.serving":
+            return Claim(revision + 1)
+        case "loss.unexamined":
+            return Claim()
+    raise AssertionError(f"the oracle cannot check this statement: {message}")
+
+
+def _claim_of_member(fields):
+    if not fields["first_revision"]:
+        return Claim(count_max=fields["count"])
+    return Claim(fields["first_revision"], fields["last_revision"], fields["count"], is_certain=True)
+
+
+def claims_of_result(lost_writes):
+    """Of the field `lost_writes` after the last step, which has the numbers at the moment of the loss."""
+    claims = [_claim_of_member(member) for member in lost_writes["members"]]
+    if lost_writes["unexamined"]:
+        claims.append(Claim())
+    return [NO_LOSS, *claims] if lost_writes["state"] == "none" else claims

@@ -1,0 +1,36 @@
+"""A step that silently does nothing must prevent exit code 0. docs/internals/random-operator.md describes the cases."""
+
+import os
+from random import Random
+
+import pytest
+
+from balsad.balsadm.operations.engine.runner import KINDS
+from tests.kit.processes import sandbox
+from tests.kit.random_operator.planted import ACTION
+from tests.kit.random_operator.scenarios import SCENARIOS
+
+PROGRAM = "tests.kit.random_operator.sabotage"
+SEED = 3
+BY_KIND = {kind: [name for name, scenario in SCENARIOS.items() if scenario.kind == kind] for kind in (*KINDS, ACTION)}
+
+
+@pytest.mark.parametrize("kind", BY_KIND)
+def test_each_kind_of_operation_has_a_scenario(kind):
+    assert BY_KIND[kind], "add one to tests/kit/random_operator/scenarios.py"
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_one_case_of_each_kind(tmp_path):
+    random = Random(SEED)
+    names = "+".join(random.choice(names) for names in BY_KIND.values())
+    sandbox.run(f"{names},{SEED},1", tmp_path, 1800, body=PROGRAM)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+@pytest.mark.parametrize("name", [name for names in BY_KIND.values() for name in names])
+def test_each_step_and_host(name, tmp_path):
+    sandbox.run(name, tmp_path, 3600, body=PROGRAM)
