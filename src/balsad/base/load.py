@@ -15,6 +15,8 @@ from typing import Final
 
 LOAD_METHOD: Final = "/balsad.Diagnostics/Load"
 """Field 1 of its response is JSON: `prefixes` and `clients` map each name to the fields of `Load`, in order."""
+PROBE_KEY: Final = "balsadm"
+"""The key that balsadm reads to check a member. These reads are not counted as load."""
 NAME_BYTES_MAX: Final = 128
 ROWS_MAX: Final = 512
 _CALL_BYTES: Final = 4096

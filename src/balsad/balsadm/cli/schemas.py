@@ -44,7 +44,8 @@ TOP_MEMBER: Final = {
     **dict.fromkeys(("reads_per_s", "writes_per_s", "sent_bytes_per_s"), Maybe(float)),
     "round_trips_s": Maybe({str: float}),
     "slow_requests": Maybe(int),
-    "watches": Maybe(int),
+    **dict.fromkeys(("watches", "slow_watchers", "memory", "db_size"), Maybe(int)),
+    **dict.fromkeys(("cpu", "quorum_wait_p99_s"), Maybe(float)),
 }
 LOAD: Final = {
     "name": str,
@@ -244,6 +245,8 @@ RESULTS: Final[dict[str, Any]] = {
         "to": str,
         "summary": str,
         "members": [TOP_MEMBER],
+        "methods": [{"name": str, "calls_per_s": float, "failed_per_s": float, "latency_s": Maybe(float)}],
+        "leases_per_s": dict.fromkeys(("granted", "renewed", "expired"), float),
         "prefixes": [LOAD],
         "clients": [LOAD],
         "logged_prefixes": [LOGGED],

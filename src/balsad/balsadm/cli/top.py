@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import time
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -11,13 +12,18 @@ from typing import Final
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.times import format_local_time, parse_duration, parse_past_time
 from balsad.balsadm.cli import top_view
+from balsad.balsadm.cli.top_screen import Screen
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.performance.sampler import STEP_S, WINDOW_S, Sampler, reachable_members
+from balsad.balsadm.output.full_screen import FullScreen, full_screen
+from balsad.balsadm.output.terminal import paint, wants_color
+from balsad.balsadm.performance.sampler import STEP_S, TAIL_PROBES, WINDOW_S, Sampler, reachable_members
 from balsad.balsadm.performance.samples import INTERVAL_S, ClusterSample, merge
 from balsad.balsadm.performance.store import open_store, store_path
+from balsad.client.loops import sleep
 
 _NEARBY_S: Final = 12 * 3600
 _EPISODES_MAX: Final = 5
+_KEY_POLL_S: Final = 0.04
 
 
 def run(context: Context) -> None:
@@ -32,12 +38,13 @@ def run(context: Context) -> None:
     session.needs_login = False
     members = session.probe()
     session.check_cluster(f"{members[0].cluster_id:x}")
-    sampler = Sampler(session.client, session.connection, context.text, uses_ssh=not context.flags.on("skip-hosts"))
+    uses_ssh = not context.flags.on("skip-hosts")
+    sampler = Sampler(session.client, session.connection, context.text, uses_ssh=uses_ssh, probes=TAIL_PROBES)
     try:
         session.call(sampler.start(reachable_members(members)))
-        if output.console.is_terminal and output.format == "simple" and not context.flags.on("once"):
-            with suppress(KeyboardInterrupt):
-                _refresh(context, sampler, window_s or INTERVAL_S, limit)
+        is_screen = output.console.is_terminal and os.environ.get("TERM") != "dumb"
+        if is_screen and output.format == "simple" and not context.flags.on("once"):
+            _run_screen(context, sampler, window_s or INTERVAL_S)
         else:
             sample = session.call(sampler.observe(window_s or WINDOW_S))
             top_view.report(output, session.connection.title, sample, limit)
@@ -45,13 +52,35 @@ def run(context: Context) -> None:
         session.call(sampler.close())
 
 
-def _refresh(context: Context, sampler: Sampler, window_s: float, limit: int) -> None:
-    context.output.say("top.measuring")
+def _run_screen(context: Context, sampler: Sampler, window_s: float) -> None:
+    """Keys and a resized terminal take effect while the next sample is taken."""
+    session, screen = context.session, Screen(context.text)
+    has_color = wants_color(True, os.environ)
     recent: list[ClusterSample] = []
-    while True:
-        latest = context.session.call(sampler.next(STEP_S))
-        recent = [*(sample for sample in recent if sample.start > latest.end - window_s - 1), latest]
-        top_view.draw(context.output, context.session.connection.title, merge(recent), limit)
+
+    async def run_until_closed(terminal: FullScreen) -> None:
+        sampling = session.loop.create_task(sampler.next(STEP_S))
+        drawn_size = None
+        try:
+            while not screen.is_closed:
+                keys, size = terminal.read_keys(), shutil.get_terminal_size()
+                for key in keys:
+                    screen.press(key)
+                if has_sample := sampling.done():
+                    latest = sampling.result()
+                    recent[:] = [*(sample for sample in recent if sample.start > latest.end - window_s - 1), latest]
+                    sampling = session.loop.create_task(sampler.next(STEP_S))
+                if keys or has_sample or size != drawn_size:
+                    title, drawn_size = session.connection.title, size
+                    view = top_view.View(context.text, title, merge(recent), size.columns) if recent else None
+                    lines = screen.render(view, size.columns, size.lines)
+                    terminal.draw([paint(line.text, line.color if has_color else None) for line in lines])
+                await sleep(session.loop, _KEY_POLL_S)
+        finally:
+            sampling.cancel()
+
+    with suppress(KeyboardInterrupt), full_screen(context.output.console) as terminal:
+        session.call(run_until_closed(terminal))
 
 
 def _show_past(context: Context, window_s: float, limit: int) -> None:

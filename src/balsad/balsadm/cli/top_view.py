@@ -1,11 +1,11 @@
-"""The output of `balsadm top`: the likely cause, the members, the busiest prefixes and clients, and what is unknown."""
+"""The output of `balsadm top`: the likely cause, the members, the busiest calls, prefixes and clients."""
 
 from __future__ import annotations
 
-import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.finding import Finding, without_advice
@@ -17,30 +17,49 @@ from balsad.balsadm.output.columns import columns, terminal_width, width, wrap
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import Color, printable
 from balsad.balsadm.performance import loads
+from balsad.balsadm.performance.calls import MethodCalls
 from balsad.balsadm.performance.diagnosis import awaits_round_trips, find_causes, find_symptoms
-from balsad.balsadm.performance.samples import ClusterSample, MemberSample
+from balsad.balsadm.performance.samples import ClusterSample, Latency, MemberSample
 from balsad.balsadm.texts import Texts
 from balsad.base.load import Load
 
 if TYPE_CHECKING:
     from balsad.balsadm.performance.store import Episode
 
-_NAME_CELLS_MIN: Final = 12
-_MEMBER_COLUMNS: Final = ("member", "top-sync", "top-commit", "top-peer", "top-reads", "top-sent", "top-watches")
+_NAME_CELLS_MIN: Final = 8
+_GAP: Final = "  "
+_MEMBER_COLUMNS: Final = (
+    *("member", "top-cpu", "top-memory", "top-db", "top-sync", "top-commit", "top-wait", "top-sent", "top-watches"),
+)
+_WIDE_MEMBER_COLUMNS: Final = ("top-reads", "top-peer")
+_WIDE_CELLS: Final = 105
+_METHOD_COLUMNS: Final = ("method", "top-calls", "top-failed", "top-latency", "top-time")
 _LOAD_COLUMNS: Final = ("top-reads", "top-writes", "top-bytes", "top-latency", "top-watches")
 LOGGED_COLUMNS: Final = ("top-logged-reads", "top-logged-writes", "bytes")
 
+Cell = tuple[str, float]
+"""A cell's text, and the number by which it is sorted."""
+_EMPTY: Final[Cell] = ("-", -1.0)
+
 
 @dataclass(frozen=True, slots=True)
-class _Line:
+class Line:
     text: str = ""
     color: Color | None = None
 
 
 @dataclass(frozen=True, slots=True)
-class _Table:
+class Table:
     columns: Sequence[str]
-    rows: Sequence[Sequence[str]]
+    rows: Sequence[Sequence[Cell]]
+
+    @property
+    def name(self) -> str:
+        return self.columns[0]
+
+    def sorted_by(self, column: int) -> Sequence[Sequence[Cell]]:
+        """Names in ascending order, numbers in descending order."""
+        return sorted(self.rows, key=lambda row: (-row[column][1], row[0][0]))
 
 
 def report(output: Output, title: str, sample: ClusterSample, limit: int) -> None:
@@ -49,20 +68,10 @@ def report(output: Output, title: str, sample: ClusterSample, limit: int) -> Non
         output.result.update(_result(output.text, sample, limit))
         output.report(*_findings(sample))
     else:
-        _print(output, list(_View(output, sample, limit).parts(title)))
+        cells = terminal_width() if output.console.is_terminal else 1 << 30
+        _print(output, View(output.text, title, sample, cells), limit)
     is_complete = sample.members and all(member.seconds and not member.error for member in sample.members)
     output.code = 0 if is_complete else FAILED
-
-
-def draw(output: Output, title: str, sample: ClusterSample, limit: int) -> None:
-    """Replace the terminal's content, with as many rows as fit."""
-    lines_max = shutil.get_terminal_size().lines - 1
-    for rows in range(min(limit or loads.ROWS_MAX, loads.ROWS_MAX), 0, -1):
-        parts = list(_View(output, sample, rows).parts(title))
-        if sum(1 + len(part.rows) if isinstance(part, _Table) else 1 for part in parts) <= lines_max:
-            break
-    output.console.write(b"\x1b[H\x1b[J")
-    _print(output, parts)
 
 
 def report_episodes(output: Output, episodes: Sequence[Episode]) -> None:
@@ -80,12 +89,22 @@ def report_episodes(output: Output, episodes: Sequence[Episode]) -> None:
         output.table(("top-from", "top-to", "top-cause"), rows, header=True)
 
 
-def _print(output: Output, parts: Sequence[_Line | _Table]) -> None:
-    for part in parts:
-        if isinstance(part, _Table):
-            output.table(part.columns, part.rows, header=True)
-        else:
-            output.line(part.text, part.color)
+def _print(output: Output, view: View, limit: int) -> None:
+    for line in (*view.summary(), Line(), *view.heading()):
+        output.line(line.text, line.color)
+    for table in view.tables():
+        rows = table.rows if table.name == "member" else table.rows[: limit or None]
+        if table.name != "member":
+            output.line()
+        if output.format == "table":
+            output.table(table.columns, [[text for text, _ in row] for row in rows])
+            continue
+        shown = f"[1-{len(rows)}/{len(table.rows)}]" if len(rows) < len(table.rows) else ""
+        for line in view.format(table, rows, title_suffix=shown):
+            output.line(line.text, line.color)
+    if notes := view.notes():
+        for line in (Line(), *notes):
+            output.line(line.text, line.color)
 
 
 def _findings(sample: ClusterSample) -> list[Finding]:
@@ -127,65 +146,117 @@ def _notes(texts: Texts, sample: ClusterSample) -> Iterator[str]:
         yield redact(texts(f"top.gap.{source}", about=about, reason=reason))
 
 
-class _View:
-    """On a terminal, sentences are wrapped and names are shortened to its width."""
+class View:
+    """One sample as lines and tables. Sentences are wrapped and names are shortened to `cells`."""
 
-    def __init__(self, output: Output, sample: ClusterSample, limit: int) -> None:
-        self._texts, self._sample, self._limit = output.text, sample, limit or None
-        self._cells = terminal_width() if output.console.is_terminal else 1 << 30
+    def __init__(self, texts: Texts, title: str, sample: ClusterSample, cells: int) -> None:
+        self._texts, self._title, self._sample, self._cells = texts, title, sample, cells
 
-    def parts(self, title: str) -> Iterator[_Line | _Table]:
+    def summary(self) -> list[Line]:
+        """The causes, with advice for the first. Without a cause: what was checked, and what stands out."""
         sample, texts = self._sample, self._texts
-        yield from self._causes()
-        yield _Line()
-        writes = sample.applied(lambda member: member.puts + member.deletes) / sample.seconds
-        fields = {"name": title, "seconds": round(sample.seconds), "time": format_local_time(sample.end)}
-        yield from self._wrapped(texts("top.heading", writes=_number(writes), **fields), None)
-        yield self._table(_MEMBER_COLUMNS, [self._member_row(member) for member in sample.members])
-        for heading, table in (("prefix", sample.prefixes), ("who", sample.clients)):
-            cells = {name: _load_cells(table[name], sample.seconds) for name in loads.ranked(table)}
-            yield from self._load_table((heading, *_LOAD_COLUMNS), cells)
-        logged = {**sample.logged_clients, **sample.logged_prefixes}
-        cells = {name: logged_cells(logged[name]) for name in loads.ranked(logged)}
-        yield from self._load_table(("top-logged", *LOGGED_COLUMNS), cells)
-        if notes := list(_notes(texts, sample)):
-            yield _Line()
-            for note in notes:
-                yield from self._wrapped(note, Color.FAINT)
-
-    def _causes(self) -> Iterator[_Line]:
-        findings = _findings(self._sample)
+        findings = _findings(sample)
         if not findings:
-            yield from self._wrapped(_summary(self._texts, self._sample), None)
+            return self.wrap(" ".join([_summary(texts, sample), *_checked(texts, sample)]))
+        lines = []
         for finding in findings:
-            color = Color.ERROR if finding.severity == "error" else Color.WARNING
-            yield from self._wrapped(_sentence(self._texts, finding), color)
-        for finding in findings[:1]:
-            advice = self._texts(f"top.advice.{finding.id}", about=finding.about, command=finding.remedy)
-            yield from self._wrapped(advice, None)
+            lines += self.wrap(_sentence(texts, finding), Color.ERROR if finding.severity == "error" else Color.WARNING)
+        first = findings[0]
+        return lines + self.wrap(texts(f"top.advice.{first.id}", about=first.about, command=first.remedy))
 
-    def _member_row(self, member: MemberSample) -> Sequence[str]:
-        name = f"{member.name} *" if member.is_leader else member.name
-        sync = self._texts("top.stalled") if member.stalled_s else _duration(member.sync.quantile(0.99))
+    def heading(self) -> list[Line]:
+        sample, texts = self._sample, self._texts
+        writes = sample.applied(lambda member: member.puts + member.deletes) / sample.seconds
+        fields = {"name": self._title, "seconds": round(sample.seconds), "time": format_local_time(sample.end)}
+        leases = {name: _number(rate) for name, rate in _lease_rates(sample).items()}
+        slow = sum(member.slow_watchers for member in sample.members)
+        return [
+            *self.wrap(texts("top.heading", writes=_number(writes), **fields)),
+            *self.wrap(texts("top.leases", **leases, slow=slow)),
+        ]
+
+    def help(self) -> list[Line]:
+        return [line for paragraph in self._texts("top.help").split("\n") for line in self.wrap(paragraph)]
+
+    def notes(self) -> list[Line]:
+        return [line for note in _notes(self._texts, self._sample) for line in self.wrap(note, Color.FAINT)]
+
+    def tables(self) -> list[Table]:
+        """The members, and each other table that has rows."""
+        sample = self._sample
+        names = _MEMBER_COLUMNS + (_WIDE_MEMBER_COLUMNS if self._cells >= _WIDE_CELLS else ())
+        members = Table(names, [self._member_row(member)[: len(names)] for member in sample.members])
+        clients = loads.total({loads.parent_client(name) or name: load} for name, load in sample.clients.items())
+        logged = {**sample.logged_clients, **sample.logged_prefixes}
+        others = [
+            Table(_METHOD_COLUMNS, [_method_row(name, calls, sample.seconds) for name, calls in sample.calls.items()]),
+            self._load_table(("prefix", *_LOAD_COLUMNS), sample.prefixes, partial(_load_cells, sample.seconds)),
+            self._load_table(("who", *_LOAD_COLUMNS), clients, partial(_load_cells, sample.seconds)),
+            self._load_table(("top-logged", *LOGGED_COLUMNS), logged, _logged_cells),
+        ]
+        return [members, *(table for table in others if table.rows)]
+
+    def format(
+        self,
+        table: Table,
+        rows: Sequence[Sequence[Cell]],
+        *,
+        mark: str = "  ",
+        title_suffix: str = "",
+        sorted_column: int | None = None,
+    ) -> list[Line]:
+        """The header, which begins with `mark`, and these rows."""
+        header = [self._texts(f"column.{name}") for name in table.columns]
+        if sorted_column is not None:
+            header[sorted_column] += "*"
+        header[0] = f"{header[0]} {title_suffix}".rstrip()
+        body = [[printable(text, keep="") for text, _ in row] for row in rows]
+        used = max(map(width, columns([("  ", *row[1:]) for row in (header, *body)], _GAP)))
+        for row in body:
+            row[0] = _shortened(row[0], max(_NAME_CELLS_MIN, self._cells - used))
+        first, *others = columns([header, *body], _GAP)
+        return [Line(mark + first, Color.HEADING), *(Line("  " + line) for line in others)]
+
+    def wrap(self, text: str, color: Color | None = None) -> list[Line]:
+        return [Line(line, color) for line in wrap(printable(text, keep=""), self._cells)]
+
+    def _member_row(self, member: MemberSample) -> Sequence[Cell]:
+        name = (f"{member.name} *" if member.is_leader else member.name, 0.0)
+        sync = (self._texts("top.stalled"), member.stalled_s) if member.stalled_s else _p99(member.sync)
         if not member.seconds:
-            return (name, sync, *"-----")
-        latencies = member.commit.quantile(0.99), min(member.round_trips_s.values(), default=None)
-        traffic = _number(member.rate(member.reads)), humanize_bytes(round(member.rate(member.sent_bytes)))
-        return (name, sync, *map(_duration, latencies), *traffic, str(member.watches))
+            return (name, *[_EMPTY] * 3, sync, *[_EMPTY] * 6)
+        cpu = 100 * member.rate(member.cpu_s)
+        return (
+            name,
+            (f"{cpu:.0f} %", cpu) if member.memory else _EMPTY,  # samples of earlier releases have neither
+            *(_bytes(member.memory), _bytes(member.size)),
+            *(sync, _p99(member.commit), _p99(member.quorum_waits)),
+            *(_bytes(member.rate(member.sent_bytes)), (str(member.watches), member.watches)),
+            *(_amount(member.rate(member.reads)), _duration(min(member.round_trips_s.values(), default=None))),
+        )
 
-    def _load_table(self, names: Sequence[str], cells: Mapping[str, Sequence[str]]) -> Iterator[_Line | _Table]:
-        if rows := [(name or self._texts("top.other"), *row) for name, row in cells.items()]:
-            yield _Line()
-            yield self._table(names, rows[: self._limit])
+    def _load_table(self, names: Sequence[str], table: loads.Loads, cells: Callable[[Load], Sequence[Cell]]) -> Table:
+        other = self._texts("top.other")
+        return Table(names, [((name or other, 0.0), *cells(table[name])) for name in loads.ranked(table)])
 
-    def _table(self, names: Sequence[str], rows: Sequence[Sequence[str]]) -> _Table:
-        headers = [self._texts(f"column.{name}") for name in names]
-        used = max(map(width, columns([("  ", *row[1:]) for row in (headers, *rows)])))
-        cells = max(_NAME_CELLS_MIN, self._cells - used)
-        return _Table(names, [(_shortened(printable(row[0], keep=""), cells), *row[1:]) for row in rows])
 
-    def _wrapped(self, text: str, color: Color | None) -> list[_Line]:
-        return [_Line(line, color) for line in wrap(printable(text, keep=""), self._cells)]
+def _checked(texts: Texts, sample: ClusterSample) -> Iterator[str]:
+    if sample.measured:
+        yield texts("top.checked")
+    if sample.calls:
+        method, calls = next(iter(sample.calls.items()))
+        busiest = max(sample.measured or sample.members, key=lambda member: member.rate(member.cpu_s))
+        fields = {"about": busiest.name, "percent": round(100 * busiest.rate(busiest.cpu_s))}
+        yield texts("top.stands-out", method=method, rate=_number(calls.count / sample.seconds), **fields)
+
+
+def _lease_rates(sample: ClusterSample) -> dict[str, float]:
+    """Every member counts the grants, but only the leader counts the renewals and expiries."""
+    return {
+        "granted": sample.applied(lambda member: member.leases_granted) / sample.seconds,
+        "renewed": sum(member.leases_renewed for member in sample.members) / sample.seconds,
+        "expired": sum(member.leases_expired for member in sample.members) / sample.seconds,
+    }
 
 
 def _shortened(name: str, cells: int) -> str:
@@ -195,15 +266,27 @@ def _shortened(name: str, cells: int) -> str:
     return name
 
 
-def _load_cells(load: Load, seconds: float) -> Sequence[str]:
-    total_bytes = load.read_bytes + load.write_bytes
-    rates = [_number(calls / seconds) if calls else "-" for calls in (load.reads, load.writes)]
-    rates.append(humanize_bytes(round(total_bytes / seconds)) if total_bytes else "-")
-    return (*rates, _duration(_latency_s(load)), _number(load.watches) if load.watches else "-")
+def _method_row(method: str, calls: MethodCalls, seconds: float) -> Sequence[Cell]:
+    times = (None, None) if calls.seconds is None else (calls.seconds / calls.count, calls.seconds / seconds)
+    return (method, 0.0), _amount(calls.count / seconds), _amount(calls.failed / seconds), *map(_duration, times)
+
+
+def _load_cells(seconds: float, load: Load) -> Sequence[Cell]:
+    rates = _amount(load.reads / seconds), _amount(load.writes / seconds)
+    return (
+        *rates,
+        _bytes((load.read_bytes + load.write_bytes) / seconds),
+        _duration(_latency_s(load)),
+        _amount(load.watches),
+    )
+
+
+def _logged_cells(load: Load) -> Sequence[Cell]:
+    return _amount(load.reads), _amount(load.writes), _bytes(load.read_bytes + load.write_bytes)
 
 
 def logged_cells(load: Load) -> Sequence[str]:
-    return _number(load.reads), _number(load.writes), humanize_bytes(round(load.read_bytes + load.write_bytes))
+    return [text for text, _ in _logged_cells(load)]
 
 
 def _latency_s(load: Load) -> float | None:
@@ -216,10 +299,22 @@ def _number(value: float) -> str:
     return f"{value:.1f}" if 0 < value < 1 else f"{value:.0f}"
 
 
-def _duration(seconds: float | None) -> str:
+def _amount(value: float) -> Cell:
+    return (_number(value), value) if value else _EMPTY
+
+
+def _bytes(value: float) -> Cell:
+    return (humanize_bytes(round(value)), value) if value else _EMPTY
+
+
+def _duration(seconds: float | None) -> Cell:
     if seconds is None:
-        return "-"
-    return f"{seconds:.1f} s" if seconds >= 1 else f"{_number(max(0.1, 1000 * seconds))} ms"
+        return _EMPTY
+    return f"{seconds:.1f} s" if seconds >= 1 else f"{_number(max(0.1, 1000 * seconds))} ms", seconds
+
+
+def _p99(latency: Latency) -> Cell:
+    return _duration(latency.quantile(0.99))
 
 
 # ---- JSON
@@ -234,6 +329,8 @@ def _result(texts: Texts, sample: ClusterSample, limit: int) -> dict[str, object
         "to": _iso(sample.end),
         "summary": _summary(texts, sample),
         "members": [_member_fields(member) for member in sample.members],
+        "methods": [_method_fields(name, calls, sample.seconds) for name, calls in sample.calls.items()],
+        "leases_per_s": _lease_rates(sample),
         "prefixes": rates(sample.prefixes),
         "clients": rates(sample.clients),
         "logged_prefixes": loads.totals_by_rank(sample.logged_prefixes)[: limit or None],
@@ -264,8 +361,18 @@ def _member_fields(member: MemberSample) -> dict[str, object]:
             "sent_bytes_per_s": member.rate(member.sent_bytes),
             "slow_requests": member.slow_requests,
             "watches": member.watches,
+            "slow_watchers": member.slow_watchers,
+            "cpu": member.rate(member.cpu_s) if member.memory else None,
+            "memory": member.memory or None,
+            "db_size": member.size,
+            "quorum_wait_p99_s": member.quorum_waits.quantile(0.99),
         }
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def _method_fields(name: str, calls: MethodCalls, seconds: float) -> dict[str, object]:
+    fields = {"name": name, "calls_per_s": calls.count / seconds, "failed_per_s": calls.failed / seconds}
+    return fields if calls.seconds is None else {**fields, "latency_s": calls.seconds / calls.count}
 
 
 def _load_fields(name: str, load: Load, seconds: float) -> dict[str, object]:

@@ -9,10 +9,11 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.cluster.probing import PROBE_KEY, Probed, probe_endpoint, probe_member
+from balsad.balsadm.cluster.probing import Probed, probe_endpoint, probe_member
 from balsad.balsadm.cluster.probing import reach as reach
 from balsad.balsadm.cluster.probing import why_unreachable as why_unreachable
 from balsad.balsadm.cluster.verdict import ClusterHealth, Contact, Health, Probe, Read, classify
+from balsad.base.load import PROBE_KEY
 from balsad.client.client import Client
 from balsad.client.errors import is_passing
 from balsad.client.loops import sleep

@@ -41,6 +41,14 @@ class Metrics:
         """The values of a metric, by one of its labels."""
         return {labels[label]: value for labels, value in self._samples(name) if label in labels}
 
+    def sums_by_label(self, name: str, label: str, **wanted: str) -> dict[str, float]:
+        """The sums of a metric by one of its labels, over all the others or with some."""
+        sums: dict[str, float] = {}
+        for labels, value in self._samples(name):
+            if label in labels and wanted.items() <= labels.items():
+                sums[labels[label]] = sums.get(labels[label], 0.0) + value
+        return sums
+
     def buckets(self, name: str, **wanted: str) -> tuple[list[float], list[float]]:
         """A histogram over all its labels, or with some: its bounds, and the counts between them and above the last."""
         sums: dict[float, float] = {}

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.verdict import Contact, Probe, Progress, Read
+from balsad.base.load import PROBE_KEY
 from balsad.client.errors import is_passing
 from balsad.client.loops import sleep, wake
 from balsad.client.messages import Member, RangeRequest, RangeResponse, StatusResponse
@@ -20,7 +21,6 @@ if TYPE_CHECKING:
     from balsad.client.client import Client
     from balsad.client.loop_protocols import Loop
 
-PROBE_KEY: Final = "balsadm"
 _PORT_TIMEOUT_S: Final = 1.5
 _RETRY_S: Final = 0.1
 _ALARM: Final = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(\w+)")

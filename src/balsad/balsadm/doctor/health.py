@@ -96,13 +96,13 @@ def _take_sample(
     sources: Sources, statuses: Sequence[MemberStatus], *, uses_ssh: bool, is_requested: bool
 ) -> ClusterSample | None:
     """Of the members that respond or hang: one with a stalled disk may still serve its metrics."""
-    from balsad.balsadm.performance.sampler import WINDOW_S, Sampler, reachable_members
+    from balsad.balsadm.performance.sampler import TAIL_PROBES, WINDOW_S, Sampler, reachable_members
 
     members = reachable_members([status for status in statuses if status.is_alive or status.health is Health.HUNG])
     if not members:
         return None
     session = sources.session
-    sampler = Sampler(session.client, session.connection, sources.output.text, uses_ssh=uses_ssh)
+    sampler = Sampler(session.client, session.connection, sources.output.text, uses_ssh=uses_ssh, probes=TAIL_PROBES)
     try:
         session.call(sampler.start(members))
         return session.call(sampler.observe(WINDOW_S if is_requested else _SAMPLE_S))

@@ -19,14 +19,14 @@ def width(text: str) -> int:
     return sum(2 if east_asian_width(char) in "WF" else 1 for char in text)
 
 
-def columns(rows: Sequence[Sequence[str]]) -> list[str]:
-    return list(column_lines(rows))
+def columns(rows: Sequence[Sequence[str]], gap: str = _GAP) -> list[str]:
+    return list(column_lines(rows, gap))
 
 
-def column_lines(rows: Sequence[Sequence[str]]) -> Iterator[str]:
+def column_lines(rows: Sequence[Sequence[str]], gap: str = _GAP) -> Iterator[str]:
     """`columns`, a line at a time: a listing may have millions."""
     widths = _widths(rows)
-    return (_GAP.join(_fill(cell, size) for cell, size in zip(row, widths, strict=False)).rstrip() for row in rows)
+    return (gap.join(_fill(cell, size) for cell, size in zip(row, widths, strict=False)).rstrip() for row in rows)
 
 
 def boxed(header: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:

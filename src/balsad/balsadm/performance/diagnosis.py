@@ -14,7 +14,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.performance.loads import Loads, dominant, parent_client, parent_prefix
-from balsad.balsadm.performance.samples import ClusterSample, Latency, MemberSample
+from balsad.balsadm.performance.samples import SLOW_PROBE_S, ClusterSample, Latency, MemberSample
 from balsad.balsadm.texts import Note
 from balsad.base.load import Load
 
@@ -45,6 +45,8 @@ _WATCHES_MAX: Final = 5000
 _WATCHES_PER_CONNECTION_MAX: Final = 20
 _FULL_SHARE: Final = 0.95
 _NOTICEABLE_READ_S: Final = 0.25
+_DELAYED_READS_MIN: Final = 4
+_DELAYED_SHARE: Final = 0.1
 _IOSTAT: Final = "iostat -x 5 3"
 
 
@@ -54,7 +56,7 @@ def find_causes(sample: ClusterSample, round_trip_s_max: float = ROUND_TRIP_S_MA
     disks = list(_slow_disks(sample, is_loaded=bool(clients)))
     findings = [*stalls, *disks, *clients]
     if all(finding.severity == "info" for finding in findings):
-        findings += _slow_network(sample, round_trip_s_max)
+        findings += list(_slow_network(sample, round_trip_s_max)) or _lossy_network(sample)
     findings += _leaked_watches(sample)
     return sorted(findings, key=lambda finding: finding.severity == "info")
 
@@ -69,6 +71,12 @@ def find_symptoms(sample: ClusterSample) -> Iterator[Note]:
             yield Note("top.symptom.few-syncs", {"about": member.name, "ms": round(1000 * member.sync.median_s)})
     if any(member.leader_changes for member in sample.members):
         yield Note("top.symptom.election", {})
+    for member in sample.measured:
+        if member.slow_watchers:
+            yield Note("top.symptom.slow-watchers", {"about": member.name, "count": member.slow_watchers})
+    for member in sorted(sample.measured, key=lambda member: -_longest_wait_s(member)):
+        if _longest_wait_s(member) > _NOTICEABLE_READ_S and not member.slow_statuses:
+            yield Note("top.symptom.quorum-wait", {"about": member.name, "ms": round(1000 * _longest_wait_s(member))})
     for member in sorted(sample.measured, key=lambda member: -(member.read_s or 0)):
         if member.read_s and member.read_s > _NOTICEABLE_READ_S:
             yield Note("top.symptom.slow-read", {"about": member.name, "ms": round(1000 * member.read_s)})
@@ -80,6 +88,7 @@ def is_suspicious(sample: ClusterSample) -> bool:
         member.stalled_s
         or member.pending
         or member.slow_requests
+        or member.quorum_waits.count_above(SLOW_PROBE_S)
         or member.sync.median_s > _SYNC_S_OUTLIER
         or (member.read_s or 0) > 2 * ROUND_TRIP_S_MAX
         for member in sample.members
@@ -184,6 +193,33 @@ def _slow_network(sample: ClusterSample, limit_s: float) -> Iterator[Finding]:
             remedy=command_line("ping", "-c", "20", "--", members[peer].host or peer),
             facts={"peer": peer, "ms": round(1000 * seconds)},
         )
+
+
+def _lossy_network(sample: ClusterSample) -> Iterator[Finding]:
+    """A follower at which some reads wait long for the leader, although the usual round trip is short.
+
+    A slow disk or a lack of CPU delays reads too. So its syncs, commits, applies and status requests must be fast, and
+    the reads at the other members as well.
+    """
+    leader = next((member for member in sample.measured if member.is_leader), None)
+    delayed = {member.name: member.quorum_waits.count_above(SLOW_PROBE_S) for member in sample.measured}
+    for member in sample.measured:
+        count = delayed[member.name]
+        is_frequent = count >= max(_DELAYED_READS_MIN, _DELAYED_SHARE * member.quorum_waits.count)
+        is_alone = _OUTLIER_FACTOR * (sum(delayed.values()) - count + member.slow_statuses) < count
+        is_busy = any(latency.count_above(SLOW_PROBE_S) for latency in (member.sync, member.commit, member.apply))
+        if leader is not None and member is not leader and is_frequent and is_alone and not is_busy:
+            percent, ms = 100 * count // member.quorum_waits.count, round(1000 * _longest_wait_s(member))
+            yield Finding(
+                id="peer-slow",
+                about=member.name,
+                remedy=command_line("ping", "-c", "20", "--", leader.host or leader.name),
+                facts={"peer": leader.name, "ms": ms, "percent": percent, "state": "lossy"},
+            )
+
+
+def _longest_wait_s(member: MemberSample) -> float:
+    return member.quorum_waits.quantile(0.99) or 0.0
 
 
 def _awaited_links(member: MemberSample, members: Mapping[str, MemberSample], wait_s_min: float) -> dict[str, float]:

@@ -22,6 +22,7 @@ from balsad.balsadm.cluster.probing import reach, read_linearizably, why_unreach
 from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.hosts.host import hostname_of
 from balsad.balsadm.performance import loads
+from balsad.balsadm.performance.calls import MethodCalls
 from balsad.balsadm.performance.host_probe import HUNG_S, HostProbe, HostReport
 from balsad.balsadm.performance.readings import MemberSeries, Reading
 from balsad.balsadm.performance.samples import Gap, MemberSample
@@ -33,6 +34,7 @@ from balsad.errors import RequestError
 
 T = TypeVar("T")
 _REQUEST_S: Final = 2.0
+_PROBING_S_MAX: Final = 1.0
 _SCRAPE_S: Final = 10.0
 _HOST_WAIT_S: Final = 15.0
 _LOG_PAUSE_S_MAX: Final = 30.0
@@ -51,9 +53,16 @@ class MemberReader:
     """The public attributes describe the latest call of `read`."""
 
     def __init__(
-        self, member: KnownMember, client: Client, metrics_url: str, tls: SSLContext | None, host: HostProbe | None
+        self,
+        member: KnownMember,
+        client: Client,
+        metrics_url: str,
+        tls: SSLContext | None,
+        host: HostProbe | None,
+        probes: int = 1,
     ) -> None:
-        """`client` has only this member's endpoint."""
+        """`client` has only this member's endpoint. Each reading times `probes` linearizable reads."""
+        self._probes = probes
         self.member, self.client = member, client
         self.sample = MemberSample(name=member.name)
         self.prefixes: loads.Loads = {}
@@ -74,6 +83,10 @@ class MemberReader:
         self._status_s: deque[float] = deque(maxlen=5)
         self._log = HostReport()
         self._log_due_at = self._log_pause_s = self._log_wanted_at = 0.0
+
+    @property
+    def calls(self) -> Mapping[str, MethodCalls]:
+        return self._series.calls
 
     async def read(self, peer_names: Mapping[str, str]) -> None:
         self.prefixes, self.clients, self.counters_error, self.serves_reads = {}, {}, "", False
@@ -129,22 +142,30 @@ class MemberReader:
     async def _with_timed_read(self, reading: Reading) -> Reading:
         """A status request involves no other member, so its duration is that of the way to this one."""
         await reach(self.client, _REQUEST_S)
-        started = time.monotonic()
-        outcome = await read_linearizably(self.client, _REQUEST_S)
-        read_s = time.monotonic() - started
-        if outcome is Read.TIMED_OUT:
-            return replace(reading, read_s=read_s, is_blocked=True)
-        if outcome is not Read.SERVED:
-            return reading
-        with suppress(RequestError):  # a refusal takes the same way
-            await self.client.maintenance.status(timeout=_REQUEST_S)
-        self._status_s.append(time.monotonic() - started - read_s)
+        probes_s: list[tuple[float, float]] = []
+        deadline = time.monotonic() + _PROBING_S_MAX
+        while len(probes_s) < self._probes and (started := time.monotonic()) < deadline:
+            outcome = await read_linearizably(self.client, _REQUEST_S)
+            read_s = time.monotonic() - started
+            reading = replace(reading, own_calls={"Range": len(probes_s) + 1, "Status": len(probes_s)})
+            if outcome is not Read.SERVED:
+                if probes_s:
+                    break
+                return replace(reading, read_s=read_s, is_blocked=True) if outcome is Read.TIMED_OUT else reading
+            with suppress(RequestError):  # a refusal takes the same way
+                await self.client.maintenance.status(timeout=_REQUEST_S)
+            probes_s.append((read_s, time.monotonic() - started - read_s))
+        # The medians and limits of the diagnosis refer to one read for each reading.
+        read_s, status_s = probes_s[0]
+        self._status_s.append(status_s)
         return replace(
             reading,
             read_s=read_s,
             quorum_s=max(0.0, read_s - min(self._status_s)),
-            status_s=self._status_s[-1],
+            status_s=status_s,
             jitter_s=max(self._status_s) - min(self._status_s),
+            probes_s=tuple(probes_s),
+            own_calls={**reading.own_calls, "Status": len(probes_s)},
         )
 
     async def ask_host(self, *, wants_log: bool) -> HostReport:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from balsad.balsadm.cluster.metrics import Metrics
-from balsad.balsadm.performance.samples import Latency, MemberSample
+from balsad.balsadm.performance.calls import MethodCalls, count_calls
+from balsad.balsadm.performance.samples import SLOW_PROBE_S, Latency, MemberSample
 
 _SYNC: Final = "etcd_disk_wal_fsync_duration_seconds"
 _ROUND_TRIP: Final = "etcd_network_peer_round_trip_time_seconds"
 _PENDING: Final = "etcd_server_proposals_pending"
+_CPU: Final = "process_cpu_seconds_total"
 _START_TIME: Final = "process_start_time_seconds"
 _SNAPSHOT_MESSAGE_BYTES: Final = 32 << 10
 _IDLE_LINK_BYTES_PER_S: Final = 20
@@ -31,6 +33,10 @@ class Reading:
     jitter_s: float = 0.0
     is_blocked: bool = False
     """Whether the read timed out."""
+    probes_s: tuple[tuple[float, float], ...] = ()
+    """The durations of each linearizable read and of the status request after it."""
+    own_calls: Mapping[str, int] = field(default_factory=dict)
+    """The sampler's calls after it read the metrics, by method."""
 
     def gauge(self, name: str) -> int:
         return int(self.metrics.value(name) or 0)
@@ -44,16 +50,18 @@ class MemberSeries:
         self._last: Reading | None = None
         self._round_trips_s: dict[str, float] = {}
         self._stalled_s = 0.0
+        self.calls: dict[str, MethodCalls] = {}
+        """Those of the latest sample."""
 
     def fail(self, error: str) -> MemberSample:
-        self._last = None
+        self._last, self.calls = None, {}
         return MemberSample(name=self._name, host=self._host, error=error)
 
     def add(self, reading: Reading, peer_names: Mapping[str, str]) -> MemberSample:
         """The first sample, also after a failure or a restart, has no data. `peer_names` are by member ID."""
         before, self._last = self._last, reading
         if before is None or _has_restarted(before, reading):
-            self._round_trips_s, self._stalled_s = {}, 0.0
+            self._round_trips_s, self._stalled_s, self.calls = {}, 0.0, {}
             return MemberSample(
                 name=self._name, host=self._host, is_leader=bool(reading.gauge("etcd_server_is_leader"))
             )
@@ -64,7 +72,8 @@ class MemberSeries:
         calls = change.by_label("grpc_server_started_total", "grpc_method")
         snapshot_messages = change.by_label("grpc_server_msg_sent_total", "grpc_method").get("Snapshot", 0)
         sent_bytes = change.count("etcd_network_client_grpc_sent_bytes_total")
-        own_reads = int(reading.read_s is not None)
+        self.calls = count_calls(before.metrics, reading.metrics, before.own_calls)
+        own_reads = before.own_calls.get("Range", 0)
         return MemberSample(
             name=self._name,
             host=self._host,
@@ -82,6 +91,14 @@ class MemberSeries:
             events=change.count("etcd_debugging_mvcc_events_total"),
             slow_requests=change.count("etcd_server_slow_apply_total"),
             leader_changes=change.count("etcd_server_leader_changes_seen_total"),
+            cpu_s=round(max(0.0, reading.metrics.total(_CPU) - before.metrics.total(_CPU)), 3),
+            leases_granted=change.count("etcd_debugging_lease_granted_total"),
+            leases_renewed=change.count("etcd_debugging_lease_renewed_total"),
+            leases_expired=change.count("etcd_debugging_server_lease_expired_total"),
+            quorum_waits=Latency.of(max(0.0, read_s - status_s) for read_s, status_s in reading.probes_s),
+            slow_statuses=sum(status_s > SLOW_PROBE_S for _, status_s in reading.probes_s),
+            slow_watchers=change.lowest("etcd_debugging_mvcc_slow_watcher_total"),
+            memory=reading.gauge("process_resident_memory_bytes"),
             stalled_s=self._stalled_s,
             read_s=max((end.read_s for end in (before, reading) if end.read_s is not None), default=None),
             quorum_s=min((end.quorum_s for end in (before, reading) if end.quorum_s is not None), default=None),

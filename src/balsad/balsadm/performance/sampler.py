@@ -11,14 +11,15 @@ from typing import Final
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import PROBE_TIMEOUT_S, MemberStatus, probe_cluster, run_concurrently
-from balsad.balsadm.cluster.probing import PROBE_KEY
 from balsad.balsadm.hosts.host import configured_host
 from balsad.balsadm.performance import diagnosis, loads
+from balsad.balsadm.performance.calls import total_calls
 from balsad.balsadm.performance.host_probe import HostProbe
 from balsad.balsadm.performance.member_reader import MemberReader
 from balsad.balsadm.performance.samples import ClusterSample, Gap, merge
 from balsad.balsadm.performance.write_watch import WriteWatch
 from balsad.balsadm.texts import Texts
+from balsad.base.load import PROBE_KEY
 from balsad.client.client import Client
 from balsad.client.loops import sleep
 from balsad.errors import RequestError
@@ -26,6 +27,8 @@ from balsad.errors import RequestError
 STEP_S: Final = 2.0
 WINDOW_S: Final = 6.0
 """The shortest time on which a finding is based."""
+TAIL_PROBES: Final = 10
+"""Enough timed reads for each reading to show the tail of their latency within WINDOW_S."""
 _ROUND_TRIP_WAIT_S: Final = 35.0
 _DISCOVERY_INTERVAL_S: Final = 60.0
 
@@ -46,9 +49,20 @@ def reachable_members(statuses: Sequence[MemberStatus]) -> list[KnownMember]:
 
 class Sampler:
     def __init__(
-        self, client: Client, connection: Connection, texts: Texts, *, uses_ssh: bool, names_load: bool = True
+        self,
+        client: Client,
+        connection: Connection,
+        texts: Texts,
+        *,
+        uses_ssh: bool,
+        names_load: bool = True,
+        probes: int = 1,
     ) -> None:
-        """`uses_ssh` applies to a cluster in the cluster file. Without `names_load`, no watch or log is read."""
+        """`uses_ssh` applies to a cluster in the cluster file. Without `names_load`, no watch or log is read.
+
+        `probes` is the number of timed reads in each reading of a member.
+        """
+        self._probes = probes
         self._client, self._connection, self._texts = client, connection, texts
         self._uses_ssh = uses_ssh and connection.cluster is not None
         self._names_load = names_load
@@ -103,7 +117,9 @@ class Sampler:
         may_ask = self._uses_ssh or not configured_host(member.name, member.peer_urls, settings).ssh
         host = HostProbe(member, settings) if may_ask else None
         metrics_url = self._connection.metrics_url(member.name, member.client_urls[0])
-        return MemberReader(member, self._client.only(member.client_urls[0]), metrics_url, self._tls, host)
+        return MemberReader(
+            member, self._client.only(member.client_urls[0]), metrics_url, self._tls, host, self._probes
+        )
 
     async def _read(self) -> ClusterSample:
         readers, end = self._readers, time.time()
@@ -116,6 +132,7 @@ class Sampler:
             members=tuple(reader.sample for reader in readers),
             prefixes=loads.total(reader.prefixes for reader in readers),
             clients=loads.trimmed(loads.total(reader.clients for reader in readers), loads.parent_client),
+            calls=total_calls(reader.calls for reader in readers),
             gaps=tuple(gap for reader in readers for gap in reader.gaps()),
         )
         if self._watch is not None:

@@ -5,17 +5,21 @@ The guard stores these classes by their field names: add fields with defaults, a
 
 from __future__ import annotations
 
+import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from statistics import median_high, median_low
 from typing import Any, Final
 
 from balsad.balsadm.performance import loads
+from balsad.balsadm.performance.calls import MethodCalls, total_calls
 from balsad.base.load import Load
 
 INTERVAL_S: Final = 10.0
 """Between the samples of the guard and the web UI."""
+SLOW_PROBE_S: Final = 0.128
+"""A bound of `Latency` below 200 ms, which is the least time that TCP takes to resend a lost packet."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +29,12 @@ class Latency:
     buckets: tuple[tuple[float, int], ...] = ()
     """The upper bound in seconds and the count of each bucket that is not empty, in ascending order."""
     total_s: float = 0.0
+
+    @classmethod
+    def of(cls, durations_s: Iterable[float]) -> Latency:
+        values = list(durations_s)
+        counts = Counter(0.001 * 2 ** math.ceil(math.log2(max(1.0, 1000 * value))) for value in values)
+        return cls(tuple(sorted(counts.items())), round(sum(values), 6))
 
     @property
     def count(self) -> int:
@@ -76,6 +86,14 @@ class MemberSample:
     events: int = 0
     slow_requests: int = 0
     leader_changes: int = 0
+    cpu_s: float = 0.0
+    leases_granted: int = 0
+    leases_renewed: int = 0
+    leases_expired: int = 0
+    quorum_waits: Latency = Latency()
+    """For each of the sampler's linearizable reads, how much longer it took than a status request right after it."""
+    slow_statuses: int = 0
+    """How many of those status requests took over SLOW_PROBE_S."""
 
     stalled_s: float = 0.0
     """For how long it has been seen waiting for one sync."""
@@ -97,6 +115,10 @@ class MemberSample:
     has_counters: bool = False
     """Whether it reported its load by prefix and client."""
     watches: int = 0
+    slow_watchers: int = 0
+    """The lowest number of watchers that were behind."""
+    memory: int = 0
+    """Resident bytes."""
     open_files: int = 0
     size: int = 0
     in_use: int = 0
@@ -106,9 +128,10 @@ class MemberSample:
         return amount / self.seconds if self.seconds else 0.0
 
 
-_LATENCIES: Final = ("sync", "wal_write", "commit", "apply")
+_LATENCIES: Final = ("sync", "wal_write", "commit", "apply", "quorum_waits")
 _SUMS: Final = (
     *("seconds", "reads", "puts", "deletes", "put_bytes", "sent_bytes", "events", "slow_requests", "leader_changes"),
+    *("cpu_s", "leases_granted", "leases_renewed", "leases_expired", "slow_statuses"),
 )
 
 
@@ -128,6 +151,7 @@ class ClusterSample:
     members: tuple[MemberSample, ...] = ()
     prefixes: Mapping[str, Load] = field(default_factory=dict)
     clients: Mapping[str, Load] = field(default_factory=dict)
+    calls: Mapping[str, MethodCalls] = field(default_factory=dict)
     logged_prefixes: Mapping[str, Load] = field(default_factory=dict)
     logged_clients: Mapping[str, Load] = field(default_factory=dict)
     """The slow requests that etcd logged in the minute before `end`."""
@@ -159,6 +183,7 @@ def merge(samples: Sequence[ClusterSample]) -> ClusterSample:
         members=tuple(map(_merge_member, by_name.values())),
         prefixes=_merge_loads([sample.prefixes for sample in samples], loads.parent_prefix),
         clients=_merge_loads([sample.clients for sample in samples], loads.parent_client),
+        calls=total_calls(sample.calls for sample in samples),
         logged_prefixes=logged.logged_prefixes,
         logged_clients=logged.logged_clients,
         gaps=tuple({(gap.source, gap.about): gap for sample in samples for gap in sample.gaps}.values()),
@@ -179,6 +204,7 @@ def _merge_member(samples: Sequence[MemberSample]) -> MemberSample:
         status_s=median_high(sample.status_s for sample in measured),
         jitter_s=max(sample.jitter_s for sample in measured),
         pending=min(sample.pending for sample in measured),
+        slow_watchers=min(sample.slow_watchers for sample in measured),
         **sums,
     )
 

@@ -16,7 +16,7 @@ from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING, Final
 
-from balsad.base.load import LOAD_METHOD, NAME_BYTES_MAX, Load, LoadTable, prefix_of
+from balsad.base.load import LOAD_METHOD, NAME_BYTES_MAX, PROBE_KEY, Load, LoadTable, prefix_of
 from balsad.base.wire import bytes_field, read_uvarint
 from balsad.server.api.loopback import client_on
 from balsad.server.core.kv.requests import DELETE, GET, PUT
@@ -33,6 +33,7 @@ _WATCH_SAMPLES: Final = 1000
 _FIELDS_MAX: Final = 256
 """Only the beginning of a message is searched, so that the cost of a sample is bounded."""
 _METHODS: Final = ("Range", "RangeStream", "Put", "DeleteRange", "Txn")
+_PROBE_KEY: Final = PROBE_KEY.encode()
 _FIRST_FIELD: Final = 0x0A
 """The tag of a request's key, and of a txn's compares."""
 
@@ -101,6 +102,8 @@ class _CallSampler:
             key, is_write = _subject(self._method.name, request)
         except (ValueError, IndexError):
             key, is_write = b"", False  # a malformed request is still load from its client
+        if key == _PROBE_KEY and not is_write:
+            return
         seconds = calls * max(0.0, connection.server.stopwatch() - read_at)
         load = Load(0, 0, 0, calls, calls * len(request), seconds) if is_write else Load(calls, calls * size, seconds)
         self._prefixes.add(prefix_of(key), load)

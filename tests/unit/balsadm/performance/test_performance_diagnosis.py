@@ -9,7 +9,7 @@ from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.diagnosis import awaits_round_trips, find_causes
 from balsad.balsadm.performance.points import point_of
 from balsad.balsadm.performance.readings import MemberSeries, Reading
-from balsad.balsadm.performance.samples import merge
+from balsad.balsadm.performance.samples import Latency, merge
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.base.load import Load
 from balsad.server import observe
@@ -117,3 +117,33 @@ def test_a_blocked_member_is_stalled_only_if_it_ignores_raft(has_leader, receive
         member = series.add(Reading(Metrics(page), 10 * step, is_blocked=True), {})
 
     assert point_of(member, 10).sync_s == stalled_s
+
+
+SOME_DELAYED = Latency.of([0.001] * 24 + [0.21] * 6)
+
+
+def test_a_follower_whose_reads_often_wait_has_a_lossy_link():
+    lossy = sample(quorum_waits=SOME_DELAYED)
+    lossy = replace(lossy, members=(replace(lossy.members[0], is_leader=True), *lossy.members[1:]))
+
+    [finding] = find_causes(lossy)
+
+    assert (finding.id, finding.about) == ("peer-slow", "etcd03")
+    assert (finding.facts["state"], finding.facts["peer"], finding.facts["percent"]) == ("lossy", "etcd01", 20)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"quorum_waits": Latency.of([0.001] * 27 + [0.21] * 3)},
+        {"quorum_waits": SOME_DELAYED, "slow_statuses": 3},
+        {"quorum_waits": SOME_DELAYED, "apply": Latency.of([0.001] * 99 + [0.3])},
+        {"every": {"quorum_waits": SOME_DELAYED}},
+    ],
+    ids=["rarely", "short of CPU", "busy applying", "at all members"],
+)
+def test_delayed_reads_alone_do_not_blame_a_link(fields):
+    delayed = sample(**fields)
+    delayed = replace(delayed, members=(replace(delayed.members[0], is_leader=True), *delayed.members[1:]))
+
+    assert find_causes(delayed) == []

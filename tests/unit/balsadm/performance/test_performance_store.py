@@ -45,6 +45,16 @@ def test_a_stored_file_names_each_cause_at_its_time(path):
         assert cause in [episode["id"] for episode in output["result"]["episodes"]]
 
 
+def test_a_stored_file_has_the_calls_and_the_resources_of_members(path):
+    Path(path).write_bytes(gzip.decompress((Path(__file__).parent / "samples" / "calls.sqlite.gz").read_bytes()))
+
+    result = balsadm("top", "--at=2023-11-14T22:13:15Z", "-w", "json").json["result"]
+
+    assert result["methods"] == [{"name": "LeaseGrant", "calls_per_s": 80, "failed_per_s": 1, "latency_s": 0.002}]
+    assert result["leases_per_s"]["granted"] == 80
+    assert [result["members"][2][name] for name in ("cpu", "memory", "slow_watchers")] == [0.5, 80_000_000, 30]
+
+
 def test_a_missing_file_a_gap_and_damage_are_errors(path):
     def failure():
         output = balsadm("top", "--at=2023-11-14T23:00:00Z", "-w", "json").json
@@ -67,6 +77,8 @@ def test_a_missing_file_a_gap_and_damage_are_errors(path):
         ({"sync": latency(0.2, 2)}, "etcd03 may be slow"),
         ({"leader_changes": 1}, "leader changed"),
         ({"read_s": 0.7}, "etcd03 took 700 ms"),
+        ({"slow_watchers": 30}, "30 watchers on etcd03"),
+        ({"quorum_waits": latency(0.7, 2)}, "Reads at etcd03 waited"),
     ],
 )
 def test_a_symptom_without_a_cause_is_in_the_summary(path, fields, words):

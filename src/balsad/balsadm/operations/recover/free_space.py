@@ -20,7 +20,6 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, foreign_member_error
-from balsad.balsadm.cluster.probing import PROBE_KEY
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
@@ -29,6 +28,7 @@ from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import Facts, Operation, Outcome, Step, StepState
 from balsad.balsadm.texts import Note
+from balsad.base.load import PROBE_KEY
 from balsad.errors import CompactedError
 
 BACKUP: Final = "before.db"
