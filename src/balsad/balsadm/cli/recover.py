@@ -188,7 +188,7 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
         context.output.say("member.new", name=old.name)
     elif old.status is None:
         context.output.say("member.silent", name=old.name, reason=old.error)
-        if host.is_certain and has_data(host):
+        if host.is_certain and has_data(host) and not host.supervisor.pid():
             context.output.say("member.startable", command=host.start_command)
     else:
         context.output.say("member.answers", name=old.name)

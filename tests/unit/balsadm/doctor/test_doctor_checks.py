@@ -573,3 +573,12 @@ def test_a_stalled_disk_is_the_cause_of_its_hung_member() -> None:
     (finding,) = diagnose(replace(with_member(3, health=Health.HUNG), sample=SLOW["disk-stalled"]))
 
     assert (finding.id, [symptom.id for symptom in finding.symptoms]) == ("disk-stalled", ["member-down"])
+
+
+def test_of_two_members_with_different_schemes_the_healthy_one_is_right() -> None:
+    unstarted = replace(member(1), name="", client_urls=(), health=Health.DOWN)
+    healthy = replace(member(2), peer_urls=("http://10.0.0.32:2380",))
+
+    finding, *_ = CHECKS["url-scheme"].run(replace(HEALTHY, members=(unstarted, healthy)))
+
+    assert finding.remedy.endswith("member update 1 --peer-urls=http://10.0.0.31:2380")

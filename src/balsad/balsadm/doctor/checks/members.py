@@ -136,7 +136,9 @@ def url_scheme(facts: Facts) -> Iterator[Finding]:
         ("peer", {member.id: member.peer_urls for member in facts.members}),
         ("client", {member.id: member.client_urls for member in facts.members}),
     ):
-        common = _most_common(url.partition(":")[0] for listed in urls.values() for url in listed)
+        # A tie goes to the first scheme, which must not be that of a member that does not work.
+        by_health = sorted(facts.members, key=lambda member: member.health is not Health.HEALTHY)
+        common = _most_common(url.partition(":")[0] for member in by_health for url in urls[member.id])
         for id, listed in urls.items():
             if listed and all(url.partition(":")[0] != common for url in listed):
                 correct = f"{common}://{address(listed[0])}"

@@ -49,7 +49,7 @@ def from_backup_target(finding_id: str) -> Callable[[Facts], Iterable[Finding]]:
 
 
 def backup_same_disk(facts: Facts) -> Iterator[Finding]:
-    if facts.machine is not None and facts.machine.shares_disk and facts.copy_health is None:
+    if facts.backups and facts.machine is not None and facts.machine.shares_disk and facts.copy_health is None:
         remedy = f"balsadm protect --copy s3://BUCKET/{facts.title}"
         yield Finding(id="backup-same-disk", remedy=remedy, facts={"path": facts.backup_target})
 

@@ -7,7 +7,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "next.first": "下一步：{command}",
     "next.other": "或者：{command}",
-    "next.retry": "问题解决后请运行：{command}",
+    "next.retry": "如需重试：{command}",
     "flag.observe": "第一个成员变更后须持续运行多久才继续变更下一个（默认 45s；0 表示跳过）",
     "flag.recover resume.timeout": "其余每个成员恢复健康的最长等待时间",
     "flag.recover resume.yes": "即使剩余步骤会停止正在提供服务的集群或丢失更多写入，也不询问",
