@@ -27,7 +27,6 @@ PAGE: Final = "docs/PERFORMANCE.md"
 CHART: Final = "docs/images/throughput.svg"
 READMES: Final = ("README.md", "README.zh.md")
 KUBERNETES_FIGURES: Final = (
-    ("highest write rate with a p99 under 100 ms, per s", "writes_per_s"),
     ("CPU time of the members, s", "cpu_s"),
     ("median of writes, ms", "write_p50_ms"),
     ("p99 of writes, ms", "write_p99_ms"),

@@ -68,7 +68,7 @@ KUBERNETES: Final = (
 RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -9")
 STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
 README: Final = (PUT, GET, TLS_PUT)
-README_KUBERNETES: Final = ("writes_per_s", "write_p99_ms", "cpu_s")
+README_KUBERNETES: Final = ("write_p99_ms", "cpu_s")
 """The figures of the first Kubernetes profile that the READMEs show."""
 
 CELLS: Final = frozenset(

@@ -53,13 +53,12 @@ def test_another_database_size_gets_its_own_rows() -> None:
 
 
 def test_page_lists_lower_rates_and_higher_costs_as_leads_of_etcd() -> None:
-    lower = result(published.KUBERNETES[0].cell, "compiled", 50.0)
+    lower = [result(row.cell, "compiled", 50.0) for row in (published.KUBERNETES[0], published.ONE_MEMBER[0])]
 
-    lines = page.render_parts(page.Run([*complete_run(), lower]))["etcd-ahead"].splitlines()
+    lines = page.render_parts(page.Run([*complete_run(), *lower]))["etcd-ahead"].splitlines()
 
-    assert [line for line in lines if line.endswith("| compiled | 50 | 100 |")] == [
-        "| Kubernetes 1.34: highest write rate with a p99 under 100 ms, per s | compiled | 50 | 100 |"
-    ]
+    [lead] = [line for line in lines if line.endswith("| compiled | 50 | 100 |")]
+    assert published.ONE_MEMBER[0].label in lead
     assert "| Kubernetes 1.38: p99 of writes, ms | compiled | 880 | 100 |" in lines
 
 
