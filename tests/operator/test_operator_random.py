@@ -16,9 +16,19 @@ from tests.kit.random_operator.real_hosts import SETTINGS_PATHS
 PROGRAM = "tests.kit.random_operator"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+SEEDS = {
+    "two-restores-in-one-second": 5,
+    "host-lost-during-member-add": 7,
+    "writes-before-a-restore-resumes": 21,
+    "neighbour-and-reinstallation": 24,
+    "member-add-after-a-package-update": 256,
+    "expired-certificate-of-an-unseen-member": 320,
+    "writes-before-recover-quorum-resumes": 1542,
+    "reinstalled-with-more-members": 2187,
+}
 
 
-@pytest.mark.parametrize("seed", [1, 5, 7, 18, 21, 24, 44, 54])
+@pytest.mark.parametrize("seed", SEEDS.values(), ids=SEEDS.keys())
 def test_a_seed_on_thread_hosts(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
 

@@ -183,8 +183,9 @@ class ThreadHost:
 
     def expire_lock(self):
         """A lock expires by the wall clock, which does not skip."""
-        for lock in (*self.disk.glob("srv/*/repair.lock"), *self.disk.glob("var/lib/etcd/*/repair.lock")):
-            os.utime(lock, (0, 0), follow_symlinks=False)
+        for data_dir in ("/srv/data", "/var/lib/etcd/data"):
+            with suppress(FileNotFoundError):
+                os.utime(self.path(f"{data_dir}/repair.lock"), (0, 0), follow_symlinks=False)
 
     def disable(self):
         (self.root / "disabled").touch()
