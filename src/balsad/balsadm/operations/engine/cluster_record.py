@@ -36,13 +36,18 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
     if config is None or session.connection.statefulset is not None:  # its endpoints name the pods
         return {}
     before = [*outcome.known, *(member for membership in recorded for member in membership.members)]
-    return {
+    moved = {
         url: status.member.clientURLs[0]
         for status in statuses
         for url in (url for member in before if member.name == status.member.name for url in member.client_urls)
         if url in config.endpoints and status.member.clientURLs and url not in status.member.clientURLs
         if not (status.is_alive and status.endpoint == url)  # this machine reaches it only at the old URL
     }
+    current = [url for status in statuses for url in status.member.clientURLs]
+    former = {url for member in before for url in member.client_urls}.difference(current, moved)
+    if outcome.cluster_id and current and config.endpoints and former.issuperset(config.endpoints):
+        return dict(zip(config.endpoints, current, strict=False))  # the file names only members that were left behind
+    return moved
 
 
 def _update_cluster_file(session: ClusterSession, output: Output, cluster_id: str, moved: dict[str, str]) -> None:
