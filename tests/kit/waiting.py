@@ -25,9 +25,9 @@ def wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_s=0.05, igno
             if value := condition():
                 return value
         except ignoring:
-            _check_can_wait(condition, what, process, deadline, timeout_s)
+            _check_can_wait(condition, what, process, deadline, timeout_s, time.monotonic)
         else:
-            _check_can_wait(condition, what, process, deadline, timeout_s)
+            _check_can_wait(condition, what, process, deadline, timeout_s, time.monotonic)
         time.sleep(interval_s)
 
 
@@ -62,7 +62,7 @@ def assert_eventually_equal(read, expected, **options):
         assert (actual := read()) == expected, f"{actual!r} != {expected!r}"
 
 
-def _check_can_wait(condition, what, process, deadline, timeout_s, clock=time.monotonic):
+def _check_can_wait(condition, what, process, deadline, timeout_s, clock):
     if process is not None and process.poll() is not None:
         raise AssertionError(f"the process exited with status {process.returncode}: {_describe(condition, what)}")
     if clock() >= deadline:
