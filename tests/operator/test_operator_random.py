@@ -18,9 +18,10 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 SEEDS = {
     "two-restores-in-one-second": 5,
-    "host-lost-during-member-add": 7,
+    "only-endpoint-is-gone": 102,
     "writes-before-a-restore-resumes": 21,
     "neighbour-and-reinstallation": 24,
+    "renewal-with-a-removed-endpoint": 46,
     "member-add-after-a-package-update": 256,
     "expired-certificate-of-an-unseen-member": 320,
     "writes-before-recover-quorum-resumes": 1542,
