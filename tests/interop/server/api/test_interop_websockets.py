@@ -4,15 +4,17 @@ import base64
 import contextlib
 import json
 import socket
+from types import SimpleNamespace
 
 import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import connect
 
+from tests.kit.certs.authority import Authority
 from tests.kit.clients import auth_calls
 from tests.kit.clients import v3 as grpc_client
 from tests.kit.differential.members import program_of
-from tests.kit.processes.servers import balsad, start
+from tests.kit.processes.servers import HeldPort, balsad, start
 from tests.kit.processes.variants import long_except
 from tests.kit.waiting import wait_until
 
@@ -89,6 +91,32 @@ def test_streams_and_authentication(kind, line, tmp_path):
                 assert result.get("cancel_reason", "").rpartition("etcdserver: ")[2] == refusal
 
 
+@pytest.mark.parametrize("kind", long_except("balsad", ["balsad", "etcd"]))
+def test_broken_json_has_the_code_that_it_has_in_a_body(kind, tmp_path):
+    with start(program_of(kind, "3.5"), tmp_path / "data") as server, open_socket(server, "/v3/watch") as watch:
+        watch.send("[]")
+        assert receive(watch)["code"] == server.http("POST", "/v3/watch", b"[]")[1]["code"]
+
+
+def test_a_socket_over_tls(tmp_path):
+    authority, port, plain_port = Authority(tmp_path), HeldPort(), HeldPort()
+    certificate, key = authority.issue("member")
+    flags = (f"--cert-file={certificate}", f"--key-file={key}")
+    like = SimpleNamespace(client_port=plain_port, peer_port=HeldPort())
+    urls = f"--listen-client-urls=http://127.0.0.1:{plain_port.number},https://127.0.0.1:{port.number}"
+    with (
+        start(balsad(), tmp_path / "data", *flags, urls, like=like) as server,
+        grpc_client.connect(server.address) as v3,
+    ):
+        url = f"wss://127.0.0.1:{port.number}/v3/watch"
+        with connect(url, ssl=authority.client_context(), proxy=None, max_size=None, open_timeout=WAIT_S) as watch:
+            assert ask(watch, watch_of(b"a" * 100_000))["result"]["created"]
+            v3.put(b"a" * 100_000, b"x" * 500_000)
+            assert receive(watch)["result"]["events"][0]["kv"]["value"] == b64(b"x" * 500_000)
+        assert watch.protocol.close_code == 1000
+        wait_until(lambda: server.metric("etcd_debugging_mvcc_watcher_total") == 0, "the watch ends")
+
+
 def test_a_call_with_one_response_closes_the_socket_after_it(member):
     value = b64(bytes(range(256)) * 4000)
     for path, request in (("put", {"key": "bGFyZ2U=", "value": value}), ("range", {"key": "bGFyZ2U="})):
@@ -123,7 +151,7 @@ def test_invalid_json_gets_an_error_and_ends_the_call(member):
     with open_socket(member, "/v3/watch") as watch:
         assert ask(watch, watch_of(b"a"))["result"]["created"]
         watch.send("nonsense")
-        assert receive(watch)["code"] == 3
+        assert receive(watch)["code"] == 2
         with pytest.raises(ConnectionClosed):
             watch.recv(WAIT_S)
 

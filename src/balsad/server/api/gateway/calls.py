@@ -28,6 +28,11 @@ SENT_PER_ITERATION: Final = 256
 Metadata = tuple[tuple[str, str], ...]
 
 
+def broken_json_code(route: Route) -> Code:
+    """For streams of requests etcd's gateway does not report the error as the client's."""
+    return Code.UNKNOWN if route.has_many_requests else Code.INVALID_ARGUMENT
+
+
 def respond_error(dialect: Dialect, responder: HttpResponder, code: int, text: str) -> None:
     responder.respond(HTTP_STATUSES.get(Code(code), 500), JSON, dialect.error(code, text).encode())
 

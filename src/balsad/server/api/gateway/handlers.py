@@ -17,7 +17,14 @@ from urllib.parse import quote
 from google.protobuf.message import Message
 
 from balsad.errors import Code
-from balsad.server.api.gateway.calls import GRPC_TYPE, Metadata, StreamingCall, UnaryCall, respond_error
+from balsad.server.api.gateway.calls import (
+    GRPC_TYPE,
+    Metadata,
+    StreamingCall,
+    UnaryCall,
+    broken_json_code,
+    respond_error,
+)
 from balsad.server.api.gateway.dialects import Dialect, GatewayV1, GatewayV2
 from balsad.server.api.gateway.go_scan import EndOfInputError, Ends, GoJsonError, scan
 from balsad.server.api.gateway.parser_thread import Outcome, ParseJob, ParserThread
@@ -112,9 +119,7 @@ class Gateway:
 
     def _on_parsed(self, request: HttpRequest, route: Route, responder: HttpResponder, messages: Outcome) -> None:
         if isinstance(messages, GoJsonError):
-            # For streams of requests etcd's gateway does not report the error as the client's.
-            code = Code.UNKNOWN if route.has_many_requests else Code.INVALID_ARGUMENT
-            respond_error(self.dialect, responder, code, str(messages))
+            respond_error(self.dialect, responder, broken_json_code(route), str(messages))
             return
         if isinstance(messages, Exception):
             respond_error(self.dialect, responder, Code.INTERNAL, "cannot parse the request body")

@@ -13,7 +13,14 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from balsad.errors import Code
-from balsad.server.api.gateway.calls import SENT_PER_ITERATION, Metadata, StreamingCall, UnaryCall, respond_error
+from balsad.server.api.gateway.calls import (
+    SENT_PER_ITERATION,
+    Metadata,
+    StreamingCall,
+    UnaryCall,
+    broken_json_code,
+    respond_error,
+)
 from balsad.server.api.gateway.go_scan import EndOfInputError, Ends, GoJsonError, scan
 from balsad.server.transport.websocket import WebSocket
 
@@ -99,7 +106,7 @@ class WebSocketCall:
         if not isinstance(error, GoJsonError):
             respond_error(self._gateway.dialect, self._socket, Code.INTERNAL, "cannot parse the message")
             raise error
-        respond_error(self._gateway.dialect, self._socket, Code.INVALID_ARGUMENT, str(error))
+        respond_error(self._gateway.dialect, self._socket, broken_json_code(self._route), str(error))
 
     def _open(self) -> StreamingCall | UnaryCall:
         gateway, route, socket = self._gateway, self._route, self._socket
