@@ -12,12 +12,14 @@ from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.files import private_opener
 from balsad.server.env.real import UnsyncedDisk
+from balsad.server.proto.entries import decode_entry, recursion_limit_for
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.proto.rpc_pb2 import TxnRequest
 from balsad.server.raft.codec import decode_conf_change
 from balsad.server.raft.messages import ConfChangeType, Entry, EntryType, HardState
 from balsad.server.storage import Wal, WalOptions, WalSnapshot
 from balsad.server.storage.wal import NO_SYNC, valid_snapshot_entries
+from balsad.server.v2store import is_request as is_v2_request
 
 _NOT_OF_STORE: Final = frozenset(
     {"header", "ID", "v2", "authenticate", "cluster_version_set", "cluster_member_attr_set", "downgrade_info_set"}
@@ -27,11 +29,11 @@ _BATCH_BYTES: Final = 4 << 20
 
 def store_request(entry: Entry) -> InternalRaftRequest | None:
     """The request of an entry that concerns keys, leases, users or alarms; None for any other entry."""
-    if entry.type != EntryType.NORMAL:
+    if entry.type != EntryType.NORMAL or is_v2_request(entry.data):
         return None
     try:
-        request = InternalRaftRequest.FromString(entry.data)
-    except DecodeError:  # a request of the v2 API
+        request = decode_entry(entry.data)
+    except DecodeError:  # no member can have applied it
         return None
     return request if operation_of(request) and not request.HasField("v2") else None
 
@@ -48,11 +50,13 @@ def written_keys(request: InternalRaftRequest) -> list[bytes]:
 
 
 def _txn_keys(txn: TxnRequest) -> Iterator[bytes]:
-    for operation in (*txn.success, *txn.failure):
+    remaining = [*txn.success, *txn.failure][::-1]
+    while remaining:
+        operation = remaining.pop()
         yield operation.request_put.key
         yield operation.request_delete_range.key
         if operation.HasField("request_txn"):
-            yield from _txn_keys(operation.request_txn)
+            remaining += [*operation.request_txn.success, *operation.request_txn.failure][::-1]
 
 
 def export_entries(entries: Iterable[Entry], path: str) -> None:
@@ -60,9 +64,10 @@ def export_entries(entries: Iterable[Entry], path: str) -> None:
     with open(path, "w", opener=private_opener) as file:
         for entry in entries:
             if (request := store_request(entry)) is not None:
-                fields = MessageToDict(request, preserving_proto_field_name=True)
                 name = operation_of(request)
-                file.write(json.dumps({"index": entry.index, name: fields[name]}) + "\n")
+                with recursion_limit_for(entry.data):
+                    fields = MessageToDict(request, preserving_proto_field_name=True)
+                    file.write(json.dumps({"index": entry.index, name: fields[name]}) + "\n")
 
 
 def member_rows(entries: Iterable[Entry]) -> dict[bytes, bytes]:

@@ -33,7 +33,7 @@ from balsad.server.offline.db_file import open_db
 from balsad.server.offline.errors import OpsError, go_error
 from balsad.server.offline.seed import write_first_log
 from balsad.server.offline.unpublished_dir import UnpublishedDir, unpublished_dir
-from balsad.server.proto import raft_internal_pb2
+from balsad.server.proto.entries import decode_entry
 from balsad.server.raft.messages import ConfState, Entry, EntryType, Snapshot
 from balsad.server.storage import Backend, BackendSnapshot, DataDir, Snapshotter, StorageError, WalSnapshot, schema
 from balsad.server.storage.wal import read_log, valid_snapshot_entries
@@ -139,7 +139,7 @@ def _translated(entry: Entry, with_v3: bool) -> Entry:
     if is_request(entry.data):
         return _translated_v2(entry, entry.data, empty)
     try:
-        request = raft_internal_pb2.InternalRaftRequest.FromString(entry.data)
+        request = decode_entry(entry.data)
     except DecodeError as error:
         raise OpsError(f"entry {entry.index} of the log is not a valid request: {error}") from error
     if request.HasField("v2"):

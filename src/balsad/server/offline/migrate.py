@@ -25,7 +25,7 @@ from balsad.server.membership.member_stores import read_version
 from balsad.server.observe.logs import get_logger
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import find_v2_content
-from balsad.server.proto import raft_internal_pb2
+from balsad.server.proto.entries import decode_entry
 from balsad.server.raft.messages import Entry, EntryType
 from balsad.server.storage import Backend, DataDir, StorageError, WalSnapshot, schema
 from balsad.server.storage.wal import read_log, valid_snapshot_entries
@@ -152,7 +152,7 @@ def _needed_by(entries: Iterable[Entry]) -> Version | None:
     needed = None
     for entry in entries:
         if entry.type == EntryType.NORMAL and _TEST_TAG in entry.data:
-            request = raft_internal_pb2.InternalRaftRequest.FromString(entry.data)
+            request = decode_entry(entry.data)
             if request.HasField("downgrade_version_test"):
                 version = Version.parse(request.downgrade_version_test.ver)
                 needed = version if needed is None else max(needed, version)

@@ -142,11 +142,10 @@ def request_in(data: bytes) -> Request | None:
     """
     if is_request(data):
         return decode_request(data)
-    from balsad.server.proto import (
-        raft_internal_pb2,  # tools that make data dirs need no protobuf, and start without it
-    )
+    # Tools that make data dirs need no protobuf, and start without it.
+    from balsad.server.proto.entries import decode_entry
 
-    outer = raft_internal_pb2.InternalRaftRequest.FromString(data)
+    outer = decode_entry(data)
     return decode_request(outer.v2.SerializeToString()) if outer.HasField("v2") else None
 
 

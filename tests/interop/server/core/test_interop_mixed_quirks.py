@@ -81,3 +81,16 @@ def test_names_that_are_not_utf_8_are_applied(tmp_path):
         for method, message in (("KV/Range", rpc.RangeRequest(key=b"k")), ("Auth/AuthStatus", rpc.AuthStatusRequest())):
             assert members.call("etcd0", method, message) == members.call("balsad1", method, message)
         assert len(members.call("balsad1", "Auth/UserList", rpc.AuthUserListRequest()).users) == 3
+
+
+def test_a_txn_nested_beyond_the_recursion_limit_is_applied(tmp_path):
+    txn = rpc.TxnRequest(success=[{"request_put": {"key": b"k", "value": b"v"}}]).SerializeToString()
+    for _ in range(1200):
+        txn = bytes_field(2, bytes_field(4, txn))
+    with members_of(tmp_path, "3.5", ("etcd", "balsad"), "--max-txn-ops=2000") as members:
+        members.call("etcd0", "KV/Put", rpc.PutRequest(key=b"k"))
+
+        members.clients["etcd0"].channel.unary_unary("/etcdserverpb.KV/Txn")(txn, timeout=60)
+
+        for name in members.names:
+            assert members.call(name, "KV/Range", rpc.RangeRequest(key=b"k")).kvs[0].value == b"v"

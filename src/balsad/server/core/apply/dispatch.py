@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final
 from google.protobuf.message import DecodeError
 
 from balsad.base.mypyc_compat import mypyc_attr
-from balsad.base.wire import WireError
 from balsad.errors import (
     CompactedError,
     CorruptError,
@@ -28,12 +27,10 @@ from balsad.server.auth import ANONYMOUS, Identity
 from balsad.server.core.apply import alarm
 from balsad.server.core.apply.auth import AuthApplier
 from balsad.server.core.apply.cluster import ClusterApplier
-from balsad.server.core.apply.invalid_text import Originals, replace_invalid_text, with_originals
 from balsad.server.core.apply.long_writes import LongWrite, LongWrites, Work
 from balsad.server.core.apply.put_entry import PUT_TAG, TXN_TAG, WriteReader
 from balsad.server.core.apply.tally import Tally, go_name
 from balsad.server.core.kv import execute
-from balsad.server.core.kv.deep_txns import read_deep_entry
 from balsad.server.core.kv.read import LARGE_BYTES, read_txn, txn_in
 from balsad.server.core.kv.requests import COST_MAX, Operation, Txn, delete_of, put_cost, put_of, txn_of
 from balsad.server.core.kv.responses import delete_response
@@ -41,6 +38,7 @@ from balsad.server.core.log.propose import LARGE_TXN, PLAIN, PLAIN_PUT, PLAIN_TX
 from balsad.server.core.maintenance.alarms import REFUSED_WHEN_CORRUPT
 from balsad.server.core.maintenance.quota import LEASE_COST, Quota
 from balsad.server.proto import raft_internal_pb2, rpc_pb2
+from balsad.server.proto.entries import Originals, decode_leniently, recursion_limit_for, with_originals
 from balsad.server.raft import ConfChange, ConfChangeV2, ConfState, Entry, Snapshot, codec
 from balsad.server.raft.kinds import ENTRY_CONF_CHANGE, ENTRY_NORMAL
 from balsad.server.storage import schema
@@ -323,16 +321,14 @@ class Applier:
             return
         if not is_new and data[0] in _IN_THE_BACKEND:
             return  # A request that still waits for this entry times out, as in etcd.
-        deep_txn: Txn | None = None
         originals: Originals | None = None
         try:
             request = raft_internal_pb2.InternalRaftRequest.FromString(data)
         except DecodeError:
             # etcd accepts more than the protobuf library: deeper txns, and strings that are not UTF-8.
             try:
-                data, originals = replace_invalid_text(data)
-                request, deep_txn = read_deep_entry(data)
-            except (DecodeError, WireError) as error:
+                request, originals = decode_leniently(data)
+            except DecodeError as error:
                 raise AssertionError(f"entry {entry.index} cannot be read: {error}") from error
         if request.HasField("v2"):
             self._apply_v2(request.v2.SerializeToString(), is_new, waiting)
@@ -341,8 +337,9 @@ class Applier:
         pending = waiting.pop(request_id, None)
         header = with_originals(request.header, "header", originals) if originals else request.header
         who = Identity(header.username, header.auth_revision)
-        if deep_txn is not None:
-            self._apply_request("txn", deep_txn, who, is_new, pending)
+        if originals is not None and request.HasField("txn"):
+            with recursion_limit_for(data):
+                self._apply_request("txn", txn_of(request.txn), who, is_new, pending)
             return
         for descriptor, message in request.ListFields():
             field = descriptor.name
