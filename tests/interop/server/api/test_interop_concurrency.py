@@ -19,7 +19,7 @@ from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.proto import v3election_pb2 as election
 from balsad.server.proto import v3lock_pb2 as lock
 from tests.kit.clients.v3 import V3, connect
-from tests.kit.processes.servers import Member, fetch, program, start, subjects
+from tests.kit.processes.servers import Member, balsad, fetch, program, start, subjects
 from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.real
@@ -130,6 +130,18 @@ def test_an_http_client_that_has_left_is_not_granted_the_lock(member: Member, v3
     v3.status()  # by now the member has seen the end of the connection
     call(v3, "Unlock", key=b"l/11")
     wait_until(lambda: not v3.range(b"l/22").count, "the queue is empty")
+
+
+def test_a_candidate_whose_lease_has_ended_is_not_elected(tmp_path: Path) -> None:
+    with start(balsad(), tmp_path / "data") as member, connect(member.address) as v3, ThreadPoolExecutor(1) as pool:
+        v3.lease_grant(0x11, 100)
+        v3.lease_grant(0x22, 100)
+        leader = call(v3, "Campaign", name=b"e", lease=0x11).leader
+        second: Future[Any] = pool.submit(call, v3, "Campaign", timeout=120, name=b"e", lease=0x22)
+        wait_until(lambda: v3.range(b"e/22").count, "the second candidate waits")
+        v3.lease_revoke(0x22)
+        call(v3, "Resign", leader=leader)
+        assert refusal(second.result) == (grpc.StatusCode.UNKNOWN, "mutex: session is expired")
 
 
 def test_a_lock_without_a_lease_gets_a_60_second_lease(v3: V3) -> None:
