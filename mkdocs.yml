@@ -62,7 +62,9 @@ nav:
       - reference/balsadm.md
       - reference/cluster-file.md
       - reference/backups.md
+      - reference/restore.md
       - reference/guard-actions.md
+      - reference/pods.md
       - reference/installations.md
       - reference/times.md
       - reference/exit-codes.md
