@@ -40,6 +40,7 @@ nav:
       - guides/hosts.md
       - guides/rolling-restart.md
       - guides/upgrade.md
+      - guides/upgrade-balsad.md
       - guides/try-balsad.md
   - Repair:
       - guides/error-messages.md
