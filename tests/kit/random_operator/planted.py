@@ -51,6 +51,7 @@ PLANTED = {
         "two clusters accept writes",
         {
             "engine.runner.plan_again": lambda output, confirmed, plan: confirmed,
+            "engine.data_gate.DataGate.require_unchanged": _skip,
             "engine.verification.require_silent": _skip,
         },
     ),
