@@ -232,6 +232,28 @@ def test_a_snapshot_of_an_earlier_installation_does_not_contain_the_present_writ
     assert run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["state"] == "some"
 
 
+def test_a_compaction_does_not_hide_the_writes_of_a_reinstalled_cluster(single):
+    def lost_after_compaction(key):
+        with Client([single[0].client_url], timeout=60) as client:
+            revisions = [client.kv.put(key or f"new/{number}", "value").header.revision for number in range(30)]
+            client.kv.compact(revisions[-1], physical=True)
+        single[0].stop()
+        lost = run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]
+        single[0].start()
+        single.wait()
+        return lost["members"][0]["first_revision"], lost["unexamined"]
+
+    with Client([single[0].client_url], timeout=60) as client:
+        revision = [client.kv.put("key", str(number)).header.revision for number in range(5)][-1]
+    snapshot = save_snapshot(single, "a.db")
+    assert lost_after_compaction("other") == (revision + 1, [])
+    single.begin_anew()
+
+    assert lost_after_compaction("") == (2, [])
+    single.begin_anew()
+    assert lost_after_compaction("other") == (revision + 1, ["m1"])
+
+
 def test_a_recovery_is_not_resumed_without_a_member_that_was_added_meanwhile(single):
     single[0].kill()
     kill_before_step(5, "recover quorum")
@@ -282,6 +304,17 @@ def test_a_restore_that_installs_other_keys_fails(single, monkeypatch):
     monkeypatch.setattr(new_cluster, "write_archives", lambda source, *rest: write_archives(str(other), *rest))
 
     run(f"restore {save_snapshot(single, 'b.db')} --yes", 1, "goal-other-data")
+
+
+def test_a_recovery_reports_that_a_start_command_runs_a_newer_series(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as hosts:
+        hosts[0].stop()
+        hosts[0].program = newest("3.6")
+        hosts[0].write_script(hosts.initial)
+
+        findings = {finding["id"]: finding["facts"] for finding in run("recover quorum --yes")["findings"]}
+
+    assert findings["runs-newer-series"]["version"] == "3.5"
 
 
 def test_a_restart_that_leaves_the_process_running_fails(single, monkeypatch):

@@ -129,7 +129,7 @@ class DataGate:
         lost = assessment.lost
         if names := lost.beyond(self._announced):
             raise Problem("writes-unannounced", members=", ".join(names))
-        if lost.members != self._announced.members:
+        if (lost.members, lost.uncompared) != (self._announced.members, self._announced.uncompared):
             self._report(lost)
         self._output.result[LOST_WRITES] = lost.as_result()
         self._announced = replace(lost, serving=self._announced.serving)
@@ -151,6 +151,8 @@ class DataGate:
             unexamined = self._announced.unexamined
         elif not kept.is_complete(positions):
             unexamined = [*displacement.absent, *(log.name for log in unread), *_without_log(positions)]
+        uncompared = [name for name in self._announced.uncompared if name not in names]
+        uncompared += [log.name for log in positions if kept.is_assumed(log) and log.name not in unexamined]
         serving = [] if are_stopped else self._serving(hosts, positions)
         listed = [member for position in positions if position.has_writes for member in position.members]
         known_urls = self._announced.peer_urls
@@ -158,6 +160,7 @@ class DataGate:
             members=(*earlier, *filter(None, map(kept.lacks, positions))),
             unexamined=tuple(dict.fromkeys(unexamined)),
             damaged=tuple(position.name for position in unread if position.fingerprint),
+            uncompared=tuple(uncompared),
             serving=tuple(position.name for position in serving if not kept.follows(position)),
             peer_urls=tuple(sorted({url for member in listed for url in member.peer_urls}.union(known_urls))),
         )
@@ -187,11 +190,13 @@ class DataGate:
         output.result[LOST_WRITES] = lost.as_result()
         for loss in lost.members:
             output.say(f"loss.{loss.kind}", **to_plain(loss))
+        if lost.uncompared:
+            output.say("loss.uncompared", members=", ".join(lost.uncompared))
         if lost.serving:
             output.say("loss.serving", members=", ".join(lost.serving))
         if lost.unexamined:
             output.say("loss.unexamined", members=", ".join(lost.unexamined))
-        if not (lost.members or lost.serving or lost.unexamined):
+        if not (lost.members or lost.serving or lost.unexamined or lost.uncompared):
             output.say("loss.none")
 
 

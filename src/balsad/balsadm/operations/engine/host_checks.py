@@ -4,22 +4,26 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
-from balsad.balsadm.operations.engine.installed_program import require_can_open
+from balsad.balsadm.operations.engine.installed_program import check_same_series, require_can_open
 from balsad.balsadm.operations.engine.intent import Intent
 
 
-def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> None:
-    """Raises Problem unless the member's data can be replaced and the member would return, as far as intended."""
+def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Finding | None:
+    """Raises Problem unless the member's data can be replaced and the member would return, as far as intended.
+
+    Returns a warning for the plan.
+    """
     if host in intent.installed or intent.is_manual:
-        return
+        return None
     change = next((change for change in intent.restarted if change.host.name == host.name), None)
     if change is None and (intent.joined or intent.removed):
         host.supervisor.require_movable_data()
     if host.name not in intent.started:
-        return
+        return None
     host.supervisor.require_startable()
     member = reinspect(host)
     if intent.data_version:
@@ -28,3 +32,4 @@ def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> No
     if change is not None:
         require_intact_files(member)
     require_rejoins(member, change.settings if change else {}, endpoints, may_move=is_joining)
+    return check_same_series(member, intent.data_version, intent.former_version) if intent.is_new_cluster else None

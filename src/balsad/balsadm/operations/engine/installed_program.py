@@ -11,6 +11,7 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import reinspect
@@ -60,6 +61,22 @@ def require_not_newer(member: Installation, versions: Sequence[str]) -> None:
     if installed is not None and not (installed.balsad or installed.image) and () < newest < installed.series:
         facts = {"member": host.name, "host": host.place, "found": installed.version}
         raise Problem("program-too-new", code=REFUSED, version=series_name(newest), **facts)
+
+
+def check_same_series(member: Installation, data_version: str, former_version: str) -> Finding | None:
+    """For a member of a new cluster. Raises Problem if it runs, and its program was replaced by a later series.
+
+    A member that is down only gets a warning: its host may have been upgraded or reinstalled on purpose.
+    """
+    host, installed = member.host, _installed_release(member)
+    if installed is None or installed.balsad or installed.series <= series_of(data_version):
+        return None
+    if running := member.running_release():
+        require_not_newer(member, [running.version])
+    elif () < series_of(former_version) < installed.series:
+        facts = {"host": host.place, "found": installed.version, "version": former_version}
+        return Finding(id="starts-newer-series", about=host.name, remedy="", facts=facts)
+    return None
 
 
 def _installed_release(installation: Installation) -> Release | None:

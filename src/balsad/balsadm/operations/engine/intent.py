@@ -52,6 +52,8 @@ class Intent:
     """Those of `hosts` that get a new unit and new settings."""
     data_version: str = ""
     """The oldest release that can open the data that `joined` get; empty for any."""
+    former_version: str = ""
+    """The version of the cluster that a new one replaces; empty if it is unknown."""
     clears_alarm: str = ""
     is_new_cluster: bool = False
     """Whether `joined` are all members."""

@@ -71,6 +71,8 @@ class LostWrites:
     """Members without readable data, if they may have had writes that no examined member has."""
     damaged: tuple[str, ...] = ()
     """Members that have files which cannot be read."""
+    uncompared: tuple[str, ...] = ()
+    """Members whose older writes could not be compared with the source, and may be of another history."""
     serving: tuple[str, ...] = ()
     """Members that still accept writes, which the result will lack."""
     peer_urls: tuple[str, ...] = ()
@@ -80,6 +82,7 @@ class LostWrites:
         """The members that would lose more than was announced."""
         names = [loss.member for loss in self.members if not any(known.includes(loss) for known in announced.members)]
         names += [name for name in self.unexamined if name not in announced.unexamined]
+        names += [name for name in self.uncompared if name not in (*announced.uncompared, *announced.unexamined)]
         names += [name for name in self.damaged if name in self.unexamined and name not in announced.damaged]
         return [name for name in dict.fromkeys([*names, *self.serving]) if name not in announced.serving]
 
@@ -91,12 +94,13 @@ class LostWrites:
         for loss in self.members:
             history = (loss.cluster_id, loss.kind)
             counts[history] = max(counts.get(history, 0), loss.count)
-        state = "unknown" if self.unexamined or self.serving else "none"
+        unexamined = [*self.unexamined, *self.uncompared]
+        state = "unknown" if unexamined or self.serving else "none"
         return {
             "state": "some" if self.members else state,
             "count": sum(counts.values()),
             "is_open": bool(self.serving),
-            "unexamined": list(self.unexamined),
+            "unexamined": unexamined,
             "members": [{name: getattr(loss, name) for name in fields} for loss in self.members],
         }
 
@@ -118,6 +122,10 @@ class Kept(ABC):
 
     def can_compare(self, position: DataPosition) -> bool:
         return not position.reason
+
+    def is_assumed(self, position: DataPosition) -> bool:
+        """Whether `lacks` assumes a common history that the member's files no longer show."""
+        return False
 
 
 def _entries(position: DataPosition, after: int) -> Loss | None:
@@ -220,18 +228,30 @@ class KeptSnapshot(Kept):
     def __init__(self, mark: SnapshotMark, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> None:
         self._mark = mark
         pairs = list(zip(hosts, positions, strict=True))
-        verdicts = on_all(pairs, lambda pair: self._continues_snapshot(*pair))
-        self._successors = [position for position, continues in zip(positions, verdicts, strict=True) if continues]
+        verdicts = list(zip(positions, on_all(pairs, lambda pair: self._continues_snapshot(*pair)), strict=True))
+        self._successors = [position for position, continues in verdicts if continues is not False]
+        self._confirmed = [position for position, continues in verdicts if continues]
 
-    def _continues_snapshot(self, host: MemberHost, position: DataPosition) -> bool:
+    def _continues_snapshot(self, host: MemberHost, position: DataPosition) -> bool | None:
+        """None if only the member IDs suggest it. A reinstallation or `etcdutl snapshot restore` can repeat them."""
         mark, key = self._mark, bytes.fromhex(self._mark.last_row)
         if position.revision < max(1, mark.revision):
             return False
-        if key and position.compacted < schema.decode_revision(key)[0] <= position.db_revision:
+        has_same_ids = not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
+        revision = schema.decode_revision(key)[0] if key else 0
+        if mark.revision <= 1 or revision > position.db_revision:
+            return has_same_ids
+        is_compacted = revision <= position.compacted
+        if key and (has_same_ids or not is_compacted):
             with ignored("system"):
                 value = read_db(host, lambda view: view.get(schema.KEY, key))
-                return value is not None and zlib.crc32(value) == mark.last_row_crc
-        return not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
+                if value is not None or not is_compacted:
+                    return value is not None and zlib.crc32(value) == mark.last_row_crc
+        return None if has_same_ids else False
+
+    def is_assumed(self, position: DataPosition) -> bool:
+        is_confirmed = any(log is position or has_same_history(log, position) for log in self._confirmed)
+        return position in self._successors and not is_confirmed
 
     def lacks(self, position: DataPosition) -> Loss | None:
         if not position.revision:

@@ -380,7 +380,7 @@ def run_action(session: ClusterSession, action: Action, interrupted: Journal | N
 def _check_hosts(output: Output, intent: Intent, endpoints: Sequence[str]) -> None:
     """Refuse members that would not start again, and name the services that are stopped with the members."""
     started = [host for host in intent.hosts if host.name in intent.started]
-    on_all(intent.hosts, lambda host: check_host(host, intent, endpoints))
+    output.report(*filter(None, on_all(intent.hosts, lambda host: check_host(host, intent, endpoints))))
     for host in intent.hosts:
         is_retired = host not in started and bool(intent.removed or intent.is_new_cluster)
         if host.dependents and (host in started or is_retired):

@@ -28,6 +28,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.release import series_of
 from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.data_gate import Displacement
@@ -39,7 +40,13 @@ from balsad.balsadm.operations.engine.same_keys import file_digest
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
-from balsad.balsadm.operations.recover.new_data import revision_of, storage_version, write_archives
+from balsad.balsadm.operations.recover.new_data import (
+    REVISIONS_AHEAD,
+    cluster_series,
+    revision_of,
+    storage_version,
+    write_archives,
+)
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import choose, db_of, survey
@@ -78,6 +85,8 @@ class ClusterPlan:
     """The highest revision that the old cluster is known to have had."""
     revision: int = 0
     data_version: str = ""
+    former_version: str = ""
+    """The highest cluster version in the members' old data and in the source."""
     source_mark: SnapshotMark | None = None
     source_digest: str = ""
     """Of all keys of the source."""
@@ -93,6 +102,12 @@ class ClusterPlan:
     relocation: Relocation = field(default_factory=Relocation)
     """What the hosts need to serve at the addresses of --members."""
 
+    @property
+    def mark(self) -> SnapshotMark:
+        """Earlier releases stored none. They added whole billions to a file's revision, which leaves a lower bound."""
+        known = self.origin.revision if self.origin else 0
+        return self.source_mark or SnapshotMark(revision=known or self.revision % REVISIONS_AHEAD)
+
 
 def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str, *, is_partial: bool = False) -> ClusterPlan:
     """Verify a source and write an archive for each new member; returns the updated plan. Raises Problem."""
@@ -104,6 +119,7 @@ def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str, *, is
         with open_view(snapshot) as original, open_view(source) as compacted:
             mark = SnapshotMark.of(original, is_partial=is_partial)
             plan = replace(plan, source_mark=mark, source_digest=file_digest(compacted))
+            plan = replace(plan, former_version=max(plan.former_version, cluster_series(original), key=series_of))
         if plan.origin is not None and plan.origin.is_member:
             plan = replace(plan, origin=replace(plan.origin, revision=revision_of(source)))
         on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
@@ -130,6 +146,7 @@ class NewCluster(Operation[ClusterPlan]):
             joined=joined,
             installed=tuple(installation.host for installation in self.plan.relocation.installations),
             data_version=self.plan.data_version,
+            former_version=self.plan.former_version,
             is_new_cluster=True,
             left_behind=self.plan.gone,
         )
@@ -146,8 +163,7 @@ class NewCluster(Operation[ClusterPlan]):
     def _kept(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         plan = self.plan
         if not plan.source:
-            mark = plan.source_mark or SnapshotMark(revision=plan.origin.revision if plan.origin else 0)
-            return KeptSnapshot(mark, hosts, positions)
+            return KeptSnapshot(plan.mark, hosts, positions)
         if "fetch-source" in self.journal.done:
             return KeptLog(self._copy)
         source = choose(positions, plan.source if plan.is_fixed else "", plan.cluster_id)

@@ -11,7 +11,7 @@ import os
 import shutil
 import tarfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
@@ -21,14 +21,17 @@ from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
+from balsad.balsadm.hosts.release import series_name, series_of
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.balsadm.operations.engine.positions import stored_members
+from balsad.balsadm.operations.engine.remote_db import read_db
 from balsad.server.env.real import UnsyncedDisk, real_env
 from balsad.server.offline.db_file import last_revision, open_view, store_revision
-from balsad.server.offline.db_store import open_buckets
+from balsad.server.offline.db_store import FileBuckets, open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import Restored, RestoreOptions, snapshot_restore
 from balsad.server.storage import Backend, schema
+from balsad.server.storage.bolt import View
 
 REVISIONS_AHEAD: Final = 1_000_000_000
 
@@ -53,6 +56,19 @@ def storage_version(path: str) -> str:
     """The oldest release that opens a verified db file. Before 3.6, it has no such version."""
     with open_buckets(path) as buckets:
         return schema.read_storage_version(buckets) or "3.0"
+
+
+def cluster_series(view: View) -> str:
+    """The cluster version in a db file, such as "3.5"; empty until the members have agreed on one."""
+    series = series_of((FileBuckets("", view).get(schema.CLUSTER, schema.CLUSTER_VERSION) or b"").decode("latin-1"))
+    return series_name(series) if series > (3, 0) else ""
+
+
+def series_on_host(host: MemberHost) -> str:
+    """The cluster version in a member's data; empty if that is missing or damaged, which must not prevent a repair."""
+    with suppress(Problem):
+        return read_db(host, cluster_series) or ""
+    return ""
 
 
 def revision_of(path: str) -> int:

@@ -24,6 +24,7 @@ from balsad.balsadm.hosts.inspection import inspect_installation, reinspect
 from balsad.balsadm.hosts.installers import ClusterNames, Task
 from balsad.balsadm.hosts.machine import HostUnreachable, on_all
 from balsad.balsadm.hosts.rejoining import require_intact_files
+from balsad.balsadm.hosts.release import series_of
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import Journal
@@ -32,6 +33,7 @@ from balsad.balsadm.operations.engine.roster import Roster, take_roster
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data
+from balsad.balsadm.operations.recover.new_data import series_on_host
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.source_choice import show_logs, verified_survivor
 from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
@@ -76,7 +78,9 @@ class RebuildPlanner:
         """The first call prepares the source, which can take long. Later calls inspect the members and hosts again."""
         title = self.session.connection.title
         if self._first is None:
-            self._first = plan = choose_source()
+            plan = choose_source()
+            versions = [plan.former_version, *on_all(plan.hosts, series_on_host)]
+            self._first = plan = replace(plan, former_version=max(versions, key=series_of))
             self.output.say("rebuild.stays-down", name=title, members=", ".join(plan.members))
             if 2 * len(plan.gone) > len(self._found.members) or self._unlisted_majority(plan.hosts):
                 self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.release import series_of
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, read_digest
 from balsad.errors import CompactedError
@@ -32,6 +33,10 @@ class RebuildGoal(Goal["ClusterPlan"]):
             # The ID is derived from the operation's unique token, so no other data has it.
             if plan.made_id not in ("", f"{member.cluster_id:x}"):
                 raise Problem("goal-other-data", member=member.name)
+            assert member.status is not None
+            # A `start` command hides its program, and a program can be replaced during an interruption.
+            if () < series_of(plan.former_version) < series_of(found := member.status.version):
+                survey.output.find("runs-newer-series", about=member.name, found=found, version=plan.former_version)
         leader = survey.cluster.leader()
         _require_source(survey, leader, plan)
         for member in members:

@@ -167,6 +167,19 @@ def test_a_restore_has_its_goal_its_source_and_the_confirmed_loss(tmp_path: Path
     assert (loss.member, loss.first_revision, loss.last_revision, loss.last_write) == ("m1", 3, 3, (2, 7))
 
 
+def test_a_restore_has_the_former_version_and_the_members_that_were_not_compared(tmp_path: Path) -> None:
+    operation = load(FIELD_SAMPLES / "uncompared.jsonl", tmp_path)
+
+    assert operation.intent().former_version == "3.6"
+    assert of_plain(LostWrites, operation.journal.facts["lost_writes"]).as_result()["unexamined"] == ["m1"]
+
+
+def test_the_revision_of_a_snapshot_file_is_derived_if_an_earlier_release_did_not_store_it() -> None:
+    plan = ClusterPlan(hosts=(), members=(), stamp="", token="", origin=RestoreOrigin(), revision=1_000_000_004)
+
+    assert plan.mark.revision == 4
+
+
 @pytest.mark.parametrize("sample", SAMPLES, ids=lambda path: path.stem)
 def test_a_goal_round_trips_through_the_journal(sample: Path, tmp_path: Path) -> None:
     operation = load(sample, tmp_path)

@@ -9,7 +9,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.installation import Installation
 from balsad.balsadm.hosts.platform import use_platform
@@ -17,6 +19,8 @@ from balsad.balsadm.hosts.release import release_of_service
 from balsad.balsadm.hosts.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.settings import MemberSettings
 from balsad.balsadm.operations.engine import installed_program
+from balsad.balsadm.operations.engine.host_checks import check_host
+from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.upgrade import next_start
 from tests.kit.hosts.described import DescribedPlatform
 from tests.kit.processes.servers import newest
@@ -56,6 +60,19 @@ def test_a_replaced_program_is_accepted_only_within_its_series(program: Path) ->
     assert outcome("3.6.0") != "3.6.0"
 
 
+def check_rebuilt(**versions: str) -> Finding | None:
+    intent = Intent(hosts=(HOST,), joined=(KnownMember(name=HOST.name),), is_new_cluster=True, **versions)
+    return check_host(HOST, intent, ())
+
+
+def test_a_new_cluster_warns_of_a_stopped_member_with_a_newer_program(program: Path) -> None:
+    program.symlink_to(newest("3.6").command[0])
+
+    assert check_rebuilt(data_version="3.0", former_version="3.5").id == "starts-newer-series"
+    assert check_rebuilt(data_version="3.0", former_version="3.6") is None
+    assert check_rebuilt(data_version="3.0") is None
+
+
 def test_a_setting_of_another_release_is_refused(program: Path) -> None:
     program.symlink_to(newest("3.5").command[0])
 
@@ -88,6 +105,10 @@ def test_the_version_of_a_member_that_does_not_respond_is_that_of_its_process(pr
             platform = DescribedPlatform(unit_of(program, str(process.pid)), unit_of(program))
             with use_platform(platform), pytest.raises(Problem, match="restart-other-series") as raised:
                 installed_program.check_installed_program(Mock(), HOST)
+            with use_platform(platform):
+                with pytest.raises(Problem, match="program-too-new"):
+                    check_rebuilt(data_version="3.0", former_version="3.5")
+                assert check_rebuilt(data_version="3.6.0", former_version="3.6") is None
         finally:
             process.kill()
 
