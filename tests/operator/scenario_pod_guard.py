@@ -99,12 +99,17 @@ def on_control_plane(cluster, url, settings, key):
         literals = (f"--from-literal={name}={value}" for name, value in KEYS.items())
         kubectl("-n", "kube-system", "create", "secret", "generic", "bucket", *literals)
         kubectl("label", "nodes", "--all", "--overwrite", "node-role.kubernetes.io/control-plane=")
-        apply(printed(cluster, "backup", "schedule", "--print", "kubernetes", "--secret", "bucket"), suspend=True)
+        # A CA bundle of the session would be one more key of the Secret, without which the pod never starts.
+        command = "backup", "schedule", "--print", "kubernetes", "--secret", "bucket"
+        manifest = printed(cluster, *command, variables={"SSL_CERT_FILE": "", "SSL_CERT_DIR": ""})
+        assert f"needs these keys: {', '.join(KEYS)}\n" in manifest
+        apply(manifest, suspend=True)
         kubectl("-n", "kube-system", "create", "job", "first", "--from=cronjob/balsad-backup-node")
         try:
             kubectl("-n", "kube-system", "wait", "--for=condition=complete", "--timeout=240s", "job/first")
         finally:
-            print(kubectl("-n", "kube-system", "logs", "job/first"))
+            print(kubectl("-n", "kube-system", "describe", "pods", "--selector=job-name=first"))
+            print(kubectl("-n", "kube-system", "logs", "job/first", tolerates="waiting to start"))
         assert len(backups(url, settings)) == 1
 
 
