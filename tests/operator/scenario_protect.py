@@ -191,6 +191,23 @@ def mistakes(cluster):
         assert not findings(on_host(host, "status"))
 
 
+def second_host(cluster):
+    """Once `protect --encrypt` has returned on a standby's host, no change is stored unencrypted."""
+    host, other = cluster.hosts[:2]
+    with prepared(cluster) as (url, settings):
+        for own in (host, other):
+            on_host(own, f"protect prod --target {url} --user root:{PASSWORD} --yes", variables=keys_of(settings))
+        assert "protect-other-unencrypted" in findings(on_host(other, "protect --encrypt --yes"))
+
+        etcdctl(cluster, "put", "/config", "confidential")
+        command = f"{BALSADM} get /config --at backup:latest"
+        wait_until(lambda: "confidential" in other.run(command, check=False), "the change is stored", interval_s=2)
+        target = open_target(url, settings, {})
+        segments = [target.get(item.name) for item in target.list("changes/") if item.name.count("/") == 2]
+        assert segments and all(segment.startswith(b"age-encryption.org/") for segment in segments)
+        assert on_host(host, "protect --yes")["result"]["targets"][0]["encrypted"]
+
+
 CHANNEL = '[clusters.prod.guard.notify.file]\ncommand = ["sh", "-c", "cat >> /srv/alerts"]\n'
 
 if __name__ == "__main__":

@@ -29,5 +29,10 @@ def test_a_mistake_leaves_the_earlier_setup(tmp_path):
 
 
 @soak
+def test_encryption_also_stops_the_unencrypted_archiver_of_another_host(tmp_path):
+    play(SCENARIOS, "second_host", tmp_path)
+
+
+@soak
 def test_the_manifests_run_in_a_restricted_namespace_and_on_the_node(tmp_path):
     run_on_node(tmp_path, "tests.operator.scenario_pod_guard", "tls")

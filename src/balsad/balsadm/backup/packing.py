@@ -93,6 +93,16 @@ def read_identity(path: str) -> list[Any]:
     return keys
 
 
+def can_decrypt(recipients: Sequence[str], path: str) -> bool:
+    """Whether the secret keys in a file can read what is stored for these recipients. Raises Problem."""
+    packer = make_packer(recipients)
+    try:
+        unpack(packer.pack(b"test"), packer.steps, read_identity(path))
+    except UnreadableError:
+        return False
+    return True
+
+
 def new_identity() -> tuple[str, str]:
     """The text of a new key file, as `age-keygen` writes it, and its public key. Raises Problem."""
     identity = _age().x25519.Identity.generate()

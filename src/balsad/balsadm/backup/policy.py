@@ -24,6 +24,8 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.config.cluster_file import is_valid_backup_table
 
+ENCRYPTION_CHECK_S: Final = 60.0
+"""How often an archiver without recipients checks whether another host has turned encryption on."""
 _FORMAT: Final = 1
 _FILE: Final = re.compile(r"policy/[0-9a-f]+/\d{8}\.json", re.ASCII)
 _SHARED: Final = ("every", "time", "keep", "max-lag", "recipients", "expect")

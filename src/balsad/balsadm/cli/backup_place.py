@@ -9,7 +9,8 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.claims import probe_target
-from balsad.balsadm.backup.policy import store_policy
+from balsad.balsadm.backup.packing import can_decrypt
+from balsad.balsadm.backup.policy import identity_of, store_policy, stored_recipients
 from balsad.balsadm.backup.run import BackupOutcome
 from balsad.balsadm.backup.settings import settings_of_flags
 from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
@@ -57,6 +58,10 @@ def _check(context: Context) -> None:
     archive = context.backups.archive()
     target, spool = archive.target, spool_of(context.backups, archive)
     target.check(is_new=spool.is_new)
+    if path := context.flag("identity"):
+        recipients = context.backups.recipients() or stored_recipients(archive, identity_of(context.backups))
+        if not can_decrypt(recipients, path):
+            raise Problem("other-key", path=path, recipients=", ".join(recipients))
     capabilities = probe_target(target, datetime.now(UTC))
     # Running this command confirms that an empty target is intended.
     spool.forget_used()

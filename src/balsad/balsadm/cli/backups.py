@@ -215,6 +215,8 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
         context.output.say("backup.next", command=context.output.advice(command))
     context.output.find_errors(outcome.failures)
     _report_target(context, archive, outcome)
+    if context.flag("identity") and AGE not in manifest.packed and not context.flags.on("unencrypted"):
+        context.output.find("identity-without-recipient", about=manifest.name)
     if manifest.left_out:
         context.output.find("v2-keys", severity="info", member=manifest.member.name)
     if not context.backups.text("target") and os.path.isdir(archive.target.url):

@@ -7,6 +7,7 @@ find the cluster -> check its credentials -> decide the policy -> plan -> test t
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -16,7 +17,7 @@ from typing import Any, Final
 from balsad.balsadm.backup.access import require_backup_access
 from balsad.balsadm.backup.claims import probe_target
 from balsad.balsadm.backup.packing import AGE
-from balsad.balsadm.backup.policy import histories_at, store_policy
+from balsad.balsadm.backup.policy import ENCRYPTION_CHECK_S, histories_at, store_policy, stored_recipients
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
@@ -90,17 +91,31 @@ def run(context: Context) -> None:
     if context.flags.on("unencrypted"):  # The guard would refuse, as long as the stored policy has recipients.
         for policy, archive in zip(policies, targets, strict=True):
             store_policy(policy, archive.target)
+    begins_encryption = [
+        bool(policy.recipients()) and not stored_recipients(archive, identity)
+        for policy, archive in zip(policies, targets, strict=True)
+    ]
     if draft.key is not None:
         draft.key.apply()
     observed = installation.run(restarts=False)
     if sheet.is_needed:
         sheet.apply()
+    if urls := [own.url for own, begins in zip(observed, begins_encryption, strict=True) if begins and own.is_standby]:
+        _await_other_archiver(context, ", ".join(urls))
     with suppress(Problem):
         session.probe()  # records the members, for use when the cluster is unreachable
     if has_channels and is_needed:
         guard.test(context)
     _report(context, policies, observed, sheet.path)
     _report_gaps(context, cluster, policies, observed, members, has_channels=has_channels)
+
+
+def _await_other_archiver(context: Context, urls: str) -> None:
+    """The active archiver does not have the new policy, and stores unencrypted changes until its next check."""
+    context.output.say("protect.awaits-encryption", url=urls, seconds=int(ENCRYPTION_CHECK_S))
+    context.output.console.flush()
+    time.sleep(ENCRYPTION_CHECK_S)
+    context.output.find("protect-other-unencrypted", url=urls)
 
 
 # ---- the cluster

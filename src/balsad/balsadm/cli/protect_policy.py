@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.packing import UnreadableError, make_packer, new_identity, read_identity, unpack
+from balsad.balsadm.backup.packing import can_decrypt, make_packer, new_identity, read_identity
 from balsad.balsadm.backup.policy import load_policy, stored_recipients
 from balsad.balsadm.backup.schedule.job import Interval
 from balsad.balsadm.backup.schedule.requirements import (
@@ -280,18 +280,9 @@ def _choose_encryption(context: Context, draft: Draft, cluster: ClusterIdentity,
                 raise Problem("protect-ssh-identity", code=USAGE, path=path)
         elif policy.get("recipients") and "identity" not in policy and not context.given("identity"):
             with ignored("unreadable", "identity"):
-                if _can_decrypt(policy["recipients"], default_path):
+                if can_decrypt(policy["recipients"], default_path):
                     policy["identity"] = default_path
     recipients, path = policy.get("recipients", []), policy.get("identity", "")
     make_packer(recipients)
-    if path and not _can_decrypt(recipients, path):
+    if path and not can_decrypt(recipients, path):
         raise Problem("protect-other-key", code=USAGE, path=path, recipients=", ".join(recipients))
-
-
-def _can_decrypt(recipients: list[str], path: str) -> bool:
-    packer = make_packer(recipients)
-    try:
-        unpack(packer.pack(b"test"), packer.steps, read_identity(path))
-    except UnreadableError:
-        return False
-    return True

@@ -12,6 +12,7 @@ from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cli.rebuild import members_flag, print_hosts, rebuild
 from balsad.balsadm.cli.rollback import put_back
+from balsad.balsadm.cli.snapshots import reject_backup_flags
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import verify_source
@@ -58,6 +59,7 @@ def _restore(context: Context) -> None:
     if not context.args and not when and not context.flags.text("timeline"):
         raise Problem("arguments", code=USAGE, use="balsadm restore BACKUP | --at TIME")
     source = context.args[0] if context.args else "backup:latest"
+    reject_backup_flags(context, source, uses_target=chosen in ([], ["print"]))
     if not chosen:
         rebuild(context, source, when)
         return

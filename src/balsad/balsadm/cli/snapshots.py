@@ -12,14 +12,15 @@ from balsad.balsadm.backup.drill import Drill
 from balsad.balsadm.backup.manifest import format_time
 from balsad.balsadm.backup.run import read_revisions
 from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.sources import is_file, snapshot_file
+from balsad.balsadm.history.sources import is_file, snapshot_file, stored_snapshot
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import humanize_bytes
 
 _PAGE_BYTES_MIN = 512
+_DAMAGED = ("no-db-file", "snapshot-length", "snapshot-none-inside")
 
 
 def print_snapshots(context: Context, snapshots: Sequence[StoredSnapshot]) -> None:
@@ -46,9 +47,33 @@ def selected_snapshot(context: Context, name: str) -> str:
     return snapshots[0].url if snapshots else ""
 
 
+def reject_backup_flags(context: Context, source: str, *, uses_target: bool) -> None:
+    """Raises Problem for a flag that applies only to balsadm's own backups, if the source is a file.
+
+    `uses_target`: the command needs the target even for a local file, as a new cluster does for its first revision.
+    """
+    if not context.given("identity", "target"):
+        return
+    if (stored := stored_snapshot(context.backups, source)) is not None:
+        context.reject_flags("identity", because=stored.url)
+    elif is_file(source):
+        path = os.path.abspath(source.removeprefix("file:"))
+        context.reject_flags("identity", *([] if uses_target else ["target"]), because=path)
+
+
 def verify_snapshot(context: Context, name: str) -> None:
     """Always a restore test: a snapshot has no manifest to compare it with. Nothing is written beside it."""
     context.reject_flags("changes", because=name)
+    reject_backup_flags(context, name, uses_target=name not in context.args)
+    try:
+        _test_restore(context, name)
+    except Problem as problem:
+        if problem.id in _DAMAGED:
+            problem.code = FAILED  # The command line is right, and the check has found a fault.
+        raise
+
+
+def _test_restore(context: Context, name: str) -> None:
     output, expect = context.output, context.backups.table.get("expect", {})
     with snapshot_file(context.sources, name) as path, scratch_dir(os.environ, "drills") as scratch:
         name = str(output.result.pop("backup"))

@@ -40,7 +40,7 @@ from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_d
 from balsad.balsadm.history.file import db_path, reading
 from balsad.balsadm.history.reporting import record_request, report_point, time_text
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
-from balsad.balsadm.history.stored_snapshots import find_snapshot, list_snapshots, local_file
+from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, local_file
 from balsad.balsadm.output.printer import Output
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import open_db
@@ -300,7 +300,7 @@ def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: b
     """
     given, name = name, name.removeprefix("file:").removeprefix("backup:")
     sources.output.result["backup"] = name
-    stored = None if given.startswith("file:") else find_snapshot(sources.backups, given.removeprefix("backup:"))
+    stored = stored_snapshot(sources.backups, given)
     if stored is None and not is_file(given):
         with advising(sources, given), _restore_point(sources, name, when, needs_users=needs_users) as path:
             yield path
@@ -316,6 +316,11 @@ def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: b
     else:
         with _checked_file(sources, name) as path:
             yield path
+
+
+def stored_snapshot(backups: BackupSettings, given: str) -> StoredSnapshot | None:
+    """The snapshot of another tool that a source names by its URL, or within the target. Raises Problem."""
+    return None if given.startswith("file:") else find_snapshot(backups, given.removeprefix("backup:"))
 
 
 def is_file(given: str) -> bool:

@@ -18,7 +18,7 @@ from balsad.balsadm.backup.changes.scheduler import BackupActions
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, Packer, make_packer
-from balsad.balsadm.backup.policy import identity_of, require_encryption
+from balsad.balsadm.backup.policy import ENCRYPTION_CHECK_S, identity_of, require_encryption
 from balsad.balsadm.backup.settings import KEEP_FLAGS
 from balsad.balsadm.backup.target_setup import check_new_target, spool_of
 from balsad.balsadm.backup.timelines.timeline import Reason
@@ -31,7 +31,6 @@ from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
 _SEGMENT_SHARE: Final = 0.7
 """A segment is cut after this share of the permitted lag; the rest is for the upload."""
 BACKUP_FLAGS: Final = (*CONNECTION, "recipient", "metrics-file", *KEEP_FLAGS)
-_ENCRYPTION_CHECK_S: Final = 60.0
 _METRICS_S: Final = 15.0
 
 
@@ -65,7 +64,7 @@ class _LiveSettings:
             with closing(SilentContext(self._context)) as silent:
                 silent.session.connection = settings.connection
                 require_encryption(silent.backups, self._archive, identity_of(silent.backups))
-            self._plain_until = settings, time.monotonic() + _ENCRYPTION_CHECK_S
+            self._plain_until = settings, time.monotonic() + ENCRYPTION_CHECK_S
         return settings.packer
 
     def read_connection(self) -> Connection:

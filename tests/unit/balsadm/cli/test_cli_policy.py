@@ -148,6 +148,25 @@ def test_a_flag_without_effect_is_rejected(command):
     assert failure(*command.split(), code=2) == "flag-without-effect"
 
 
+@pytest.mark.parametrize("command", ["show latest", "prune"])
+def test_commands_that_decrypt_nothing_take_no_key(command):
+    answer = balsadm("backup", *command.split(), "--identity=key")
+    assert answer.code == 2 and "--identity" in answer.error
+
+
+def test_a_key_is_checked_against_the_backups(config, tmp_path, recipient):
+    # The guard puts its flags before the subcommand.
+    unencrypted = run("--identity", "key", "backup", "run", "--no-proof", "--target=one")
+    assert "identity-without-recipient" in [finding["id"] for finding in unencrypted["findings"]]
+    assert not back_up("--identity=key", f"--recipient={recipient}")["findings"]
+    (tmp_path / "other").write_text(new_identity()[0])
+
+    assert failure("backup", "check", "--identity=other", code=1) == "other-key"
+    with_policy(config, f'target = "{tmp_path}/one"')
+    assert failure("backup", "check", "--identity=other", code=1) == "other-key"
+    run("backup", "check", "--identity=key")
+
+
 @pytest.mark.parametrize(
     ("every", "crontab", "calendar"),
     [("24h", "35 8", "8:35:00"), ("6h", "35 2-23/6", "2/6:35:00"), ("15m", "5-59/15 *", "*:5/15:00")],

@@ -56,7 +56,7 @@ def test_snapshots_are_listed_verified_and_restored(place, snapshot, config, tmp
             assert (result["drilled"], result["revision"], result["keys"]) == (True, 2, 1)
         (finding,) = run("backup", "verify", "damaged.db", code=1)["findings"]
         assert (finding["id"], finding["facts"]) == ("snapshot-damaged", {"path": f"{url}/damaged.db"})
-        run("backup", "verify", "empty.db", code=2)
+        run("backup", "verify", "empty.db", code=1)
         assert run("restore", "latest", "--to-dir", tmp_path / "out", code=2)["findings"][0]["id"] == "only-snapshots"
         run("restore", "nightly.db.gz", "--to-dir", tmp_path / "out")
         assert target.list() == before
@@ -68,6 +68,36 @@ def test_the_last_modified_snapshot_is_verified_even_if_a_failing_job_left_it_em
     for number, (name, data) in enumerate({"b.db": snapshot, "a.db": b""}.items()):
         (tmp_path / "cron" / name).write_bytes(data)
         os.utime(tmp_path / "cron" / name, (number + 1, number + 1))
-    (finding,) = run("backup", "verify", "--target", tmp_path / "cron", code=2)["findings"]
+    (finding,) = run("backup", "verify", "--target", tmp_path / "cron", code=1)["findings"]
 
     assert finding["facts"]["path"] == f"{tmp_path}/cron/a.db"
+
+
+@pytest.mark.parametrize("size", [9000, -10])
+def test_a_truncated_snapshot_fails_its_check(size, snapshot, tmp_path):
+    (tmp_path / "cut.db").write_bytes(snapshot[:size])
+    run("backup", "verify", tmp_path / "cut.db", code=1)
+
+
+@pytest.mark.parametrize(
+    ("command", "flag"),
+    [
+        ("backup verify cron/a.db --identity key", "identity"),
+        ("backup verify --target cron --identity key", "identity"),
+        ("backup verify cron/a.db --target other", "target"),
+        ("restore a.db --target cron --to-dir out --identity key", "identity"),
+        ("restore cron/a.db --print out --identity key", "identity"),
+        ("restore cron/a.db --yes --identity key", "identity"),
+        ("restore cron/a.db --prefix /app/ --target other", "target"),
+        ("restore local.db --target cron --to-dir out", "target"),
+    ],
+)
+def test_a_flag_for_backups_is_rejected_with_a_file(command, flag, snapshot, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("cron").mkdir()
+    for name in ("cron/a.db", "local.db"):
+        Path(name).write_bytes(snapshot)
+    (finding,) = run("--endpoints=127.0.0.1:1", *command.split(), code=2)["findings"]
+
+    assert (finding["id"], finding["facts"]["flag"]) == ("flag-without-effect", flag)
+    assert not Path("out").exists()

@@ -149,6 +149,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.encryption-dropped": "Refused: the backups of this cluster in {url} are encrypted, but no key is configured here, so new data would be stored unencrypted. To keep encrypting, pass --recipient {recipients} to `balsadm protect` or `balsadm backup run`. To stop encrypting, pass --unencrypted.",
     "problem.copy-target": "A second target needs `target` in both [clusters.{name}.backup] and [clusters.{name}.backup.copy], and the two must differ.",
     "problem.time-of-day": "`{text}` is not a time of day. Use HH:MM, for example 02:30.",
+    "finding.identity-without-recipient": "{about} is not encrypted: --identity only decrypts. To encrypt backups, pass the public key with --recipient.",
+    "problem.other-key": "{path} cannot decrypt backups for {recipients}. Pass the right key with --identity FILE.",
     "problem.flag-without-effect": "--{flag} has no effect with {other}. Omit one of them.",
     "problem.prefix-not-in-source": "The source has no key with the prefix {prefix}, so nothing was restored. Check the spelling, or choose an earlier time.",
     "column.snapshot": "snapshot",

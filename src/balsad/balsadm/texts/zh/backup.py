@@ -149,6 +149,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.encryption-dropped": "已拒绝：{url} 中此集群的备份已加密，但这里没有配置密钥，新数据将以未加密形式存储。要继续加密，请给 `balsadm protect` 或 `balsadm backup run` 加上 --recipient {recipients}。要停止加密，请加上 --unencrypted。",
     "problem.copy-target": "使用第二个备份目标时，[clusters.{name}.backup] 和 [clusters.{name}.backup.copy] 都必须有 `target`，且两者不能相同。",
     "problem.time-of-day": "`{text}` 不是一天中的时刻。请使用 HH:MM，例如 02:30。",
+    "finding.identity-without-recipient": "{about} 未加密：--identity 只用于解密。要加密备份，请用 --recipient 给出公钥。",
+    "problem.other-key": "{path} 无法解密为 {recipients} 加密的备份。请用 --identity FILE 给出正确的密钥。",
     "problem.flag-without-effect": "--{flag} 与 {other} 一起使用时不起作用。请去掉其中一个。",
     "problem.prefix-not-in-source": "来源中没有前缀为 {prefix} 的键，因此没有恢复任何内容。请检查拼写，或选择更早的时间。",
     "column.snapshot": "快照",

@@ -39,6 +39,8 @@ TEXTS: Final[dict[str, str]] = {
     "finding.protect-no-identity": "私钥不在本机上，因此备份只在加密前接受测试。",
     "finding.protect-keeps-all": "未设置保留策略，完整备份永远不会被删除，备份目标终将写满。",
     "finding.protect-no-alerts": "未配置告警渠道，备份或集群出现故障时不会通知任何人。请在 {path} 中添加带 `webhook` 或 `command` 的 [clusters.{name}.guard.notify.NAME]，然后运行：balsadm guard test",
+    "protect.awaits-encryption": "另一个进程可能仍在向 {url} 存储未加密的变更。等待 {seconds} 秒，直到它检查过新策略。",
+    "finding.protect-other-unencrypted": "此前存储到 {url} 的变更可能未加密。请在其他每台运行 guard 的主机上运行 `balsadm protect`：没有公钥，它们将无法再存储备份。",
     "finding.protect-standby": "另一个进程正在向 {url} 存储变更；它出现故障时，本 guard 会接管。每台主机都有自己的集群文件，因此更改策略后需在那里重复执行。",
     "finding.protect-one-guard": "除非另一台机器上也运行着 guard，否则本机故障时备份会停止。请在第二台主机上运行同一条命令。",
     "finding.protect-other-job": "{about} 也在按安装时的计划做备份。guard 不需要它。删除方法：",
