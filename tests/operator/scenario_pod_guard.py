@@ -100,8 +100,9 @@ def on_control_plane(cluster, url, settings, key):
         kubectl("-n", "kube-system", "create", "secret", "generic", "bucket", *literals)
         kubectl("label", "nodes", "--all", "--overwrite", "node-role.kubernetes.io/control-plane=")
         # A CA bundle of the session would be one more key of the Secret, without which the pod never starts.
+        # The test image has no CA certificates, and the S3 client needs some even for HTTP: it gets the node's.
         command = "backup", "schedule", "--print", "kubernetes", "--secret", "bucket"
-        manifest = printed(cluster, *command, variables={"SSL_CERT_FILE": "", "SSL_CERT_DIR": ""})
+        manifest = printed(cluster, *command, variables={"SSL_CERT_FILE": "", "SSL_CERT_DIR": "/etc/ssl/certs"})
         assert f"needs these keys: {', '.join(KEYS)}\n" in manifest
         apply(manifest, suspend=True)
         kubectl("-n", "kube-system", "create", "job", "first", "--from=cronjob/balsad-backup-node")
