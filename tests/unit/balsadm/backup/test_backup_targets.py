@@ -217,3 +217,13 @@ def test_credentials_come_only_from_configured_sources(tmp_path: Path) -> None:
     keys = s3_options("s3://x", {"profile": "ops"}, profile)["credential_provider"]()
     assert (keys["access_key_id"], keys["secret_access_key"]) == ("f", "g%h")
     assert "credential_provider" not in s3_options("s3://x", {"credentials": "instance"}, environ)
+
+
+def test_missing_ca_certificates_are_not_blamed_on_the_credentials(tmp_path, monkeypatch):
+    pytest.importorskip("obstore")
+    monkeypatch.setenv("SSL_CERT_FILE", "/dev/null")
+    monkeypatch.setenv("SSL_CERT_DIR", str(tmp_path))
+    settings = {"endpoint": "http://127.0.0.1:1", "access-key-id": "testing", "secret-access-key": "testing"}
+    with pytest.raises(Problem) as caught:
+        open_target("s3://backups/prod", settings, {})
+    assert caught.value.id == "no-ca-certificates"

@@ -65,6 +65,8 @@ def open_objects(
                 return kind(bucket, **place, **known)
         except BaseError as error:
             # obstore has only parsed the settings; it has sent no request yet.
+            if "No CA certificates" in str(error):
+                raise Problem("no-ca-certificates", code=USAGE, url=url) from error
             source = _source(scheme, settings, environ)
             raise Problem("bad-credentials", code=USAGE, url=url, source=source, reason=_summary(error)) from error
 
@@ -99,6 +101,8 @@ def _virtual_host(options: Mapping[str, Any], bucket: str) -> dict[str, Any]:
 
 def _source(scheme: str, settings: Mapping[str, Any], environ: Mapping[str, str]) -> str:
     """The source of the credentials."""
+    if scheme == "s3":
+        return str(settings.get("profile") or ("access-key-id" if "access-key-id" in settings else "AWS_ACCESS_KEY_ID"))
     if scheme == "gs":
         return str(settings.get("service-account") or environ.get("GOOGLE_APPLICATION_CREDENTIALS"))
     return str(settings.get("account-key-file") or "AZURE_STORAGE_ACCOUNT_KEY")

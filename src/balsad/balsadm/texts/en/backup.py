@@ -83,6 +83,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.setting-choice": "Invalid value `{value}` for `{name}` in the cluster file. Valid values: {known}",
     "problem.no-bucket": "{url} does not exist: {reason}. Create the bucket first.",
     "problem.no-credentials": 'No credentials were found for {url}. Set them in the cluster file or the environment ({names}). To use the cloud role of this machine, set credentials = "instance" in the cluster file.',
+    "problem.no-ca-certificates": "{url} cannot be opened: this machine has no CA certificates, which the client needs even for HTTP. Install the package ca-certificates, or set SSL_CERT_FILE.",
     "problem.bad-credentials": "The credentials for {url} cannot be used. {source}: {reason}.",
     "problem.no-profile": "The AWS profile {name} was not found in {path}.",
     "problem.no-identity": "{name} is encrypted for {recipients}. Pass the secret key with --identity FILE.",

@@ -83,6 +83,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.setting-choice": "集群文件中的 {name} 不能是 {value}，可用的有：{known}",
     "problem.no-bucket": "{url} 不存在：{reason}。请先创建存储桶。",
     "problem.no-credentials": '没有 {url} 的凭据。请在集群文件或环境变量中指定：{names}；如果本机有云角色：credentials = "instance"',
+    "problem.no-ca-certificates": "无法打开 {url}：本机没有 CA 证书，而客户端即使使用 HTTP 也需要它们。请安装 ca-certificates 软件包，或设置 SSL_CERT_FILE。",
     "problem.bad-credentials": "{url} 的凭据无法使用。{source}：{reason}。",
     "problem.no-profile": "{path} 中没有 AWS profile {name}。",
     "problem.no-identity": "{name} 已为 {recipients} 加密。请用 --identity FILE 提供私钥。",
