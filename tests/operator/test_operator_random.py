@@ -26,6 +26,8 @@ SEEDS = {
     "expired-certificate-of-an-unseen-member": 320,
     "writes-before-recover-quorum-resumes": 1542,
     "reinstalled-with-more-members": 2187,
+    "restore-after-a-package-update": 118,
+    "restore-after-a-package-update-2": 208,
 }
 
 

@@ -74,6 +74,8 @@ def check_same_series(member: Installation, data_version: str, former_version: s
     if running := member.running_release():
         require_not_newer(member, [running.version])
     elif () < series_of(former_version) < installed.series:
+        if member.running is not None:  # its host does not show the program of its process
+            require_not_newer(member, [former_version])
         facts = {"host": host.place, "found": installed.version, "version": former_version}
         return Finding(id="starts-newer-series", about=host.name, remedy="", facts=facts)
     return None

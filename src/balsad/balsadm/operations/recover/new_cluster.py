@@ -86,7 +86,7 @@ class ClusterPlan:
     revision: int = 0
     data_version: str = ""
     former_version: str = ""
-    """The highest cluster version in the members' old data and in the source."""
+    """The highest release series that the members ran, or that their old data or the source records."""
     source_mark: SnapshotMark | None = None
     source_digest: str = ""
     """Of all keys of the source."""

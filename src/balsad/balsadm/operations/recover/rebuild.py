@@ -8,6 +8,7 @@ source    the newest log whose data is complete, a snapshot, or salvaged data
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
@@ -24,7 +25,7 @@ from balsad.balsadm.hosts.inspection import inspect_installation, reinspect
 from balsad.balsadm.hosts.installers import ClusterNames, Task
 from balsad.balsadm.hosts.machine import HostUnreachable, on_all
 from balsad.balsadm.hosts.rejoining import require_intact_files
-from balsad.balsadm.hosts.release import series_of
+from balsad.balsadm.hosts.release import series_name, series_of
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import Journal
@@ -39,6 +40,7 @@ from balsad.balsadm.operations.recover.source_choice import show_logs, verified_
 from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
 from balsad.balsadm.output.printer import Output
 from balsad.client.messages import Member
+from balsad.errors import RequestError
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,7 +81,7 @@ class RebuildPlanner:
         title = self.session.connection.title
         if self._first is None:
             plan = choose_source()
-            versions = [plan.former_version, *on_all(plan.hosts, series_on_host)]
+            versions = [plan.former_version, *on_all(plan.hosts, series_on_host), *self._running_series()]
             self._first = plan = replace(plan, former_version=max(versions, key=series_of))
             self.output.say("rebuild.stays-down", name=title, members=", ".join(plan.members))
             if 2 * len(plan.gone) > len(self._found.members) or self._unlisted_majority(plan.hosts):
@@ -95,6 +97,13 @@ class RebuildPlanner:
         current = self._plan_hosts(self._found)
         require_silent(self.cluster, current.gone)
         return replace(self._first, hosts=current.hosts, relocation=current.relocation)
+
+    def _running_series(self) -> list[str]:
+        """During an upgrade, members run a later series than the cluster version in their data."""
+        with suppress(Problem, RequestError):  # their data then decides
+            members = self.cluster.probe_if_up() if self._roster.responses else []
+            return [series_name(series_of(member.status.version)) for member in members if member.status]
+        return []
 
     def from_survivor(self) -> ClusterPlan:
         """The member with the newest data."""
