@@ -17,7 +17,8 @@ from tests.kit.checkers.healthy_voters import none_is_ended
 from tests.kit.hosts.recover_hosts import Hosts
 from tests.kit.waiting import wait_until
 
-WAIT_S = 180.0
+WAIT_S = 400.0
+"""Each of a guard's checks waits for several timeouts while a member hangs."""
 
 
 class Guards:
