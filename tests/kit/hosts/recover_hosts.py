@@ -251,16 +251,16 @@ class Hosts:
             self.config.read_text().replace("[clusters.prod]\n", f'[clusters.prod]\nid = "{id:x}"\n')
         )
 
-    def begin_anew(self, *flags: str) -> None:
-        """Delete the members' data and bootstrap a new cluster with these flags."""
-        for host in self.hosts:
+    def begin_anew(self, *flags: str, hosts: Sequence[Host] = ()) -> None:
+        """Delete the data of `hosts` (by default all) and bootstrap a new cluster with these flags."""
+        for host in hosts or self.hosts:
             host.kill()
             shutil.rmtree(host.data_dir)
             host.flags = flags
             host.write_script(self.initial)
-        for host in self.hosts:
+        for host in hosts or self.hosts:
             host.start()
-        self.wait()
+        self.wait(*hosts)
 
     def logs(self) -> str:
         return "\n".join(host.log() for host in self.hosts)

@@ -254,6 +254,59 @@ def test_a_compaction_does_not_hide_the_writes_of_a_reinstalled_cluster(single):
     assert lost_after_compaction("other") == (revision + 1, ["m1"])
 
 
+def write_keys(host: Host, prefix: str, count: int) -> int:
+    with Client([host.client_url], timeout=60) as client:
+        return [client.kv.put(f"{prefix}/{number}", "value").header.revision for number in range(count)][-1]
+
+
+def reinstall_without_m3(cluster: Hosts, *flags: str) -> int:
+    """m3 is stopped and keeps the first installation. The second has the same IDs, and a more recent log."""
+    write_keys(cluster[2], "old", 5)
+    cluster[0].kill()  # otherwise m3 may transfer its leadership, and the terms would differ
+    cluster[1].kill()
+    cluster[2].stop()
+    cluster.begin_anew(*flags, hosts=cluster.hosts[:2])
+    return write_keys(cluster[0], "new", 40)
+
+
+def test_a_reinstalled_cluster_does_not_contain_the_writes_of_an_old_member(cluster):
+    revision = reinstall_without_m3(cluster)
+
+    for command in ("recover member m3", "member remove m3"):
+        lost = run(f"{command} --dry-run")["result"]["lost_writes"]
+        assert [(loss["member"], loss["first_revision"]) for loss in lost["members"]] == [("m3", 2)]
+
+    with Client([cluster[0].client_url], timeout=60) as client:
+        client.kv.compact(revision, physical=True)
+    assert run("member remove m3 --dry-run")["result"]["lost_writes"]["state"] != "none"
+
+
+@pytest.mark.parametrize("snapshot_count", [10_000, 10], ids=["logs-overlap", "logs-apart"])
+def test_the_log_of_a_reinstalled_cluster_does_not_contain_the_writes_of_an_old_member(cluster, snapshot_count):
+    reinstall_without_m3(cluster, f"--snapshot-count={snapshot_count}")
+    cluster[1].kill()
+    cluster[0].stop()
+
+    lost = run("recover quorum --from m1 --dry-run")["result"]["lost_writes"]
+
+    assert ("m3", 2) in [(loss["member"], loss["first_revision"]) for loss in lost["members"]]
+
+
+def test_a_snapshot_is_not_taken_to_contain_writes_that_are_only_in_the_log(single):
+    write_keys(single[0], "old", 5)
+    snapshot = save_snapshot(single, "a.db")
+    single.begin_anew()
+    single[0].stop()
+    single[0].flags = ["--backend-batch-interval=1h"]
+    single[0].write_script(single.initial)
+    single[0].start()
+    single.wait()
+    write_keys(single[0], "new", 5)
+    single[0].kill()
+
+    assert run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["unexamined"] == ["m1"]
+
+
 def test_a_recovery_is_not_resumed_without_a_member_that_was_added_meanwhile(single):
     single[0].kill()
     kill_before_step(5, "recover quorum")

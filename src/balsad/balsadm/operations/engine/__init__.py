@@ -6,6 +6,7 @@ goal.py               the user's request, as a condition on a fresh survey
 roster.py             who the members are, from live lists and from their files
 data_gate.py          the only code that moves data aside; the plan's statement about lost writes
 lost_writes.py        which of a member's writes the surviving data lacks
+sampled_writes.py     whether the surviving data has the oldest and newest writes of a member's db file
 positions.py          a member's cluster, log, revision and member list, from its files; remote_db.py reads the db
 journal.py            one synced line before and after each step
 lock.py               the cluster's lock, made of lease_lock.py, host_lock.py and the claim in the backup target

@@ -45,7 +45,7 @@ class Displacement:
     @classmethod
     def of_member(cls, cluster: ClusterClient, host: MemberHost, member_id: int) -> Displacement:
         """One member of a cluster that keeps running."""
-        return cls(hosts=(host,), kept=lambda hosts, positions: KeptCluster(cluster, member_id))
+        return cls(hosts=(host,), kept=lambda hosts, positions: KeptCluster(cluster, host, member_id))
 
 
 @dataclass(frozen=True, slots=True)

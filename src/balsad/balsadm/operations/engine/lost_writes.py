@@ -11,10 +11,11 @@ from __future__ import annotations
 
 import zlib
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
+from itertools import cycle
 from typing import Any
 
 from balsad.balsadm.base.problem import ignored
@@ -26,9 +27,12 @@ from balsad.balsadm.operations.engine.positions import (
     DataPosition,
     covers_every_quorum,
     has_same_history,
+    share_a_request,
     stored_members,
 )
 from balsad.balsadm.operations.engine.remote_db import read_db
+from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_member, read_sample
+from balsad.errors import PermissionDeniedError, UserEmptyError
 from balsad.server.offline.db_file import last_revision, store_revision
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.storage import schema
@@ -167,9 +171,34 @@ class KeptLog(Kept):
     """Whether the source is yet to be copied."""
     follows_newest: bool = False
     """Whether the source is chosen again once all members have stopped."""
+    verdicts: Mapping[str, bool | None] = field(default_factory=dict)
+    """By name, for members whose logs share no request with the source's: whether their db files agree with it."""
+
+    def compared(
+        self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], compare: Callable[[Sample], bool | None]
+    ) -> KeptLog:
+        """With the verdicts. `compare` looks a sample up in the source's db file."""
+        source, verdicts = self.source, {}
+        for host, log in zip(hosts, positions, strict=True):
+            is_source = (log.name, log.term, log.index) == (source.name, source.term, source.index)
+            is_candidate = log.revision > 1 and (bool(log.reason) or has_same_history(source, log))
+            if is_candidate and not is_source and not share_a_request(source, log):
+                verdicts[log.name] = compare(read_sample(host))
+        return replace(self, verdicts=verdicts)
+
+    def _is_foreign(self, position: DataPosition) -> bool:
+        return self.verdicts.get(position.name) is False
+
+    def _is_related(self, position: DataPosition) -> bool:
+        return has_same_history(self.source, position) and not self._is_foreign(position)
+
+    def is_assumed(self, position: DataPosition) -> bool:
+        return self.verdicts.get(position.name, True) is None
 
     def lacks(self, position: DataPosition) -> Loss | None:
         source = self.source
+        if self._is_foreign(position):
+            return _whole_history(position)
         if position.reason:
             return _revisions(position, source.revision) if source.revision else None
         if not has_same_history(source, position):
@@ -185,11 +214,11 @@ class KeptLog(Kept):
 
     def follows(self, position: DataPosition) -> bool:
         if self.follows_newest:
-            return not position.cluster_id or has_same_history(self.source, position)
+            return not position.cluster_id or self._is_related(position)
         return self.follows_source and position.name == self.source.name
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
-        return _covers_newest([self.source, *(log for log in positions if has_same_history(self.source, log))])
+        return _covers_newest([self.source, *filter(self._is_related, positions)])
 
 
 def _covers_newest(positions: Sequence[DataPosition]) -> bool:
@@ -239,8 +268,10 @@ class KeptSnapshot(Kept):
             return False
         has_same_ids = not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
         revision = schema.decode_revision(key)[0] if key else 0
-        if mark.revision <= 1 or revision > position.db_revision:
+        if mark.revision <= 1:
             return has_same_ids
+        if revision > position.db_revision:  # only its log has reached the snapshot's last row
+            return None if has_same_ids else False
         is_compacted = revision <= position.compacted
         if key and (has_same_ids or not is_compacted):
             with ignored("system"):
@@ -274,8 +305,9 @@ class KeptSnapshot(Kept):
 class KeptCluster(Kept):
     """The other members are asked after the files were read, so they are not behind a member of their cluster."""
 
-    def __init__(self, cluster: ClusterClient, member_id: int) -> None:
+    def __init__(self, cluster: ClusterClient, host: MemberHost, member_id: int) -> None:
         self._cluster = cluster
+        self._sample = read_sample(host)
         self._member_id = member_id
 
     @cached_property
@@ -289,6 +321,28 @@ class KeptCluster(Kept):
 
         return cluster.until("members", probe)
 
+    @cached_property
+    def _has_sample(self) -> bool | None:
+        """None if the member's writes cannot be compared with the cluster's."""
+        cluster = self._cluster
+        alive = [member for member in self._others if member.is_alive]
+        revision = max(member.revision for member in alive)
+        sample = {row: put for row, put in self._sample.items() if put.mod_revision <= revision}
+        endpoints = cycle([member.endpoint for member in alive if member.revision == revision])
+
+        def compare() -> bool | None:
+            try:
+                return cluster.at(
+                    next(endpoints), lambda client: compare_with_member(sample, client, cluster.timeout_s)
+                )
+            except (PermissionDeniedError, UserEmptyError):
+                return None
+
+        return cluster.settled(compare) if sample else None
+
+    def is_assumed(self, position: DataPosition) -> bool:
+        return position.revision > 1 and self.follows(position) and self._has_sample is None
+
     def lacks(self, position: DataPosition) -> Loss | None:
         return None if self.follows(position) else _whole_history(position)
 
@@ -299,7 +353,8 @@ class KeptCluster(Kept):
         index, revision = max(own.raftIndex for own in statuses), max(own.header.revision for own in statuses)
         is_ahead = position.commit > index or position.db_revision > revision
         has_split = any(f"{member.member.ID:x}" in position.removed for member in self._others)  # --force-new-cluster
-        return position.cluster_id in (0, self._others[0].cluster_id) and not is_ahead and not has_split
+        has_same_id = position.cluster_id in (0, self._others[0].cluster_id)
+        return has_same_id and not is_ahead and not has_split and self._has_sample is not False
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         return True

@@ -9,7 +9,8 @@ from __future__ import annotations
 import json
 import os
 import tempfile
-from collections.abc import Iterable, Sequence
+import zlib
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -60,6 +61,8 @@ class DataPosition:
     """The index of the last change of members in it."""
     writes: tuple[int, ...] = ()
     """The indexes of the entries that may change keys, leases, users or roles."""
+    checksums: Mapping[int, int] = field(default_factory=dict, compare=False, repr=False)
+    """Of each request, by index. Requests have unique IDs, so another installation does not repeat them."""
     written: float = 0.0
     reason: str = ""
     db_revision: int = 0
@@ -107,10 +110,18 @@ def has_same_history(first: DataPosition, second: DataPosition) -> bool:
         return False  # the newest log has all that was ever committed
     if not older.removed.isdisjoint(newer.voters):
         return False  # a removal is never undone
+    differing = (index for index, crc in older.checksums.items() if newer.checksums.get(index, crc) != crc)
+    if any(older.term_at(index) == newer.term_at(index) for index in differing):
+        return False  # in one history, an index and a term identify an entry
     at = min(newer.commit, older.commit)
     if max(older.begins, older.changed) < newer.changed <= at:
         return False  # only one of them has committed a change of members at that index
     return at <= max(newer.begins, older.begins) or newer.term_at(at) == older.term_at(at)
+
+
+def share_a_request(first: DataPosition, second: DataPosition) -> bool:
+    """Whether the content of two logs shows a common origin."""
+    return any(second.checksums.get(index) == crc for index, crc in first.checksums.items())
 
 
 def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition]) -> bool:
@@ -246,6 +257,9 @@ def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition
         terms=_terms([(start.index, start.term), *((entry.index, entry.term) for entry in entries)]),
         changed=max((entry.index for entry in entries if entry.type != EntryType.NORMAL), default=0),
         writes=tuple(writes),
+        checksums={
+            entry.index: zlib.crc32(entry.data) for entry in entries if entry.type == EntryType.NORMAL and entry.data
+        },
         revision=db.revision + unapplied if db.revision else 0,
         members=members,
         removed=frozenset(removed),

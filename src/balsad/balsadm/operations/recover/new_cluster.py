@@ -37,6 +37,7 @@ from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
 from balsad.balsadm.operations.engine.lost_writes import Kept, KeptLog, KeptSnapshot, SnapshotMark
 from balsad.balsadm.operations.engine.positions import DataPosition, read_copy, read_positions
 from balsad.balsadm.operations.engine.same_keys import file_digest
+from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
@@ -165,9 +166,14 @@ class NewCluster(Operation[ClusterPlan]):
         if not plan.source:
             return KeptSnapshot(plan.mark, hosts, positions)
         if "fetch-source" in self.journal.done:
-            return KeptLog(self._copy)
+            return KeptLog(self._copy).compared(hosts, positions, self._compare_with_copy)
         source = choose(positions, plan.source if plan.is_fixed else "", plan.cluster_id)
-        return KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
+        host = hosts[positions.index(source)]
+        kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
+        return kept.compared(hosts, positions, lambda sample: compare_with_host(sample, host))
+
+    def _compare_with_copy(self, sample: Sample) -> bool | None:
+        return compare_with_data_dir(sample, self.journal.path("copy"))
 
     @property
     def _copy(self) -> DataPosition:

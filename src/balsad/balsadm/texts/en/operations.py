@@ -61,7 +61,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.entries": "Lost writes: {member} has up to {count} writes that the source lacks. They remain only in its old data.",
     "loss.revisions": "Lost writes: {member} has revisions {first_revision} to {last_revision}, which the source lacks. They remain only in its old data.",
     "loss.history": "Lost writes: the data of {member} (cluster {cluster_id}) has another history than the data that is kept. Its writes up to revision {last_revision} are not merged, and remain only in its old data.",
-    "loss.uncompared": "The older writes of {members} cannot be compared with the source, for example after a compaction. If the cluster was reinstalled or restored since the source was saved, they are lost too.",
+    "loss.uncompared": "The older writes of {members} cannot be compared with the data that is kept, for example after a compaction. If a reinstallation or a restore separates them from that data, they are lost too.",
     "finding.starts-newer-series": "{about} will start as etcd {found}, but the cluster's version was {version}. This is an upgrade without the checks of `balsadm upgrade`. To avoid it, install etcd {version} on {host} first.",
     "finding.runs-newer-series": "{about} now runs etcd {found}, but the cluster's version was {version}. If that is not intended, check which program it starts.",
     "loss.serving": "Still serving: {members}. Writes that are accepted there until the stop can be lost too.",

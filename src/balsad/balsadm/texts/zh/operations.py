@@ -61,7 +61,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.entries": "将丢失写入：{member} 最多有 {count} 次写入不在数据源中。它们只保留在该成员的旧数据里。",
     "loss.revisions": "将丢失写入：{member} 的修订版本 {first_revision} 至 {last_revision} 不在数据源中。它们只保留在该成员的旧数据里。",
     "loss.history": "将丢失写入：{member} 的数据（集群 {cluster_id}）与保留的数据历史不同。它截至修订版本 {last_revision} 的写入不会合并，只保留在该成员的旧数据里。",
-    "loss.uncompared": "{members} 较早的写入无法与数据源比较（例如在压缩之后）。如果保存数据源之后集群被重新安装或恢复过，这些写入也将丢失。",
+    "loss.uncompared": "{members} 较早的写入无法与保留的数据比较（例如在压缩之后）。如果两者之间集群被重新安装或恢复过，这些写入也将丢失。",
     "finding.starts-newer-series": "{about} 将以 etcd {found} 启动，而集群原来的版本是 {version}。这是一次未经 `balsadm upgrade` 检查的升级。如需避免，请先在 {host} 上安装 etcd {version}。",
     "finding.runs-newer-series": "{about} 现在运行 etcd {found}，而集群原来的版本是 {version}。如果这不是预期的结果，请检查它启动的是哪个程序。",
     "loss.serving": "仍在提供服务：{members}。停止之前在这些成员上接受的写入也可能丢失。",

@@ -1,0 +1,104 @@
+"""Comparison of the oldest and newest writes in a member's db file with the data that is kept.
+
+A cluster that is reinstalled with the same flags repeats its IDs, terms and indexes, so only content shows a member's
+history. A comparison returns True if the writes agree, False if one differs, and None if none can be compared.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final, TypeAlias, TypeVar
+
+from google.protobuf.message import DecodeError
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.machine import HostUnreachable
+from balsad.balsadm.operations.engine.remote_db import read_db
+from balsad.client.client import Client
+from balsad.errors import CompactedError
+from balsad.server.offline.db_file import compacted_revision, last_revision, open_view, store_revision
+from balsad.server.offline.db_store import FileBuckets
+from balsad.server.offline.errors import OpsError
+from balsad.server.proto.kv_pb2 import KeyValue
+from balsad.server.storage import DataDir, StorageError, schema
+from balsad.server.storage.bolt import View
+
+T = TypeVar("T")
+Sample: TypeAlias = Mapping[bytes, KeyValue]
+"""Puts, by their key in the bucket `key`."""
+_ROWS: Final = 8
+"""From each end. The newest rows differ first, and the oldest are the most likely to survive a compaction."""
+
+
+def read_sample(host: MemberHost) -> Sample:
+    """Empty if the db file cannot be read. Raises Problem for an unreachable host."""
+    return _read_if_readable(host, _sample) or {}
+
+
+def _read_if_readable(host: MemberHost, read: Callable[[View], T]) -> T | None:
+    try:
+        return read_db(host, read)
+    except HostUnreachable:
+        raise
+    except Problem:
+        return None
+
+
+def _sample(view: View) -> Sample:
+    buckets, newest = FileBuckets("", view), max(0, last_revision(view) - _ROWS + 1)
+    rows = [row for start in (0, newest) for row in buckets.scan(schema.KEY, start.to_bytes(8), None, _ROWS)]
+    # A restore marks its new revision with an empty row.
+    return {row: _decode(value) for row, value in rows if value and not schema.decode_revision(row)[2]}
+
+
+def _decode(value: bytes) -> KeyValue:
+    try:
+        return KeyValue.FromString(value)
+    except DecodeError as error:
+        raise ValueError(str(error)) from error
+
+
+def compare_with_host(sample: Sample, host: MemberHost) -> bool | None:
+    """Raises Problem for an unreachable host."""
+    return _read_if_readable(host, lambda view: _compare_with_db(sample, view))
+
+
+def compare_with_data_dir(sample: Sample, data_dir: str) -> bool | None:
+    """The data dir is on this machine."""
+    try:
+        with open_view(DataDir(data_dir).db) as view:
+            return _compare_with_db(sample, view)
+    except (OpsError, StorageError, ValueError, LookupError, TypeError):
+        return None
+
+
+def _compare_with_db(sample: Sample, view: View) -> bool | None:
+    compacted, revision = compacted_revision(view), store_revision(view)
+
+    def compare(row: bytes, put: KeyValue) -> bool | None:
+        if value := FileBuckets("", view).get(schema.KEY, row):
+            return _decode(value) == put
+        return False if compacted < put.mod_revision <= revision else None
+
+    return _verdict(compare(row, put) for row, put in sample.items())
+
+
+async def compare_with_member(sample: Sample, client: Client, timeout_s: float) -> bool | None:
+    """The member must have reached the sample's revisions. Raises RequestError."""
+
+    async def compare(put: KeyValue) -> bool | None:
+        try:
+            kvs = (await client.kv.get(put.key, revision=put.mod_revision, serializable=True, timeout=timeout_s)).kvs
+        except CompactedError:
+            kvs = (await client.kv.get(put.key, serializable=True, timeout=timeout_s)).kvs
+            if not kvs or kvs[0].mod_revision > put.mod_revision:
+                return None
+        return bool(kvs) and (kvs[0].mod_revision, kvs[0].value) == (put.mod_revision, put.value)
+
+    return _verdict([await compare(put) for put in sample.values()])
+
+
+def _verdict(results: Iterable[bool | None]) -> bool | None:
+    known = [result for result in results if result is not None]
+    return all(known) if known else None
