@@ -38,7 +38,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.protect-unencrypted": "The backups are not encrypted: anyone who can read a target can read all keys and values.",
     "finding.protect-no-identity": "The secret key is not on this machine, so backups are tested only before they are encrypted.",
     "finding.protect-keeps-all": "No retention is set, so full backups are never removed and the target will fill up.",
-    "finding.protect-no-alerts": "No alert channel is configured, so nobody is notified if backups or the cluster fail. Add [clusters.{name}.guard.notify.NAME] with a `webhook` or `command` to {path}, then run: balsadm guard test",
+    "finding.protect-no-alerts": "No alert channel is configured, so no alert is sent if backups or the cluster fail. Add [clusters.{name}.guard.notify.NAME] with a `webhook` or `command` to {path}, then run: balsadm guard test",
     "protect.awaits-encryption": "Another process may still store unencrypted changes in {url}. Waiting {seconds} s until it has checked the new policy.",
     "finding.protect-other-unencrypted": "Changes that were stored in {url} until now may be unencrypted. Run `balsadm protect` on every other host that has a guard: without the public key, it can no longer store backups.",
     "finding.protect-standby": "Another process stores the changes in {url}, and this guard takes over if it fails. Each host has its own cluster file, so repeat changes of the policy there.",
