@@ -14,7 +14,7 @@ from tests.kit.random_operator.command import KILLED, Workstation, run_balsadm
 from tests.kit.random_operator.ledger import NO_LOSS, Claim
 from tests.kit.random_operator.oracle import Oracle, RequestFailed, majority
 from tests.kit.random_operator.statements import claims_in, claims_of_result
-from tests.kit.waiting import wait_for_success, wait_until
+from tests.kit.waiting import WaitTimeout, wait_for_success, wait_until
 
 ADVICE_MAX = 12
 """The number of commands that may be needed after a failure."""
@@ -203,7 +203,7 @@ class RandomOperator:
         is_excused = victim and victim.name != task.subject and victim.name not in self._running_at_prompt
         may_be_down = self.unreliable | ({victim.name} if is_excused else set())
         defect = self.oracle.defect(may_be_down)
-        if defect and self.unreliable - self.oracle.processes().keys():
+        if defect and self._has_exited_for_lack_of_space():
             return  # the oracle's own write has ended a member on a full disk
         assert not defect, f"exit code 0, but: {defect}"
         assert self.oracle.names() == sorted(task.members), f"exit code 0, but the members are {self.oracle.names()}"
@@ -221,6 +221,14 @@ class RandomOperator:
                 self.oracle.check_peer_ports(may_be_down)
         for name in dependents.keys() - may_be_down:
             assert set(dependents[name]) <= set(self.hosts[name].dependents()), f"a dependent on {name} is stopped"
+
+    def _has_exited_for_lack_of_space(self):
+        """A member stops responding a moment before its process ends."""
+        with suppress(WaitTimeout):
+            return self.unreliable and wait_until(
+                lambda: self.unreliable - self.oracle.processes().keys(), "it has exited", timeout_s=10
+            )
+        return False
 
     def _follow_advice(self, task, result):
         """Run printed commands until the cluster is healthy and no operation is unfinished."""

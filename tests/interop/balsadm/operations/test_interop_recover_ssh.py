@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 from pathlib import Path
 
 import pytest
@@ -67,6 +68,7 @@ def test_the_data_dir_of_a_running_member_is_found_from_its_flags(
                 assert not detected.is_lost
 
         lost = cluster[0]
+        os.kill(int(lost.pid_path.read_text()), signal.SIGSTOP)  # or it would exit when it next purges old files
         lost.data_dir.rename(tmp_path / "elsewhere")
         for settings in ({"ssh": "", **COMMANDS}, {"ssh": HOST, **COMMANDS}):
             detected = find_host(lost.name, [lost.peer_url], settings)
