@@ -55,6 +55,11 @@ def count_calls(before: Metrics, after: Metrics, own: Mapping[str, int]) -> dict
     return calls
 
 
+def without_own_watches(calls: Mapping[str, MethodCalls], own: int) -> dict[str, MethodCalls]:
+    remaining = {**calls, "Watch": MethodCalls(calls.get("Watch", MethodCalls()).count - own)}
+    return total_calls([{method: row for method, row in remaining.items() if row.count > 0}])
+
+
 def total_calls(tables: Iterable[Mapping[str, MethodCalls]]) -> dict[str, MethodCalls]:
     """The sum of several tables, limited to the METHODS_MAX most frequent methods, which come first."""
     by_method = defaultdict(list)

@@ -13,7 +13,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import PROBE_TIMEOUT_S, MemberStatus, probe_cluster, run_concurrently
 from balsad.balsadm.hosts.host import configured_host
 from balsad.balsadm.performance import diagnosis, loads
-from balsad.balsadm.performance.calls import total_calls
+from balsad.balsadm.performance.calls import total_calls, without_own_watches
 from balsad.balsadm.performance.host_probe import HostProbe
 from balsad.balsadm.performance.member_reader import MemberReader
 from balsad.balsadm.performance.samples import ClusterSample, Gap, merge
@@ -181,6 +181,7 @@ def _trimmed_prefixes(prefixes: loads.Loads) -> loads.Loads:
 
 def _with_watched_writes(sample: ClusterSample, watch: WriteWatch) -> ClusterSample:
     """The watch sees the writes through all members, so it replaces those that some members have counted."""
+    sample = replace(sample, calls=without_own_watches(sample.calls, watch.take_requests()))
     written = watch.take(sample.applied(lambda member: member.puts), sample.applied(lambda member: member.put_bytes))
     if watch.error:
         return replace(sample, gaps=(*sample.gaps, Gap("watch", watch.client.endpoints[0], watch.error)))

@@ -27,6 +27,7 @@ class WriteWatch:
         self.client = client
         self.error = ""
         self._seen = LoadTable()
+        self._requests = 0
         self._task = client.loop.create_task(self._run())
 
     def take(self, puts: float, put_bytes: float) -> dict[str, Load]:
@@ -41,6 +42,11 @@ class WriteWatch:
             name: Load(writes=load.writes * factor, write_bytes=load.write_bytes * byte_factor)
             for name, load in rows.items()
         }
+
+    def take_requests(self) -> int:
+        """The number of watches that it has created or canceled since the last call."""
+        requests, self._requests = self._requests, 0
+        return requests
 
     def close(self) -> None:
         self._task.cancel()
@@ -59,6 +65,7 @@ class WriteWatch:
         filters = [WatchCreateRequest.NODELETE]
         watcher = self.client.watch.watch(b"", prefix=True, filters=filters, require_leader=False, verify_history=False)
         events, total_bytes = 0, 0
+        self._requests += 1
         try:
             async for response in watcher:
                 self.error = ""
@@ -70,3 +77,4 @@ class WriteWatch:
                     return
         finally:
             watcher.cancel()
+            self._requests += 1
