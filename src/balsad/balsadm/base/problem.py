@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from importlib import import_module
 from typing import Any, Final, Self
 
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.base.go.errors import reason as reason
 
 FAILED: Final = 1
@@ -30,11 +31,11 @@ class Problem(Exception):
         self.id = id
         self.code = code
         self.facts = facts
-        self.next_commands: tuple[str, ...] = ()
+        self.next_commands: tuple[NextCommand, ...] = ()
 
     def suggest(self, *commands: str) -> Self:
-        """Name the commands to run next, best first, in place of those that the message names."""
-        self.next_commands = commands
+        """Name the commands to run next, best first, in place of those in `texts/commands.py`."""
+        self.next_commands = tuple(map(NextCommand, commands))
         return self
 
 

@@ -12,6 +12,7 @@ To add a command:
 3. `texts/en/` and `texts/zh/`, in the file of its group: `help.COMMAND` (a one-line summary), `example.COMMAND`,
    `flag.NAME` for each new flag (`flag.COMMAND.NAME` where a flag has another meaning there), and its messages.
 4. `schemas.py`: the fields of `output.result`.
+5. `base/next_command.py`: whether it changes anything.
 
 A command reaches the cluster through `context.session` and reports through `context.output`:
 
@@ -25,6 +26,7 @@ A command reaches the cluster through `context.session` and reports through `con
     context.confirm(steps)                            before a change: shows the plan, handles --dry-run and --yes
 
 Exit codes are in `base/problem.py`. The packages below raise `Problem` with an ID and fields, never with text.
+The commands that a problem suggests are in `texts/commands.py`.
 """
 
 from __future__ import annotations

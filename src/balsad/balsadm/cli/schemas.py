@@ -433,6 +433,7 @@ def schema_of(command: str) -> dict[str, Any]:
         "result": RESULTS[command],
         "findings": [FINDING],
         "next": Maybe([str]),
+        "next_details": Maybe([{"command": str, "description": str, "changes": bool}]),
     }
     schema = _schema(envelope)
     # A command that ended early reports fewer fields.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Coroutine, Sequence
+from contextlib import suppress
 from functools import cached_property
 from shlex import join, quote
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -221,7 +222,9 @@ class ClusterSession:
         login += [flag.partition(":")[0] for flag in given_flags(self._flags, "user")]
         if not (address or login) or "balsadm " not in command or "balsadm -C" in command:
             return command
-        named = self._flags.text("cluster") or self.connection.name
+        named = self._flags.text("cluster")
+        with suppress(Problem):  # the command may be suggested because the connection's settings are wrong
+            named = named or self.connection.name
         prefix = join(["balsadm", *(["-C", named] if named else address), *login])
         return command if f"{prefix} " in command else command.replace("balsadm ", f"{prefix} ", 1)
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import base64
 import json
 import os
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, Protocol
 
 from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
 from balsad.balsadm.output.columns import boxed, column_lines
@@ -46,6 +48,7 @@ class Output:
         self.retry_command = ""
         """Set by operations, whose failures always name a next command: this one, if there is no other."""
         self.next_commands: list[str] = []
+        self._next_details: list[dict[str, object]] = []
         self._is_muted = False
         self._command = command
         self._session = session
@@ -172,26 +175,49 @@ class Output:
         runs_in_pods = getattr(self._session, "runs_in_pods", False)  # not in the released `SelectedCluster`
         if runs_in_pods and (comment := advice_for_pods(command, self.text)):
             return comment
-        return self._session.for_this_cluster(command)
+        return NextCommand(command).render(self._session.for_this_cluster)
 
     def fail(self, problem: Problem) -> None:
         self.code = problem.code
         self.findings.append(
             {"id": problem.id, "severity": "error", "about": "", "facts": problem.facts, "remedy": ""},
         )
+        commands = problem.next_commands or commands_in(f"problem.{problem.id}", problem.facts)
+        if not self.retry_command:  # only an operation lists its next commands below the message
+            self._fail_inline(problem, commands)
+            return
         self.note(f"problem.{problem.id}", **problem.facts)
-        if self.retry_command:
-            commands = problem.next_commands or commands_in(f"problem.{problem.id}", problem.facts)
-            if commands:
-                self.suggest(commands)
-            elif problem.code != USAGE:
-                self.suggest([self.retry_command], "next.retry")
+        if commands:
+            self.suggest(commands)
+        elif problem.code != USAGE:
+            self.suggest([self.retry_command], "next.retry")
+
+    def _fail_inline(self, problem: Problem, commands: Sequence[str]) -> None:
+        """Print the message of a problem, with each next command that it names as it must be typed."""
+        text = self.text(f"problem.{problem.id}", **problem.facts)
+        rendered = dict(zip(commands, self._record_next(commands), strict=True))
+        if any(command != typed for command, typed in rendered.items()):
+            pattern = "|".join(map(re.escape, sorted(rendered, key=len, reverse=True)))
+            self.note("problem.tool", text=re.sub(pattern, lambda match: rendered[match[0]], text))
+        else:
+            self.note(f"problem.{problem.id}", **problem.facts)
 
     def suggest(self, commands: Sequence[str], text_id: str = "next.first") -> None:
-        """Print the commands to run next. They are alternatives, best first."""
-        self.next_commands = [redact_passwords(self.advice(command)) for command in commands]
-        for number, command in enumerate(self.next_commands):
+        """Print the commands to run next, with their descriptions. They are alternatives, best first."""
+        for number, command in enumerate(map(NextCommand, self._record_next(commands))):
             self.note("next.other" if number else text_id, command=command)
+            if command.description_id:
+                effect = "next.changes" if command.changes else "next.reads"
+                self.note(effect, description=self.text(command.description_id))
+
+    def _record_next(self, commands: Sequence[str]) -> list[str]:
+        """Add commands to the JSON object. Returns them for the selected cluster."""
+        self.next_commands = [redact_passwords(self.advice(command)) for command in commands]
+        self._next_details = [
+            {"command": command, "description": Texts("en").first(command.description_id), "changes": command.changes}
+            for command in map(NextCommand, self.next_commands)
+        ]
+        return self.next_commands
 
     def finish(self) -> None:
         if self.format == "json":
@@ -205,6 +231,7 @@ class Output:
             }
             if self.next_commands:
                 whole["next"] = self.next_commands
+                whole["next_details"] = self._next_details
             self.console.print(printable_json(json.dumps(whole, default=_plain, ensure_ascii=False)))
 
 

@@ -1,25 +1,100 @@
-"""Finds the commands that a message advises, so that scripts get the same advice as people."""
+"""The commands that each problem suggests, best first, unless its code calls `Problem.suggest`.
+
+A message may name them too, for a reader. tests/unit/balsadm/cli/test_cli_advice.py parses both.
+"""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Final
 
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.texts import Texts
 
-_COMMAND: Final = re.compile(r"`(balsadm [^`]+)`|(?:: |See )(balsadm [^`,;.]+|\{command\})$")
-_PLACEHOLDER: Final = re.compile(r"\b[A-Z]{2,}\b")
+NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
+    **dict.fromkeys(
+        (
+            *("no-answer", "no-login", "other-keys", "member-crashed", "members-unexpected"),
+            *("member-unhealthy-after", "old-cluster-serves", "alarm-remains", "goal-unobserved"),
+            *("goal-member-missing", "goal-member-remains", "goal-other-address", "goal-other-data"),
+            *("unknown-message", "roll-unhealthy", "roll-alarm", "roll-timeout", "roll-other-data"),
+            *("membership-unhealthy", "upgrade-downgrade-blocked"),
+        ),
+        ("balsadm doctor",),
+    ),
+    **dict.fromkeys(
+        (
+            *("cluster-has-job", "cluster-has-operation", "dependents-stopped", "files-deleted"),
+            *("unit-not-reloaded", "unit-masked", "manifest-duplicate", "kubelet-stopped"),
+            *("kubernetes-failed", "no-statefulset", "pod-not-stopped", "helper-pending"),
+            *("pods-owned-by-operator", "pods-owned-by-manifest", "installer-owns"),
+        ),
+        ("{command}",),
+    ),
+    **dict.fromkeys(
+        (
+            *("no-such-backup", "several-clusters", "manifest-altered", "no-chain", "moment-before"),
+            *("backup-not-in-timeline",),
+        ),
+        ("balsadm backup list",),
+    ),
+    **dict.fromkeys(
+        (
+            *("repair-of-earlier", "journal-damaged", "operation-overtaken", "copy-outdated"),
+            *("cluster-replaced", "members-added"),
+        ),
+        ("balsadm recover abandon",),
+    ),
+    **dict.fromkeys(
+        ("demo-unrepaired", "nobody-answers", "no-voting-member", "not-in-time", "no-successor"), ("balsadm status",)
+    ),
+    **dict.fromkeys(("command-elsewhere", "ui-read-only"), ()),
+    **dict.fromkeys(("settings-not-editable", "settings-behind-wrapper", "ca-not-loaded"), ("balsadm restart",)),
+    **dict.fromkeys(("snapshot-url", "no-such-snapshot"), ("balsadm backup list --target {url}",)),
+    **dict.fromkeys(("renew-ca-first", "cert-is-ca"), ("balsadm certs renew --ca",)),
+    **dict.fromkeys(("rollback-when", "no-key"), ("balsadm history {quoted}",)),
+    **dict.fromkeys(("k8s-kind", "k8s-kind-near"), ("balsadm k8s ls",)),
+    **dict.fromkeys(("only-member", "no-survivor"), ("balsadm recover data", "balsadm restore latest")),
+    **dict.fromkeys(("quorum-would-be-lost", "salvage-which"), ("balsadm recover quorum",)),
+    "target-empty": ("balsadm backup check",),
+    "target-full": ("balsadm backup prune --keep-daily 7",),
+    "follow-run": ("balsadm backup run",),
+    "job-backup-unusable": ("balsadm backup show {name} --target {url}",),
+    "follow-verify": ("balsadm backup verify",),
+    "certificate-ended": ("balsadm certs renew",),
+    "check-disk-dd": ("balsadm check-disk {quoted}",),
+    "unknown-cluster": ("balsadm cluster add {name}",),
+    "demo-not-running": ("balsadm demo",),
+    "keys-differ": ("balsadm doctor hash-differs",),
+    "unknown-message-near": ("balsadm explain {name}",),
+    "k8s-value": ("balsadm get {quoted} --hex",),
+    "top-no-history": ("balsadm guard",),
+    "guard-runs": ("balsadm guard status",),
+    "k8s-no-object": ("balsadm k8s ls {quoted}",),
+    "empty-key": ("balsadm ls",),
+    "not-a-pod": ("balsadm member remove {name} --gone",),
+    "changes-not-stored": ("balsadm protect",),
+    "source-broken": ("balsadm recover data",),
+    "restart-without-data": ("balsadm recover member {member}",),
+    "member-of-another": ("balsadm recover member {name}",),
+    "member-silent-first": ("balsadm recover member {quoted}",),
+    "other-cluster-serves": ("balsadm recover reset",),
+    "restored-unverified": ("balsadm recover resume",),
+    "repair-unfinished": ("balsadm recover resume", "balsadm recover abandon"),
+    "still-full": ("balsadm recover space",),
+    "forces-new-cluster": ("balsadm restart --unset force-new-cluster",),
+    "nothing-to-salvage": ("balsadm restore latest",),
+    "salvage-loss": ("balsadm restore latest", "{command}"),
+    "goal-not-upgraded": ("balsadm upgrade",),
+    "member-held-back": ("balsadm upgrade --rollback", "balsadm upgrade --finalize"),
+}
+"""By problem ID. Each field becomes one argument, except `command` and `quoted`, which are already quoted."""
 
 
-def commands_in(text_id: str, facts: Mapping[str, object]) -> list[str]:
-    """The commands in backticks or at the end of the English text, except those that the reader must complete.
-
-    They are searched for before the facts are filled in, so a fact is never more than one argument.
-    """
+def commands_in(text_id: str, facts: Mapping[str, object]) -> list[NextCommand]:
+    """The commands that the message `problem.ID` suggests."""
     arguments = {
         name: str(value) if name in ("command", "quoted") else quote(str(value)) for name, value in facts.items()
     }
-    templates = [match[1] or match[2] for match in _COMMAND.finditer(Texts("en").first(text_id))]
-    return [template.format(**arguments) for template in templates if not _PLACEHOLDER.search(template)]
+    templates = NEXT_COMMANDS.get(text_id.removeprefix("problem."), ())
+    return [NextCommand(template.format(**arguments)) for template in templates]

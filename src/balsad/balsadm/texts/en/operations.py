@@ -8,6 +8,8 @@ TEXTS: Final[dict[str, str]] = {
     "next.first": "Next: {command}",
     "next.other": "Or: {command}",
     "next.retry": "To try again: {command}",
+    "next.changes": "    {description} (makes changes)",
+    "next.reads": "    {description} (changes nothing)",
     "flag.observe": "How long the first changed member must keep running before the next is changed (default: 45s; 0: skip)",
     "flag.recover resume.timeout": "How long each remaining member may take to become healthy",
     "flag.recover resume.yes": "Do not ask, even if the remaining steps stop a serving cluster or lose more writes",

@@ -8,6 +8,8 @@ TEXTS: Final[dict[str, str]] = {
     "next.first": "下一步：{command}",
     "next.other": "或者：{command}",
     "next.retry": "如需重试：{command}",
+    "next.changes": "    {description}（会做出更改）",
+    "next.reads": "    {description}（不做任何更改）",
     "flag.observe": "第一个成员变更后须持续运行多久才继续变更下一个（默认 45s；0 表示跳过）",
     "flag.recover resume.timeout": "其余每个成员恢复健康的最长等待时间",
     "flag.recover resume.yes": "即使剩余步骤会停止正在提供服务的集群或丢失更多写入，也不询问",
