@@ -124,6 +124,24 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.operations.recover.hosts": "balsad.balsadm.hosts.data_transfer",
     "balsad.balsadm.operations.restart.engine": "balsad.balsadm.operations.engine.rolling",
     "balsad.balsadm.operations.restart.members": "balsad.balsadm.operations.engine.member_hosts",
+    # balsadm: hosts
+    **_moved_into("balsad.balsadm.hosts", "balsad.balsadm.hosts.model", "host installation installers release servers"),
+    **_moved_into("balsad.balsadm.hosts", "balsad.balsadm.hosts.model", "settings config_file unit"),
+    **_moved_into("balsad.balsadm.hosts", "balsad.balsadm.hosts.transport", "machine probe"),
+    **_moved_into("balsad.balsadm.hosts", "balsad.balsadm.hosts.supervisors.systemd", "unit_settings unit_start"),
+    **_moved_into("balsad.balsadm.hosts.pods", "balsad.balsadm.hosts.transport.pods", "helper member_pod"),
+    "balsad.balsadm.hosts.commands": "balsad.balsadm.hosts.supervisors.commands",
+    "balsad.balsadm.hosts.containers": "balsad.balsadm.hosts.supervisors.container",
+    "balsad.balsadm.hosts.linux": "balsad.balsadm.hosts.detection",
+    "balsad.balsadm.hosts.platform": "balsad.balsadm.hosts.detection",
+    "balsad.balsadm.hosts.pod_settings": "balsad.balsadm.hosts.supervisors.static_pod.pod_settings",
+    "balsad.balsadm.hosts.pods": "balsad.balsadm.hosts.supervisors.statefulset",
+    "balsad.balsadm.hosts.pods.platform": "balsad.balsadm.hosts.transport.pods.exec",
+    "balsad.balsadm.hosts.script_detection": "balsad.balsadm.hosts.host_script",
+    "balsad.balsadm.hosts.static_pods": "balsad.balsadm.hosts.supervisors.static_pod.supervisor",
+    "balsad.balsadm.hosts.supervisor": "balsad.balsadm.hosts.supervisors.interface",
+    "balsad.balsadm.hosts.systemd": "balsad.balsadm.hosts.supervisors.systemd.supervisor",
+    "balsad.balsadm.kubectl.shells": "balsad.balsadm.hosts.transport.connection",
     # balsadm: backup
     "balsad.balsadm.backup.targets.folder": "balsad.balsadm.backup.targets.directory",
     "balsad.balsadm.cli.backup_settings": "balsad.balsadm.backup.settings",
@@ -200,7 +218,18 @@ NAMES: dict[str, str] = {
     # balsadm: repair
     "balsad.balsadm.operations.engine.cluster_client:Living": "ClusterClient",
     # balsadm: doctor
-    "balsad.balsadm.hosts.host:noted_host": "configured_host",
+    "balsad.balsadm.hosts.model.host:noted_host": "balsad.balsadm.hosts.detection:configured_host",
+    "balsad.balsadm.hosts.model.host:configured_host": "balsad.balsadm.hosts.detection:configured_host",
+    **{
+        f"balsad.balsadm.hosts.{old}:{name}": f"balsad.balsadm.hosts.{new}:{name}"
+        for old, new, names in (
+            ("model.release", "programs", "release_of_program release_of_service release_of_process is_program_file"),
+            ("transport.machine", "transport.ssh", "ssh_to"),
+            ("supervisors.interface", "supervisors.shell", "ShellSupervisor"),
+            ("detection", "transport.ssh", "without_prompts"),
+        )
+        for name in names.split()
+    },
     "balsad.balsadm.doctor.health:look": "probe_facts",
     "balsad.balsadm.doctor.health:noted_members": "recorded_members",
     "balsad.balsadm.doctor.health:refuse_ended": "refuse_expired_certificates",

@@ -1,18 +1,20 @@
-"""A platform whose hosts are this machine, with the servers that a test describes."""
+"""Hosts that are this machine, with the servers that a test describes."""
 
 from __future__ import annotations
 
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.linux import LinuxPlatform
-from balsad.balsadm.hosts.servers import EtcdServer, HostSurvey
+from collections.abc import Iterator
+from contextlib import contextmanager
+from unittest.mock import patch
+
+from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
+from balsad.balsadm.hosts.supervisors.interface import Supervisor
+from balsad.balsadm.hosts.transport.ssh import SshTransport
 
 
-class DescribedPlatform(LinuxPlatform):
-    def __init__(self, *servers: EtcdServer, **facts: object) -> None:
-        self._survey = HostSurvey(servers=servers, **facts)
-
-    def command_line(self, ssh: str, script: str, *, as_root: bool) -> list[str]:
-        return ["sh", "-c", script]
-
-    def survey(self, host: MemberHost, **options: object) -> HostSurvey:
-        return self._survey
+@contextmanager
+def described_hosts(*servers: EtcdServer, **facts: object) -> Iterator[None]:
+    with (
+        patch.object(Supervisor, "own_survey", return_value=HostSurvey(servers=servers, **facts)),
+        patch.object(SshTransport, "command", return_value=["sh"]),
+    ):
+        yield

@@ -21,7 +21,6 @@ from unittest.mock import patch
 
 import balsad.balsadm
 from balsad.balsadm.cli.app import run
-from balsad.balsadm.hosts.platform import use_platform
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.journal import END, PLAN, Journal
 from balsad.balsadm.operations.engine.steps import Action
@@ -29,7 +28,7 @@ from balsad.balsadm.output.printer import Output
 from balsad.ctl.console import Console
 from tests.kit.random_operator import clock, shortcuts
 from tests.kit.random_operator.planted import ACTION, PLANTED, skip_step
-from tests.kit.random_operator.platform import ThreadPlatform
+from tests.kit.random_operator.platform import ThreadHosts
 from tests.kit.random_operator.statements import Message
 
 KILLED = -signal.SIGKILL
@@ -144,8 +143,7 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
     if workstation.planted:
         for name, replacement in PLANTED[workstation.planted].replacements.items():
             patch(f"balsad.balsadm.operations.{name}", replacement).start()
-    platform = ThreadPlatform(workstation.directory, report)
-    with use_platform(platform) if workstation.has_thread_hosts else nullcontext():
+    with ThreadHosts(workstation.directory, report).registered() if workstation.has_thread_hosts else nullcontext():
         console = Console(1, 2)
         code = run(console, ["-w", "json", *arguments])
         console.flush()

@@ -2,16 +2,19 @@
 
 import json
 import re
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from unittest.mock import patch
 
-from balsad.balsadm.hosts.machine import HostUnreachable
-from balsad.balsadm.hosts.platform import Platform
-from balsad.balsadm.hosts.release import release_of_program
-from balsad.balsadm.hosts.servers import HostSurvey, describe_server
-from balsad.balsadm.hosts.settings import MemberSettings
-from balsad.balsadm.hosts.supervisor import Supervisor
-from balsad.balsadm.hosts.unit_settings import UnitSettings
+from balsad.balsadm.hosts import detection
+from balsad.balsadm.hosts.model.servers import HostSurvey, describe_server
+from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.programs import release_of_program
+from balsad.balsadm.hosts.supervisors.interface import Supervisor
+from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
+from balsad.balsadm.hosts.transport import machine
+from balsad.balsadm.hosts.transport.interface import Transport
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 
 SERVICE = "etcd.service"
 UNITS = "/etc/systemd/system"
@@ -26,9 +29,20 @@ def unit_files(disk, unit_path):
     return {}
 
 
-class ThreadPlatform(Platform):
+class ThreadHosts:
+    """Adds a transport and a supervisor to those of balsadm, for every host but this machine."""
+
     def __init__(self, directory, report):
         self.directory, self.report = Path(directory), report
+
+    @contextmanager
+    def registered(self):
+        transport, supervisor = (type(kind.__name__, (kind,), {"hosts": self}) for kind in (_Transport, _Supervisor))
+        with (
+            patch.object(machine, "TRANSPORTS", (transport, *machine.TRANSPORTS)),
+            patch.object(detection, "SUPERVISORS", (supervisor, *detection.SUPERVISORS)),
+        ):
+            yield
 
     def root(self, ssh):
         """Hosts are named mN, and have the addresses 10.0.0.3N and 10.0.0.4N."""
@@ -37,16 +51,30 @@ class ThreadPlatform(Platform):
             raise HostUnreachable(ssh, root.name, "No route to host")
         return root
 
-    def command_line(self, ssh, script, *, as_root):
-        if not ssh:
-            return ["sh", "-c", script]
-        # The files are in memory, and `sync` would wait for all disks of the machine.
-        return ["nsenter", "-m", "-t", (self.root(ssh) / "pid").read_text(), "sh", "-c", f"sync() {{ :; }}\n{script}"]
 
-    def survey(self, host, *, with_containers=False):
+class _Transport(Transport):
+    @staticmethod
+    def reaches(address):
+        return bool(address)
+
+    def command(self):
+        return ["nsenter", "-m", "-t", (self.hosts.root(self.address) / "pid").read_text(), "sh"]
+
+    def prepare(self, script, *, as_root):
+        # The files are in memory, and `sync` would wait for all disks of the machine.
+        return super().prepare(f"sync() {{ :; }}\n{script}", as_root=as_root)
+
+
+class _Supervisor(Supervisor):
+    @classmethod
+    def controls(cls, host):
+        return True
+
+    def own_survey(self):
+        host = self.host
         if not host.ssh:
             return HostSurvey()
-        root, servers = self.root(host.ssh), []
+        root, servers = self.hosts.root(host.ssh), []
         for unit in sorted(path.name for path in Path(f"{root}/disk{UNITS}").glob("*.service")):
             with suppress(FileNotFoundError):
                 pid, program, environment = json.loads((root / f"{unit}.process").read_text())
@@ -64,27 +92,24 @@ class ThreadPlatform(Platform):
                 servers.append(describe_server(stored, source=unit, unit=unit))
         return HostSurvey(servers=tuple(servers), has_systemd=True)
 
-    def supervisor(self, host):
-        return ThreadSupervisor(host, self)
+    def start_command(self):
+        return self.host.command_from_here(f"systemctl start {self.host.service.removesuffix('.service')}")
 
-
-class ThreadSupervisor(Supervisor):
-    def __init__(self, host, platform):
-        super().__init__(host)
-        self.platform = platform
+    def restart_command(self):
+        return self.start_command().replace("systemctl start", "systemctl restart")
 
     def stop(self, timeout_s=0):
-        self.platform.report("stop", f"{self.platform.root(self.host.ssh).name} {self.host.service}")
+        self.hosts.report("stop", f"{self.hosts.root(self.host.ssh).name} {self.host.service}")
 
     def start(self):
-        self.platform.report("start", f"{self.platform.root(self.host.ssh).name} {self.host.service}")
+        self.hosts.report("start", f"{self.hosts.root(self.host.ssh).name} {self.host.service}")
 
     def release_of(self, program):
         """The programs are scripts, which a real supervisor would not run."""
-        return release_of_program(self.host.machine, program)
+        return release_of_program(machine_of(self.host), program)
 
     def disable(self):
-        (self.platform.root(self.host.ssh) / "disabled").touch()
+        (self.hosts.root(self.host.ssh) / "disabled").touch()
 
     def enable(self):
-        (self.platform.root(self.host.ssh) / "disabled").unlink(missing_ok=True)
+        (self.hosts.root(self.host.ssh) / "disabled").unlink(missing_ok=True)

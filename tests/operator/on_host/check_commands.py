@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.rejoining import require_rejoins
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.membership.addresses import readdressed
 from balsad.balsadm.operations.membership.program import require_installable
 from tests.operator.on_host.this_host import (
@@ -162,7 +163,7 @@ def test_a_setting_is_changed_only_if_the_start_script_passes_it_on(directive, s
     member, changes = inspect(), {"quota-backend-bytes": "999999"}
 
     if is_editable:
-        member.host.supervisor.reconfigure(member.require_stored().edit(changes), "1")
+        supervisor_of(member.host).reconfigure(member.require_stored().edit(changes), "1")
         assert "quota_backend_bytes 999999\n" in sh(f"systemctl start etcd && curl -s {CLIENT}/metrics")
     else:
         with pytest.raises(Problem, match="settings-behind-wrapper"):

@@ -10,9 +10,11 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import script
-from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.inspection import installed_release
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installers import Task
 from tests.kit.waiting import wait_until
 from tests.operator.on_host.this_host import (
     CLIENT,
@@ -106,7 +108,9 @@ def test_the_directory_that_etcd_opens_is_found_and_an_edit_takes_effect(name: s
     stopped = inspect()
     host = stopped.require_control(Task.RESTART)
 
-    host.supervisor.reconfigure(stopped.require_stored().edit({"quota-backend-bytes": "999999", "max-wals": None}), "1")
+    supervisor_of(host).reconfigure(
+        stopped.require_stored().edit({"quota-backend-bytes": "999999", "max-wals": None}), "1"
+    )
     sh("systemctl start etcd")
 
     assert "etcd_server_quota_backend_bytes 999999\n" in sh(f"curl -s {CLIENT}/metrics")
@@ -114,7 +118,7 @@ def test_the_directory_that_etcd_opens_is_found_and_an_edit_takes_effect(name: s
     running = inspect()
     assert (running.require_control(Task.RESTART).data_dir, running.running.pid) == (host.data_dir, sh("pgrep -x etcd"))
     assert (running.unapplied_settings(), running.running.flags.get("max-wals")) == ([], None)
-    assert running.installed_release().series == (3, 6)
+    assert installed_release(running).series == (3, 6)
 
     done = [run_script(verb) for verb in ("stop", "retire")]
     assert [run.returncode for run in done] == ([0, 0] if name in CASES else [1, 1]), done
@@ -126,7 +130,7 @@ def test_a_directory_without_evidence_is_refused(name: str) -> None:
     install(HIDDEN[name])
 
     installation = inspect()
-    installation.installed_release()
+    installed_release(installation)
 
     assert (installation.problem.id, installation.problem.code) == ("no-data-dir", REFUSED)
     assert run_script("stop").returncode == 1

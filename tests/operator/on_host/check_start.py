@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
 from tests.operator.on_host.this_host import UNIT, install, sh
 
 pytest_plugins = ["tests.operator.on_host.this_host"]
@@ -45,7 +46,7 @@ def test_a_directive_that_prevents_the_start_is_named(lines: str) -> None:
     install({UNIT: f"{SERVICE}{lines}\n"})
 
     with pytest.raises(Problem, match="unit-cannot-start") as raised:
-        HOST.supervisor.require_startable()
+        supervisor_of(HOST).require_startable()
 
     assert raised.value.facts["directives"] in lines.split()
     assert not restarts()
@@ -55,7 +56,7 @@ def test_a_directive_that_prevents_the_start_is_named(lines: str) -> None:
 def test_other_directives_are_accepted(lines: str) -> None:
     install({UNIT: f"{SERVICE}{lines}\n"})
 
-    HOST.supervisor.require_startable()
+    supervisor_of(HOST).require_startable()
 
     assert restarts()
 
@@ -63,7 +64,7 @@ def test_other_directives_are_accepted(lines: str) -> None:
 def test_a_unit_may_require_the_data_that_a_repair_restores() -> None:
     install({UNIT: f"{SERVICE}WorkingDirectory=/srv/etcd\n[Unit]\nConditionPathExists=/srv/etcd/member/snap\n"})
 
-    HOST.supervisor.require_startable()
+    supervisor_of(HOST).require_startable()
 
     sh("mkdir -p /srv/etcd/member/snap")
     assert restarts()
@@ -73,7 +74,7 @@ def test_a_transient_unit_is_refused() -> None:
     sh("systemctl daemon-reload && systemd-run -u etcd sleep infinity")
 
     with pytest.raises(Problem, match="unit-transient"):
-        HOST.supervisor.require_startable()
+        supervisor_of(HOST).require_startable()
 
     sh("systemctl stop etcd")
     assert not restarts()

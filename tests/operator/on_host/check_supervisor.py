@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import write_file
-from balsad.balsadm.hosts.installers import Task
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.transport.machine import machine_of
 from tests.kit.waiting import wait_until
 from tests.operator.on_host.this_host import DROP_IN, ETCD, FLAGS, UNIT, inspect, install, service, sh
 
@@ -29,7 +31,7 @@ def test_the_dependents_that_ran_before_run_again(action: str) -> None:
     )
     sh("systemctl start etcd app1 app2 app3")
     installation = inspect()
-    supervisor, names = installation.host.supervisor, ["app1.service", "app2.service", "app3.service"]
+    supervisor, names = supervisor_of(installation.host), ["app1.service", "app2.service", "app3.service"]
     assert list(installation.host.dependents) == names
 
     if action == "restart":
@@ -42,7 +44,7 @@ def test_the_dependents_that_ran_before_run_again(action: str) -> None:
     else:
         supervisor.stop()
         assert supervisor.stopped_dependents() == names
-        (supervisor if action == "stop and start" else inspect().host.supervisor).start()
+        (supervisor if action == "stop and start" else supervisor_of(inspect().host)).start()
 
     await_state("etcd app1 app2 app3 app4", *["active"] * 4, "inactive")
     assert supervisor.pid() not in ("", installation.running.pid)
@@ -54,7 +56,7 @@ def test_a_stop_that_hangs_ends_at_the_timeout(action: str) -> None:
     sh("systemctl start etcd")
     installation = inspect()
 
-    getattr(installation.host.supervisor, action)(1)
+    getattr(supervisor_of(installation.host), action)(1)
 
     await_state("etcd", "failed" if action == "stop" else "active")
     assert not os.path.exists(f"/proc/{installation.running.pid}")
@@ -64,7 +66,7 @@ def test_the_start_timeout_is_lifted_only_during_the_block() -> None:
     install({UNIT: PLAIN, DROP_IN: service("TimeoutStartSec=7")})
     show = "systemctl show --value -p TimeoutStartUSec etcd"
 
-    with inspect().host.supervisor.unlimited_start():
+    with supervisor_of(inspect().host).unlimited_start():
         assert sh(show) == "infinity"
         assert list(inspect().stored.files) == [UNIT, DROP_IN]
     assert sh(show) == "7s"
@@ -91,11 +93,11 @@ def test_an_ordinary_user_works_through_sudo() -> None:
     install({"/etc/sudoers.d/deploy": "deploy ALL=(ALL) NOPASSWD: ALL\n"})
     host = inspect(ssh="deploy@self").require_control(Task.RESTART)
 
-    host.supervisor.stop()
-    write_file(host.machine, "/etc/etcd/pki/ca.pem", "text", "1")
+    supervisor_of(host).stop()
+    write_file(machine_of(host), "/etc/etcd/pki/ca.pem", "text", "1")
 
     await_state("etcd", "inactive")
     assert sh("stat -c '%U %a' /etc/etcd /etc/etcd/pki").split("\n") == ["root 755"] * 2
-    assert host.start_command == "ssh deploy@self sudo systemctl start etcd"
-    inspect(ssh="deploy@self", stop="true", start="touch /tmp/started").host.supervisor.start()
+    assert supervisor_of(host).start_command() == "ssh deploy@self sudo systemctl start etcd"
+    supervisor_of(inspect(ssh="deploy@self", stop="true", start="touch /tmp/started").host).start()
     assert Path("/tmp/started").owner() == "deploy"

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import survey_host
+from balsad.balsadm.hosts.model.host import MemberHost
 from tests.operator.on_host.this_host import install, sh
 
 pytest_plugins = ["tests.operator.on_host.this_host"]
@@ -71,7 +72,7 @@ def install_cases(rng: random.Random, *, with_file: bool) -> dict:
     for name in names:
         files |= generate(rng, name, with_file=with_file)
     install(files)
-    settings = {server.unit: server.settings for server in MemberHost(name="-").survey().servers}
+    settings = {server.unit: server.settings for server in survey_host(MemberHost(name="-")).servers}
     for name in names:
         assert settings.get(f"{name}.service"), sh(f"systemctl cat {name}; systemctl show -p ExecStart {name}")
     return {name: settings[f"{name}.service"] for name in names}

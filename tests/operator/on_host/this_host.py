@@ -11,7 +11,7 @@ import pytest
 
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.model.installation import Installation
 
 assert os.path.exists("/run/disposable-host"), "these tests overwrite system files"
 

@@ -8,7 +8,7 @@ from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
 from balsad.balsadm.cli.names import limit_of, shown
 from balsad.balsadm.history import audit
 from balsad.balsadm.history.audit_rows import Keys, row_of
-from balsad.balsadm.hosts.linux import find_local
+from balsad.balsadm.hosts.detection import find_local
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
 

@@ -15,8 +15,8 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cluster import routes
-from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs import pem, planning
 from balsad.balsadm.operations.certs.defects import file_defects

@@ -10,8 +10,8 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.linux import find_running
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.detection import find_running
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
@@ -96,8 +96,8 @@ def _member_disks(session: ClusterSession, names: Sequence[str]) -> list[_Disk]:
         if not paths.data_dir:
             raise member.problem or Problem("check-disk-unknown", code=REFUSED, member=name)
         may_run = member.running is not None or member.problem is not None
-        directory = paths.wal_dir or wal_directory(member.host.machine, paths.data_dir)
-        disks.append(_Disk(member.host.machine, directory, [name] if may_run else []))
+        directory = paths.wal_dir or wal_directory(machine_of(member.host), paths.data_dir)
+        disks.append(_Disk(machine_of(member.host), directory, [name] if may_run else []))
     return disks
 
 

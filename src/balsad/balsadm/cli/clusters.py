@@ -19,8 +19,8 @@ from balsad.balsadm.cluster.member_records import Membership, forget, listed_mem
 from balsad.balsadm.cluster.members import reach
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
-from balsad.balsadm.hosts.installers import find_local_distribution
-from balsad.balsadm.hosts.linux import find_running
+from balsad.balsadm.hosts.detection import find_running
+from balsad.balsadm.hosts.model.installers import find_local_distribution
 from balsad.balsadm.invocation.context import Context
 from balsad.client.client import Client
 from balsad.client.messages import MemberListResponse

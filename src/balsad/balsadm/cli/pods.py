@@ -13,10 +13,10 @@ from balsad.balsadm.cluster.connection import connection_of_cluster, with_flags
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import reach, serves
 from balsad.balsadm.config.cluster_file import KnownCluster
-from balsad.balsadm.hosts.pods import credentials
-from balsad.balsadm.hosts.pods.member_pod import MemberPod
-from balsad.balsadm.hosts.pods.obstacles import owner_refusal, require_forwardable
-from balsad.balsadm.hosts.pods.replicas import member_of_pod
+from balsad.balsadm.hosts.supervisors.statefulset import credentials
+from balsad.balsadm.hosts.supervisors.statefulset.obstacles import owner_refusal, require_forwardable
+from balsad.balsadm.hosts.supervisors.statefulset.replicas import member_of_pod
+from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.kubectl.api import Kubectl, current_kubeconfig
 from balsad.balsadm.kubectl.statefulset import StatefulSet

@@ -20,8 +20,8 @@ from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
-from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect

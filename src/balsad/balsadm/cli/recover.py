@@ -25,11 +25,12 @@ from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hid
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import find_host, host_for_script, reinspect
-from balsad.balsadm.hosts.installers import ClusterNames, Task
-from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.hosts.release import series_name
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.model.installers import ClusterNames, Task
+from balsad.balsadm.hosts.model.release import series_name
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
@@ -94,8 +95,8 @@ def _advise_on_old_program(context: Context, plan: MemberPlan) -> list[str]:
         both = " && ".join(map(context.session.for_this_cluster, commands))
         context.output.note("member.reinstall", name=plan.member, command=both)
     # A member that starts again keeps the rollback of the upgrade possible.
-    is_startable = plan.old_id and plan.host.is_certain and has_data(plan.host) and not plan.host.supervisor.pid()
-    return [plan.host.start_command, *commands[:1]] if is_startable else commands[:1]
+    is_startable = plan.old_id and plan.host.is_certain and has_data(plan.host) and not supervisor_of(plan.host).pid()
+    return [supervisor_of(plan.host).start_command(), *commands[:1]] if is_startable else commands[:1]
 
 
 def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> MemberPlan:
@@ -178,7 +179,7 @@ def _peer_url_of_pod(context: Context) -> str:
     statefulset, name = context.session.connection.statefulset, context.args[0]
     if statefulset is None or name not in statefulset.pod_names:
         return ""
-    from balsad.balsadm.hosts.pods.member_pod import MemberPod
+    from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 
     return next(iter(MemberPod(statefulset, name).peer_urls), "")
 
@@ -188,8 +189,8 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
         context.output.say("member.new", name=old.name)
     elif old.status is None:
         context.output.say("member.silent", name=old.name, reason=old.error)
-        if host.is_certain and has_data(host) and not host.supervisor.pid():
-            context.output.say("member.startable", command=host.start_command)
+        if host.is_certain and has_data(host) and not supervisor_of(host).pid():
+            context.output.say("member.startable", command=supervisor_of(host).start_command())
     else:
         context.output.say("member.answers", name=old.name)
     context.output.say("member.others", alive=", ".join(other.name for other in others if other.status is not None))

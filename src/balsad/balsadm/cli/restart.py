@@ -8,7 +8,7 @@ from functools import partial
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import start
-from balsad.balsadm.hosts.installation import Installation
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.installed_program import require_not_newer

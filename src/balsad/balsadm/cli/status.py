@@ -53,7 +53,7 @@ def front(context: Context) -> None:
     if is_selected or context.session.cluster_file.clusters:
         _show(context, summarize(context, is_thorough=True), findings_max=_FRONT_FINDINGS_MAX)
         return
-    from balsad.balsadm.hosts.linux import find_running
+    from balsad.balsadm.hosts.detection import find_running
 
     servers = find_running()
     if servers:

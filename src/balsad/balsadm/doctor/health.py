@@ -169,7 +169,7 @@ def _with_replicas(sources: Sources, facts: Facts) -> Facts:
     if (statefulset := sources.session.connection.statefulset) is None:
         return facts
     from balsad.balsadm.cluster.member_records import KnownMember
-    from balsad.balsadm.hosts.pods.replicas import replica_findings
+    from balsad.balsadm.hosts.supervisors.statefulset.replicas import replica_findings
 
     members = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
     try:
@@ -250,7 +250,7 @@ def _start_command(sources: Sources, member: MemberFacts) -> str:
 
 def _lost_data_dir(sources: Sources, member: MemberFacts) -> str:
     """The data dir of a stopped member if it is on this machine and has no data. No other machine is contacted."""
-    from balsad.balsadm.hosts.host import configured_host
+    from balsad.balsadm.hosts.detection import configured_host
     from balsad.balsadm.hosts.inspection import find_host
 
     place = member.name, member.peer_urls, sources.session.connection.host_settings(member.name)
@@ -269,8 +269,8 @@ def _lost_data_dir(sources: Sources, member: MemberFacts) -> str:
 
 def _are_pods(sources: Sources) -> bool:
     """Whether the members are static pods: they are if we use kubeadm's certificates, or if the local one is."""
-    from balsad.balsadm.hosts.linux import find_local
-    from balsad.balsadm.hosts.servers import KUBEADM_PKI
+    from balsad.balsadm.hosts.detection import find_local
+    from balsad.balsadm.hosts.model.servers import KUBEADM_PKI
 
     if os.path.dirname(sources.session.connection.cert) == KUBEADM_PKI:
         return True
@@ -398,7 +398,7 @@ def _with_copy(sources: Sources, facts: Facts, settings: BackupSettings, revisio
 def _gather_machine(gatherer: Gatherer, root: str) -> None:
     """This machine, and the member of the cluster that runs on it, if one does."""
     from balsad.balsadm.doctor.machine import inspect_machine
-    from balsad.balsadm.hosts.linux import find_running
+    from balsad.balsadm.hosts.detection import find_running
 
     facts = gatherer.facts
     ours = {address(url) for member in facts.members for url in member.client_urls}

@@ -11,13 +11,14 @@ from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.doctor.facts import Facts, MemberFacts, Unread
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import configured_host, hostname_of, is_loopback
+from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.linux import without_prompts
-from balsad.balsadm.hosts.machine import HostUnreachable, SshMissing, on_all
+from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, SshMissing, on_all
+from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.printer import Output
 
@@ -71,8 +72,8 @@ def _check_repairable(
     host = installation.require_control(Task.REPLACE_MEMBER)
     if not host.pod and member.responds:
         require_intact_files(installation)
-    host.supervisor.require_startable()
-    host.supervisor.require_movable_data()
+    supervisor_of(host).require_startable()
+    supervisor_of(host).require_movable_data()
     if not host.pod:  # a check must not start helper pods
         HostWork(host, "").require_space(max(other.size for other in members))
     if installation.stored is not None:

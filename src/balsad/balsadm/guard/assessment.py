@@ -20,8 +20,10 @@ from balsad.balsadm.guard.alerts import Key
 from balsad.balsadm.guard.history import Facts, Member
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.guard.rules import CERTIFICATES, COMPACTION, MEMBER, Decision
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import find_host
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import CONNECTION, error_texts, finding_text, run_balsadm
 from balsad.balsadm.operations.engine.cluster_client import connect
@@ -128,11 +130,15 @@ def _member_obstacles(context: Context, facts: Facts, name: str) -> Iterator[str
     host = find_host(name, _peer_urls(context)[name], context.session.connection.host_settings(name))
     is_down = not next(member for member in facts.members if member.name == name).responds
     if is_down and host.is_stopped:
-        yield context.text("guard.stopped-by-hand", service=host.service, host=host.place, command=host.start_command)
+        yield context.text(
+            "guard.stopped-by-hand", service=host.service, host=host.place, command=supervisor_of(host).start_command()
+        )
     if reason := _lacks_disk_space(context, host, max(member.size for member in facts.members if member.is_healthy)):
         yield reason
     if is_down and _may_have_been_stopped(host):
-        yield context.text("guard.maybe-stopped", member=name, host=host.place, command=host.start_command)
+        yield context.text(
+            "guard.maybe-stopped", member=name, host=host.place, command=supervisor_of(host).start_command()
+        )
     for leftover in on_host(host):
         if leftover.path.startswith(f"{host.data_dir}/repair."):
             yield context.text("guard.repair-there", path=leftover.path, host=host.place)
@@ -153,15 +159,15 @@ def _may_have_been_stopped(host: MemberHost) -> bool:
     """
     if not (host.stop and host.start):
         return False
-    if host.supervisor.running() is not None:
+    if supervisor_of(host).running() is not None:
         return False  # it hangs
     database = shlex.quote(f"{host.data_dir}/member/snap/db")
-    return bool(host.machine.run(f"if [ -e {database} ]; then echo yes; fi").strip())
+    return bool(machine_of(host).run(f"if [ -e {database} ]; then echo yes; fi").strip())
 
 
 def _lacks_disk_space(context: Context, host: MemberHost, db_bytes: int) -> str:
     """A repair would stop halfway on a full disk. The new data and its archive are stored next to the old data."""
-    free = int(host.machine.run(_FREE_KIB.format(path=shlex.quote(host.data_dir))) or 0) << 10
+    free = int(machine_of(host).run(_FREE_KIB.format(path=shlex.quote(host.data_dir))) or 0) << 10
     needed = 2 * db_bytes + _WAL_BYTES
     if free >= needed:
         return ""

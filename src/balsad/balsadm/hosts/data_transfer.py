@@ -11,9 +11,10 @@ from typing import Final
 from balsad.balsadm.base.disk_space import check_space, require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.hosts import placement
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, write_script
-from balsad.balsadm.hosts.machine import ArchiveBroken
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import ArchiveBroken, machine_of
 
 # A log is a large file with little in it: where tar can leave out the holes, it does.
 # Its exit code 1 only says that a file grew meanwhile. Links are followed: here they would lead to other data.
@@ -53,7 +54,7 @@ class HostWork:
 
     def stop(self) -> None:
         """Returns once its member does not run any more, which then holds no lock on its data."""
-        self.host.supervisor.stop()
+        supervisor_of(self.host).stop()
 
     def is_replaced(self) -> bool:
         return placement.is_placed(self.host, self.stamp)
@@ -61,12 +62,12 @@ class HostWork:
     def stop_again(self) -> None:
         """A reboot since the first stop has started the member on its old data, or has its supervisor trying to."""
         # An operator's own `stop` command may fail for a member that does not run.
-        if not self.is_replaced() and (not self.host.stop or self.host.supervisor.pid()):
+        if not self.is_replaced() and (not self.host.stop or supervisor_of(self.host).pid()):
             self.stop()
 
     def serves_at(self) -> tuple[str, ...]:
         """The client URLs of its etcd, by the process that runs; empty until it does."""
-        process = self.host.supervisor.running()
+        process = supervisor_of(self.host).running()
         return () if process is None else process.endpoints
 
     def write_files(self, archive: str, directory: str) -> None:
@@ -87,25 +88,25 @@ class HostWork:
             source=shlex.quote(source), z="z" if is_gzipped else ""
         )
         try:
-            self.host.machine.fetch(script, directory, is_gzipped=is_gzipped)
+            machine_of(self.host).fetch(script, directory, is_gzipped=is_gzipped)
         except ArchiveBroken:
             # BusyBox's tar stops at a file that shrinks, and etcd briefly truncates its WAL at each start.
-            self.host.machine.fetch(script, directory, is_gzipped=is_gzipped)
+            machine_of(self.host).fetch(script, directory, is_gzipped=is_gzipped)
         if wal and below == ".":
             shutil.rmtree(os.path.join(directory, "wal"), ignore_errors=True)
-            if self.host.machine.run(f"test ! -d {shlex.quote(wal)} || echo present"):
+            if machine_of(self.host).run(f"test ! -d {shlex.quote(wal)} || echo present"):
                 self.fetch("wal", os.path.join(directory, "wal"))
 
     def fetch_data_dir(self, data_dir: str) -> None:
         """Replace a local directory with a copy of the member's data dir."""
         shutil.rmtree(data_dir, ignore_errors=True)
         directories = shlex.join(filter(None, (f"{self.host.data_dir}/member/", self.host.wal_dir)))
-        sizes_kib = self.host.machine.run(f"du -sk {directories} 2> /dev/null | cut -f 1").split()
+        sizes_kib = machine_of(self.host).run(f"du -sk {directories} 2> /dev/null | cut -f 1").split()
         require_space(data_dir, 1024 * sum(int(size) for size in sizes_kib if size.isdecimal()))
         self.fetch(".", os.path.join(data_dir, "member"))
 
     def require_space(self, db_bytes: int) -> None:
         """Raises Problem unless the host has space for the archive of a db of this size and for its content."""
-        free_kib = self.host.machine.run(_FREE_KIB.format(path=shlex.quote(self.host.data_dir)))
+        free_kib = machine_of(self.host).run(_FREE_KIB.format(path=shlex.quote(self.host.data_dir)))
         if free_kib.isdecimal():  # without `df`, the script still writes everything before it moves anything
             check_space(self.place, self.host.data_dir, 2 * db_bytes, 1024 * int(free_kib))

@@ -10,27 +10,22 @@ All functions raise Problem.
 from __future__ import annotations
 
 import re
-import shlex
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.probe import Probe
-from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.balsadm.hosts.files import is_same_file
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import load_script
 from balsad.base.wire import WireError
 from balsad.server.storage.wal import decode_metadata, record
 
-_WAL_HEAD: Final = 'for file in {directory}/*.wal; do :; done; od -An -v -tx1 -N 128 "$file" 2> /dev/null || :'
-_STATE: Final = """section state
-if is_denied "$data/member" || { [ -d "$data" ] && [ ! -O "$data" ] && [ ! -w "$data" ] && [ "$(id -u)" != 0 ]; }; then
-    echo denied
-elif [ -e "$inside" ] && [ ! "$inside" -ef "$data" ]; then echo elsewhere
-elif [ -n "$open_db" ] && [ -e "$open_db" ] && [ ! "$open_db" -ef "$data/member/snap/db" ]; then readlink "$open_db"
-elif [ ! -e "$data" ]; then echo lost; fi"""
+_SCRIPT: Final = load_script(__name__, "evidence.sh")
 
 
 class NotInstalled(Problem):
@@ -44,9 +39,9 @@ class PermissionMissing(Problem):
 
 def member_id_in_wal(machine: Machine, server: EtcdServer) -> str:
     """In hexadecimal; empty if the server has no readable WAL. The ID is derived from the cluster's token too."""
-    directory = shlex.quote(server.wal_dir or f"{server.data_dir}/member/wal")
+    directory = server.wal_dir or f"{server.data_dir}/member/wal"
     with suppress(WireError, IndexError, ValueError):
-        head, position = bytes.fromhex(machine.run(_WAL_HEAD.format(directory=directory))), 0
+        head, position = bytes.fromhex(machine.run(_SCRIPT.call("wal_head", directory))), 0
         while position < len(head):
             size, padding = record.decode_frame_head(head, position)
             position += record.FRAME_HEAD_BYTES
@@ -88,7 +83,7 @@ def _is_unmapped(process: EtcdServer) -> bool:
 
 
 def _require_same(host: MemberHost, path: str, other: str, source: str) -> None:
-    if path != other and not host.machine.run(f"test {shlex.quote(path)} -ef {shlex.quote(other)} && echo same || :"):
+    if not is_same_file(machine_of(host), path, other):
         raise _differs(host, path, other, source)
 
 
@@ -103,8 +98,7 @@ def _check_on_host(host: MemberHost, running: EtcdServer | None) -> MemberHost:
         paths["inside"] = f"/proc/{running.pid}/root{running.data_dir}"
     if running is not None and running.settings is not None and running.settings.config_path:
         paths["open_db"] = running.open_db  # the config file may have been edited since the start
-    variables = " ".join(f"{name}={shlex.quote(path)}" for name, path in paths.items())
-    state = Probe(host.machine).ask(variables, _STATE).text("state")
+    state = Probe(machine_of(host)).ask(_SCRIPT.call("probe_data_dir", **paths)).text("state")
     if state == "denied":
         raise PermissionMissing(host, host.data_dir)
     if running is None or state in ("", "lost"):

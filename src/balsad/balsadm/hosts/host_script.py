@@ -11,12 +11,21 @@ from hashlib import sha256
 from typing import Final
 from urllib.parse import quote
 
-from balsad.balsadm.hosts import commands, placement, script_detection
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.linux import LinuxPlatform
-from balsad.balsadm.hosts.supervisor import AWAIT_EXIT, STOP_WAIT_S
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.supervisors.commands import own_functions
+from balsad.balsadm.hosts.supervisors.container import RUNTIMES
+from balsad.balsadm.hosts.supervisors.interface import STOP_WAIT_S
+from balsad.balsadm.hosts.supervisors.shell import CONTROL, ShellSupervisor
+from balsad.balsadm.hosts.supervisors.static_pod import supervisor as static_pod
+from balsad.balsadm.hosts.supervisors.systemd import supervisor as systemd
+from balsad.balsadm.hosts.transport.script import Script, assign, load_script
 
 _NAME_MAX: Final = 100
+_HEAD: Final = load_script(__name__, "print_head.sh")
+_DETECTION: Final = load_script(__name__, "print_detection.sh")
+_SUBCOMMANDS: Final = load_script(__name__, "print_subcommands.sh")
 
 
 def file_stem(name: str) -> str:
@@ -55,55 +64,18 @@ def script(host: MemberHost, stamp: str) -> str:
         "pid": "",
         "dependents": "",
     }
-    if host.is_certain:
-        control = [LinuxPlatform().supervisor(host).functions()]
+    supervisor = supervisor_of(host)
+    if host.is_certain and isinstance(supervisor, ShellSupervisor):
+        control = supervisor.functions()
     else:
-        control = [script_detection.functions(host.peer_urls), commands.own_functions(host)]
-    data = [placement.IS_OPEN, AWAIT_EXIT, placement.FUNCTIONS]
-    return "\n".join([_HEAD, placement.variables(host, **values), *control, *data, _SUBCOMMANDS])
+        control = _detection(host) + own_functions(host)
+    shared = placement.variables(host, **values) + CONTROL
+    return (_HEAD + shared + control + placement.DATA_LOCK + placement.FUNCTIONS + _SUBCOMMANDS).text
 
 
-_HEAD: Final = """#!/bin/sh
-# Restores one member of an etcd cluster. Run it as root on the member's host, with its archive beside it:
-#   sh NAME.sh stop      on every host; then, when all of them have stopped,
-#   sh NAME.sh start     on every host
-# Nothing is deleted: the old data is moved aside. It may be run again, wherever it was interrupted.
-set -eu
-umask 022
-cd "$(dirname "$0")"
-"""
-
-# A second detector besides `inventory.servers`: this one runs where balsadm does not reach, often without any Python.
-_SUBCOMMANDS: Final = """
-# A probe for the lock could take it away from the starting member.
-has_opened() {
-    for open in /proc/[0-9]*/fd/*; do
-        if [ "$open" -ef "$db" ]; then return 0; fi
-    done
-    return 1
-}
-
-case "${1:-}" in
-stop)
-    require_movable
-    stop_etcd
-    echo "$name has stopped"
-    ;;
-start)
-    place_data
-    start_etcd
-    if [ -e "$db" ] && ! wait_for has_opened "$wait_s"; then
-        echo "no etcd has opened $db within $wait_s s; check its log, and that $data is its data directory" >&2
-        exit 1
-    fi
-    echo "$name is starting; its old data is in $aside"
-    ;;
-retire)
-    retire_data
-    ;;
-*)
-    echo "usage: sh $0 stop | start" >&2
-    exit 2
-    ;;
-esac
-"""
+def _detection(host: MemberHost) -> Script:
+    """Sets the member's variables, and defines `stop_etcd` and `start_etcd`."""
+    values = assign(
+        peer_urls=" ".join(host.peer_urls), runtimes=" ".join(RUNTIMES), hides_directories=systemd.HIDES_DIRECTORIES
+    )
+    return values + static_pod.CONTROL + systemd.CONTROL + _DETECTION

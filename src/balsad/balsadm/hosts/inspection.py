@@ -15,15 +15,17 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.detection import configured_host, supervisor_of, survey_host
 from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing, confirm_directories, member_id_in_wal
-from balsad.balsadm.hosts.host import MemberHost, configured_host, hostname_of, is_loopback
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.installers import Installer, Task, recognize
-from balsad.balsadm.hosts.linux import without_prompts
-from balsad.balsadm.hosts.machine import HostUnreachable
-from balsad.balsadm.hosts.platform import current_platform
-from balsad.balsadm.hosts.servers import EtcdServer, HostSurvey
-from balsad.balsadm.hosts.static_pods import KUBEADM_MANIFEST
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import Installer, Task, recognize
+from balsad.balsadm.hosts.model.release import Release, release_of_image
+from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
+from balsad.balsadm.hosts.programs import release_of_process
+from balsad.balsadm.hosts.supervisors.static_pod.supervisor import KUBEADM_MANIFEST
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
+from balsad.balsadm.hosts.transport.ssh import without_prompts
 
 _DEFAULT_PEER_PORT: Final = 2380
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
@@ -57,6 +59,23 @@ def reinspect(host: MemberHost) -> Installation:
     return _Inspection(host, {}, "", has_new_address=False).run()
 
 
+def installed_release(member: Installation) -> Release | None:
+    """The release of a member's next start; None if that is unknown. Raises Problem."""
+    stored, supervisor = member.stored, supervisor_of(member.host)
+    if stored is None:
+        return None
+    if stored.image or supervisor.runs_image:
+        return release_of_image(stored.image)
+    return supervisor.release_of(stored.program)
+
+
+def running_release(member: Installation) -> Release | None:
+    """The release of a member's process, even if the program file was replaced; None if unknown. Raises Problem."""
+    if member.running is None or member.stored is None or member.stored.image:
+        return None
+    return release_of_process(machine_of(member.host), member.running.pid, member.stored.program)
+
+
 def find_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> MemberHost:
     """The host of a member that balsadm may stop, start and change. Raises Problem."""
     member = KnownMember(name=name, peer_urls=tuple(peer_urls))
@@ -86,7 +105,7 @@ def find_any_data(name: str, peer_urls: Sequence[str], settings: Mapping[str, st
         raise installation.problem
     if host.data_dir or installation.installer.owns_files:
         return [installation.host_with_data()]
-    servers = [server for server in host.survey(with_containers=True).servers if server.data_dir]
+    servers = [server for server in survey_host(host, with_containers=True).servers if server.data_dir]
     ports = _ports(peer_urls)
     similar = (
         server for server in servers if server.name == name or ports & _ports((*server.peer_urls, *server.endpoints))
@@ -114,7 +133,7 @@ def start_of(
         if not are_pods():
             return ""
         host = replace(host, manifest=KUBEADM_MANIFEST)
-    return host.restart_command if runs else host.start_command
+    return supervisor_of(host).restart_command() if runs else supervisor_of(host).start_command()
 
 
 class _Inspection:
@@ -130,7 +149,7 @@ class _Inspection:
         self.result = Installation(host=host)
 
     def run(self) -> Installation:
-        if described := current_platform(self.configured.ssh).describe(self.configured):
+        if described := supervisor_of(self.configured).describe():
             return described
         try:
             self._select_servers()
@@ -155,9 +174,9 @@ class _Inspection:
 
     def _select_servers(self) -> None:
         host = self.configured
-        self.survey = host.survey()
+        self.survey = survey_host(host)
         if self._needs_containers():
-            self.survey = host.survey(with_containers=True)
+            self.survey = survey_host(host, with_containers=True)
         self.result = Installation(host=replace(host, uses_sudo=bool(self.survey.sudo_user)))
         matches = self._with_processes(self._matches())
         if self._belongs_to_distribution(matches):
@@ -200,7 +219,7 @@ class _Inspection:
         return [*(process for process in processes if any(item.is_origin_of(process) for item in matches)), *matches]
 
     def _by_wal(self) -> list[EtcdServer]:
-        machine = self.configured.machine
+        machine = machine_of(self.configured)
         servers = [server for server in self.survey.servers if server.data_dir and self.member_id]
         return [server for server in servers if member_id_in_wal(machine, server) == self.member_id]
 

@@ -4,35 +4,18 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from balsad.balsadm.hosts.probe import Probe
-from balsad.balsadm.hosts.servers import EtcdServer, describe_server
-from balsad.balsadm.hosts.settings import MemberSettings, server_arguments
+from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.model.settings import MemberSettings, server_arguments
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import load_script
 
-# Only etcd's variables are transferred, because the others may hold secrets.
-PROBE: Final = r"""
-units=
-for process in $(cd "$proc" && grep -l -e etcd -e balsad [0-9]*/cmdline); do
-    pid=${process%/*}; process=$proc/$pid
-    name=; read -r name < "$process/comm"
-    case $name in etcdctl | etcdutl | balsadm) continue ;; '' | etcd* | balsad* | python*) ;; *) continue ;; esac
-    section cmdline "$pid"; cat "$process/cmdline"
-    if is_denied "$process/environ"; then section denied "$process/environ"; fi
-    section environ "$pid"; tr '\0\n' '\n\1' < "$process/environ" | grep -a ^ETCD_
-    section cwd "$pid"; readlink "$process/cwd"
-    section fd "$pid"; ls -ln "$process/fd" | grep '/member/snap/db$'
-    section cgroup "$pid"
-    while read -r line; do
-        printf '%s\n' "$line"
-        case $line in *.service) units="$units ${line##*/}" ;; esac
-    done < "$process/cgroup"
-    line=; read -r line < "$process/cmdline"
-    if [ -z "$line" ]; then section ended "$pid"; fi
-done"""
-"""Reads the directory `$proc`, and sets `$units` to the units in which the processes run."""
+_SCRIPT: Final = load_script(__name__, "processes.sh")
+_ESTABLISHED: Final = "01"
 # The systemd of a user or of a container has units too, which the host's does not know.
 _UNIT: Final = re.compile(r"(?m)^\d+:(?:name=systemd)?:(?:/[^/]+\.slice)*/([^/]+\.service)$")
 
@@ -60,6 +43,17 @@ class Process:
         if not server.data_dir and self.data_dir:  # its config file has become invalid
             return replace(server, data_dir=settings.host_path(self.data_dir))
         return server
+
+
+def process_questions(proc: str = "/proc") -> str:
+    """The probe for `read_processes`."""
+    return _SCRIPT.call("probe_processes", proc)
+
+
+def has_connections(machine: Machine, pid: str, ports: Sequence[int]) -> bool | None:
+    """Whether a process has accepted a connection on one of these ports; None if it has no such socket."""
+    states = machine.run(_SCRIPT.call("socket_states", pid, "|".join(f"{port:04X}" for port in ports))).split()
+    return _ESTABLISHED in states if states else None
 
 
 def read_processes(probe: Probe) -> Iterator[Process]:

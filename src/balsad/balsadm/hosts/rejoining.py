@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
@@ -12,19 +11,15 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.hosts.host import MemberHost, is_loopback
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.probe import Probe
-from balsad.balsadm.hosts.settings import Changes
+from balsad.balsadm.hosts.model.host import MemberHost, is_loopback
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.settings import Changes
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import load_script
 
 _Address = tuple[str, int]
-_SOCKETS: Final = (
-    "section fd; ls -ln /proc/{pid}/fd; section tcp; grep -h ' 0A ' /proc/{pid}/net/tcp /proc/{pid}/net/tcp6"
-)
-# After a defragmentation or a snapshot, the previous db file may still be open beside the current one.
-_DELETED: Final = """open=$(ls -ln /proc/{pid}/fd 2> /dev/null | grep -o '/member/snap/db.*' | sort -u)
-if ! ls {wal}/*.wal > /dev/null 2>&1; then echo wal
-elif [ ! -f {db} ] || [ "$open" = '/member/snap/db (deleted)' ]; then echo db; fi"""
+_SCRIPT: Final = load_script(__name__, "rejoining.sh")
 _DEFAULTS: Final = {"listen-client-urls": "http://localhost:2379", "listen-peer-urls": "http://localhost:2380"}
 
 
@@ -49,8 +44,7 @@ def require_intact_files(member: Installation) -> None:
         return
     host = member.host
     paths = {"db": f"{host.data_dir}/member/snap/db", "wal": host.wal_dir or f"{host.data_dir}/member/wal"}
-    values = {name: shlex.quote(path) for name, path in paths.items()}
-    if missing := host.machine.run(_DELETED.format(pid=shlex.quote(member.running.pid), **values)):
+    if missing := machine_of(host).run(_SCRIPT.call("deleted_files", member.running.pid, paths["db"], paths["wal"])):
         # A defragmentation writes the open database to a new file.
         arguments = ("space", "--keep", "all") if missing == "db" else ("member", host.name)
         facts = {"member": host.name, "host": host.place, "path": paths[missing]}
@@ -104,7 +98,7 @@ def _ip_address(name: str) -> str:
 
 def _sockets(host: MemberHost, pid: str) -> Iterator[_Address]:
     """The listening TCP sockets of a process. The kernel prints an address as 32-bit words in the host's byte order."""
-    probe = Probe(host.machine).ask(_SOCKETS.format(pid=pid))
+    probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_sockets", pid))
     inodes = re.findall(r"socket:\[(\d+)\]", probe.text("fd"))
     for fields in map(str.split, probe.text("tcp").splitlines()):
         if fields[9] in inodes:

@@ -3,6 +3,5 @@
 statefulset.py   the StatefulSet of the cluster file: its identity, pods and Secrets
 api.py           requests to the API server, through one `kubectl proxy`
 forwards.py      port forwards, opened and reopened on demand
-shells.py        shells in a pod that stay open between commands
 companions.py    child processes and cleanups that end with this process, even if it is killed
 """

@@ -19,8 +19,8 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.server.env.portable import reserve, sync_data
 
 BLOCK_BYTES: Final = 2300

@@ -11,13 +11,13 @@ from typing import Final
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.hosts.host import configured_host
+from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.linux import without_prompts
-from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.probe import Probe
-from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.performance.slow_log import LINE_PATTERN, PERIOD_S, SlowLog
 
 HUNG_S: Final = 2
@@ -90,7 +90,7 @@ class HostProbe:
             if installation.running is None:
                 raise installation.problem or Problem("top-no-process", host=installation.host.place)
             is_running = 'section running; [ -d "/proc/$pid" ] && echo yes'
-            probe = Probe(installation.host.machine).ask(_variables(installation.running), is_running, script)
+            probe = Probe(machine_of(installation.host)).ask(_variables(installation.running), is_running, script)
         if cached is not None and not probe.text("running"):
             return self._ask(script)  # the member has restarted
         self._installation = installation

@@ -20,7 +20,7 @@ from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import reach, read_linearizably, why_unreachable
 from balsad.balsadm.cluster.verdict import Read
-from balsad.balsadm.hosts.host import hostname_of
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.calls import MethodCalls
 from balsad.balsadm.performance.host_probe import HUNG_S, HostProbe, HostReport

@@ -11,7 +11,7 @@ from typing import Final
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import PROBE_TIMEOUT_S, MemberStatus, probe_cluster, run_concurrently
-from balsad.balsadm.hosts.host import configured_host
+from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.performance import diagnosis, loads
 from balsad.balsadm.performance.calls import total_calls, without_own_watches
 from balsad.balsadm.performance.host_probe import HostProbe

@@ -371,7 +371,7 @@ def test_a_recovery_reports_that_a_start_command_runs_a_newer_series(tmp_path, m
 
 
 def test_a_restart_that_leaves_the_process_running_fails(single, monkeypatch):
-    monkeypatch.setattr("balsad.balsadm.hosts.supervisor.ShellSupervisor.restart", lambda *_: None)
+    monkeypatch.setattr("balsad.balsadm.hosts.supervisors.shell.ShellSupervisor.restart", lambda *_: None)
 
     run("restart --yes", 1, "goal-not-restarted")
 

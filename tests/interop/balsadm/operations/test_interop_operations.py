@@ -17,8 +17,8 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import HostUnreachable
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import gate, observation, verification
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient

@@ -11,9 +11,9 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli.tree import common_flags
 from balsad.balsadm.cluster.connection import Connection, connection_of
 from balsad.balsadm.config import cluster_file
-from balsad.balsadm.hosts.linux import find_running
-from balsad.balsadm.hosts.pod_settings import PodSettings
-from balsad.balsadm.hosts.servers import describe_server
+from balsad.balsadm.hosts.detection import find_running
+from balsad.balsadm.hosts.model.servers import describe_server
+from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
 from balsad.ctl.flags import FlagSet
 from tests.kit.balsadm.balsadm_kit import balsadm
 

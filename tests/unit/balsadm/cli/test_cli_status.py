@@ -67,5 +67,5 @@ def test_watch_continues_while_no_member_responds(monkeypatch: pytest.MonkeyPatc
 
 def test_status_does_not_import_the_host_inspection_modules() -> None:
     """It would take a third longer to start; only a member that does not answer needs it."""
-    code = "import sys, balsad.balsadm.cli.status; sys.exit('balsad.balsadm.hosts.host' in sys.modules)"
+    code = "import sys, balsad.balsadm.cli.status; sys.exit('balsad.balsadm.hosts.detection' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

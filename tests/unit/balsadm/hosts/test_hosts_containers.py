@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from balsad.balsadm.hosts.containers import containers_in, describe_container
-from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.probe import Probe
-from balsad.balsadm.hosts.servers import EtcdServer, describe_server
-from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.supervisors.container import containers_in, describe_container
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.probe import Probe
 
 ID = "6f7aaad9a1c1" + "0" * 52
 FLAGS = ["--name=m1", "--data-dir=/etcd-data/here", "--initial-advertise-peer-urls=http://10.0.0.31:2380"]

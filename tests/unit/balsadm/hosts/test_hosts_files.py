@@ -8,10 +8,11 @@ import pytest
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.hosts.files import FileChange, apply_change, undo_change
+from balsad.balsadm.hosts.files import apply_change, undo_change
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.installers import Installer, Task, recognize, refuse_owned
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.model.file_change import FileChange
+from balsad.balsadm.hosts.model.installers import Installer, Task, recognize, refuse_owned
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.texts import Texts
 
 HERE = Machine("", "etcd01")

@@ -13,12 +13,13 @@ import pytest
 
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost, configured_host
+from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.inspection import find_any_data, find_host, start_of
-from balsad.balsadm.hosts.platform import use_platform
-from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.base.ports import HeldPort
-from tests.kit.hosts.described import DescribedPlatform
+from tests.kit.hosts.described import described_hosts
 from tests.kit.programs.fake_etcd import running
 from tests.unit.balsadm.hosts.test_hosts_containers import ETCD, ID
 
@@ -34,8 +35,9 @@ def fake_ssh(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     tools.mkdir()
     bin.mkdir()
     subprocess.run([busybox, "--install", "-s", tools], check=True)
-    command = f"""$(printf '%s' "$last" | sed 's,/etc/init.d,{folder}/init.d,; s,/run/systemd,/nonexistent,')"""
-    script = f'#!/bin/sh\n[ "$1" != -G ] || exit 0\nfor last; do :; done\nPATH={tools} exec {tools}/sh -c "{command}"\n'
+    # The request is the first line of the input.
+    request = f"{tools}/head -n 1 | {tools}/sed 's,/etc/init.d,{folder}/init.d,g; s,/run/systemd,/nonexistent,g'"
+    script = f'#!/bin/sh\n[ "$1" != -G ] || exit 0\n{request} | PATH={tools} {tools}/sh\n'
     (bin / "ssh").write_text(script)
     (bin / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{bin}:/usr/bin:/bin")
@@ -44,7 +46,7 @@ def fake_ssh(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.skipif(os.geteuid() != 0, reason="makes a network of its own, which only root can")
 def test_only_own_addresses_count_as_local_even_if_any_can_be_bound() -> None:
     """As on hosts with keepalived: else each member's host would be taken for this one."""
-    look = "from balsad.balsadm.hosts.machine import ssh_to; print([ssh_to(f'192.0.2.{n}') for n in (1, 2, 3)])"
+    look = "from balsad.balsadm.hosts.transport.ssh import ssh_to; print([ssh_to(f'192.0.2.{n}') for n in (1, 2, 3)])"
     network = "ip link set lo up && ip addr add 192.0.2.1/32 dev lo && ip addr add 192.0.2.2/32 dev lo"
     any_address = "echo 1 > /proc/sys/net/ipv4/ip_nonlocal_bind"
     script = f'{network} && {any_address} || exit 9; exec {sys.executable} -c "{look}"'
@@ -87,11 +89,11 @@ def test_a_separate_wal_dir_is_found_if_the_cluster_file_names_only_the_data_dir
 
 def test_an_address_is_never_parsed_as_an_ssh_option(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """It may come from a backup."""
-    (tmp_path / "ssh").write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/said\n')
+    (tmp_path / "ssh").write_text(f'#!/bin/sh\necho "$@" >> {tmp_path}/said\nexec sh\n')
     (tmp_path / "ssh").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
 
-    configured_host("m1", ["https://-oproxycommand=x:2380"], {}).machine.run("true")
+    machine_of(configured_host("m1", ["https://-oproxycommand=x:2380"], {})).run("true")
 
     assert all("-- -oproxycommand=x" in line for line in (tmp_path / "said").read_text().splitlines())
 
@@ -121,16 +123,19 @@ def test_a_host_with_openrc_gets_openrc_commands(tmp_path: Path, monkeypatch: py
 
     host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
 
-    assert host.start_command == "ssh alpine 'rc-service etcd start'"
-    assert host.restart_command == "ssh alpine 'rc-service etcd stop && rc-service etcd start'"
+    assert supervisor_of(host).start_command() == "ssh alpine 'rc-service etcd start'"
+    assert supervisor_of(host).restart_command() == "ssh alpine 'rc-service etcd stop && rc-service etcd start'"
 
 
 def test_the_start_command_comes_from_the_host_inspection() -> None:
     pod = MemberHost(name="m1", ssh="m1", manifest="/etc/kubernetes/manifests/etcd.yaml", is_certain=True)
     unit = MemberHost(name="m1", ssh="m1", service="etcd@a.service", is_certain=True)
 
-    assert (pod.start_command, pod.restart_command) == ("ssh m1 systemctl start kubelet", "")
-    assert unit.start_command == "ssh m1 systemctl start etcd@a"
+    assert (supervisor_of(pod).start_command(), supervisor_of(pod).restart_command()) == (
+        "ssh m1 systemctl start kubelet",
+        "",
+    )
+    assert supervisor_of(unit).start_command() == "ssh m1 systemctl start etcd@a"
     assert start_of("m1", ELSEWHERE, {"service": "dcs"}, bool, runs=True) == "ssh 203.0.113.9 systemctl restart dcs"
 
 
@@ -158,7 +163,9 @@ def test_a_stopped_container_is_started_by_its_runtime(
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
 
     assert start_of(name, address, {"ssh": ""}, lambda: False) == f"{runtime} start etcd-1"
-    assert find_host(name, address, {"ssh": "far"}).start_command == f"ssh far '{runtime} start etcd-1'"
+    assert (
+        supervisor_of(find_host(name, address, {"ssh": "far"})).start_command() == f"ssh far '{runtime} start etcd-1'"
+    )
 
 
 def openrc_host(folder: Path, monkeypatch: pytest.MonkeyPatch, status: str) -> None:
@@ -182,10 +189,10 @@ def test_openrc_distinguishes_a_stopped_member_from_a_failed_one(
 
 def test_the_kubelet_of_a_host_with_openrc_is_started_by_it() -> None:
     pod = EtcdServer(name="m1", endpoints=(), data_dir="/data", manifest="/etcd.yaml")
-    with use_platform(DescribedPlatform(pod, has_openrc=True)):
+    with described_hosts(pod, has_openrc=True):
         host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
 
-    assert host.start_command == "ssh alpine rc-service kubelet start"
+    assert supervisor_of(host).start_command() == "ssh alpine rc-service kubelet start"
 
 
 def test_a_host_in_a_journal_keeps_its_dependents_sudo_and_program_directory() -> None:
@@ -201,5 +208,5 @@ def test_a_host_in_a_journal_keeps_its_dependents_sudo_and_program_directory() -
 def test_the_search_for_data_ignores_the_servers_of_other_clusters() -> None:
     own = EtcdServer(name="a", endpoints=("http://db1:2379",), data_dir="/own")
     other = EtcdServer(name="b", endpoints=("http://db1:2479",), data_dir="/other")
-    with use_platform(DescribedPlatform(own, other)):
+    with described_hosts(own, other):
         assert [host.data_dir for host in find_any_data("", ["http://alias:2379"], {"ssh": ""})] == ["/own"]

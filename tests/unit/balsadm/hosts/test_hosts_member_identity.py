@@ -11,28 +11,28 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.zombies import find_zombies
-from balsad.balsadm.hosts import host as hosts
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts import detection
+from balsad.balsadm.hosts.detection import survey_host
 from balsad.balsadm.hosts.inspection import find_host
-from balsad.balsadm.hosts.platform import use_platform
-from balsad.balsadm.hosts.servers import EtcdServer
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
-from tests.kit.hosts.described import DescribedPlatform
+from tests.kit.hosts.described import described_hosts
 from tests.kit.programs.fake_etcd import running
 
 DEFAULT_PEER_URLS = ["http://localhost:2380"]
 
 
 def test_a_loopback_peer_url_takes_the_host_from_the_endpoints(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hosts, "ssh_to", lambda address: "" if address == "localhost" else address)
-    assert hosts.configured_host("m1", DEFAULT_PEER_URLS, {"endpoints": "https://db1:2379"}).ssh == "db1"
+    monkeypatch.setattr(detection, "ssh_to", lambda address: "" if address == "localhost" else address)
+    assert detection.configured_host("m1", DEFAULT_PEER_URLS, {"endpoints": "https://db1:2379"}).ssh == "db1"
 
 
 @pytest.mark.parametrize(("name", "port"), [("prod1", 2379), ("default", 12379)])
 def test_another_etcd_on_this_machine_is_not_taken_for_the_member(name: str, port: int, tmp_path: Path) -> None:
     local = EtcdServer(name="default", endpoints=("http://localhost:2379",), data_dir=str(tmp_path))
 
-    with use_platform(DescribedPlatform(local)), pytest.raises(Problem) as caught:
+    with described_hosts(local), pytest.raises(Problem) as caught:
         find_host(name, DEFAULT_PEER_URLS, {"endpoints": f"http://127.0.0.1:{port}"})
 
     assert caught.value.id == "loopback-host"
@@ -46,7 +46,7 @@ def test_a_config_file_after_a_space_is_read_over_ssh(tmp_path: Path, monkeypatc
     (tmp_path / "etcd.yml").write_text(f"name: {tmp_path.name}\ndata-dir: {tmp_path}/data\n")
 
     with running(tmp_path, "unused", "http://localhost:1", None, "--config-file", str(tmp_path / "etcd.yml")):
-        servers = MemberHost(name="m1", ssh="mock").survey().servers
+        servers = survey_host(MemberHost(name="m1", ssh="mock")).servers
 
     assert [server.data_dir for server in servers if server.name == tmp_path.name] == [f"{tmp_path}/data"]
 

@@ -10,14 +10,15 @@ import pytest
 import yaml
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import read_file
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.pod_settings import PodSettings
-from balsad.balsadm.hosts.probe import Probe
-from balsad.balsadm.hosts.settings import MemberSettings
-from balsad.balsadm.hosts.systemd import parse_environment, read_units
-from balsad.balsadm.hosts.unit_settings import UnitSettings
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
+from balsad.balsadm.hosts.supervisors.systemd.supervisor import parse_environment, read_units
+from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.server.config.config_file import read_config
 
 UNIT = "/usr/lib/systemd/system/etcd.service"
@@ -201,11 +202,11 @@ def test_each_start_makes_a_new_pod_and_an_edit_can_still_be_undone(annotations:
     files, marks = PodSettings.parse(str(manifest), text).edit({"max-wals": "9"}), set()
 
     for undo in (False, True):
-        host.supervisor.reconfigure(files, "1", undo=undo)
+        supervisor_of(host).reconfigure(files, "1", undo=undo)
         marks.add(yaml.safe_load(manifest.read_text())["metadata"]["annotations"]["balsad/started"])
 
     assert len(marks) == 2
-    assert read_file(host.machine, str(manifest)) == text
+    assert read_file(machine_of(host), str(manifest)) == text
     assert list(manifest.parent.iterdir()) == [manifest]
 
 

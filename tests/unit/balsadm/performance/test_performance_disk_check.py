@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.performance.disk_check import is_in_memory, wal_directory
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.demo import BIN
@@ -16,7 +16,7 @@ from tests.kit.processes.slow_disk import delaying_command
 
 WITH_DD = """
 import sys
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.performance.disk_check import measure_with_dd
 print(measure_with_dd(Machine("", ""), sys.argv[1], 2).percentile(50))
 """

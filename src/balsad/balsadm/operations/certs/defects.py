@@ -13,7 +13,7 @@ from cryptography import x509
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.platform import POD_PREFIX
+from balsad.balsadm.hosts.model.host import POD_PREFIX
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile

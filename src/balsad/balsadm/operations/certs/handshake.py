@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 from balsad.balsadm.hosts.files import run_with_input
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.keys import KeyFile
 

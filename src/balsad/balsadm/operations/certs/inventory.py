@@ -19,8 +19,8 @@ from cryptography import x509
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.machine import HostFailed, Machine, on_all
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.transport.machine import HostFailed, Machine, machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 
 
@@ -166,7 +166,7 @@ def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ..
 def _member_files(member: Installation) -> list[CertificateFile]:
     if member.server is None:
         raise member.problem or Problem("no-server", member=member.name, host=member.host.place)
-    machine = member.host.machine
+    machine = machine_of(member.host)
     files = _read_all(machine, list(_member_uses(member)))
     bundle = next((file for file in files if any(use.trust is Trust.CLIENTS for use in file.uses)), None)
     if bundle is None:

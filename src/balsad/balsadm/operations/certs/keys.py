@@ -14,7 +14,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.files import run_with_input
-from balsad.balsadm.hosts.machine import Machine, ssh_to
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.operations.certs.pem import key_der
 
 # An empty pass phrase keeps openssl from prompting for that of an encrypted key.

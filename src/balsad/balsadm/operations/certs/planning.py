@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.hosts.host_script import file_stem
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import (
     bundle_defects,
@@ -278,7 +278,7 @@ def plan_replacement(
     _check_files(output, inventory, files, replacements)
     members = [member for member in inventory.members if member.name not in inventory.failures]
     if any(item.issuer for item in replacements):
-        on_all([member.host.machine for member in members], require_same_clock)
+        on_all([machine_of(member.host) for member in members], require_same_clock)
     crashed = [member for member in members if _has_crashed(inventory, member)]
     running = [member for member in members if inventory.is_running(member.name)]
     for member in members:
@@ -354,7 +354,7 @@ def _has_crashed(inventory: Inventory, member: Installation) -> bool:
     host = member.host
     if member.problem or inventory.is_running(member.name) or host.is_stopped or host.is_lost or host.manifest:
         return False
-    return bool(host.machine.run(f"ls {shlex.quote(host.data_dir)}/member/snap/db 2> /dev/null || true"))
+    return bool(machine_of(host).run(f"ls {shlex.quote(host.data_dir)}/member/snap/db 2> /dev/null || true"))
 
 
 def _plan_roll(
@@ -389,7 +389,7 @@ def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[Install
 
 def _client_ca_files(members: Sequence[Installation], olds: set[x509.Certificate]) -> Iterator[str]:
     """The CA files of kube-apiservers on the members' hosts, which they read only at start."""
-    for machine in {member.host.ssh: member.host.machine for member in members}.values():
+    for machine in {member.host.ssh: machine_of(member.host) for member in members}.values():
         for path in dict.fromkeys(machine.run(_CLIENT_CA_FILES).splitlines()):
             try:
                 if olds & set(read_certificates(machine, path)):

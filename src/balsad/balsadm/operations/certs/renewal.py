@@ -20,9 +20,10 @@ from cryptography import x509
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import make_client
 from balsad.balsadm.cluster.probing import read_linearizably
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import write_file
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import HostUnreachable, Machine, on_all
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, Machine, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.handshake import connect
 from balsad.balsadm.operations.certs.inventory import (
@@ -296,7 +297,7 @@ class Renewal(RollingOperation[RenewalPlan]):
         hosts = self.plan.restart_together
         for host in hosts:
             self.runtime.claim.restarting(host.name, duration_s=2 * self.plan.timeout_s, outage=True)
-        on_all(hosts, lambda host: host.supervisor.restart())
+        on_all(hosts, lambda host: supervisor_of(host).restart())
 
     def _await_members(self) -> None:
         """Connect again, because balsadm's own certificate or CA file may have been replaced."""

@@ -7,8 +7,9 @@ from typing import Final
 
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner
 from balsad.balsadm.operations.engine.journal import Journal
@@ -30,7 +31,7 @@ def abandon(cluster: ClusterClient, journal: Journal, changed: Sequence[MemberHo
 
 def _release_member(host: MemberHost, owner: Owner) -> None:
     """Raises LockedError if another operation is running, which may need the member to stay stopped."""
-    if not host.supervisor.needs_release:
+    if not supervisor_of(host).needs_release:
         return
     try:
         HostLock(host, owner).await_free()
@@ -38,7 +39,7 @@ def _release_member(host: MemberHost, owner: Owner) -> None:
         raise
     except Problem:
         pass  # no other operation can work on this host either
-    host.supervisor.release()
+    supervisor_of(host).release()
 
 
 def locked_hosts(journal: Journal) -> list[MemberHost]:

@@ -19,8 +19,9 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import HostFailed, on_all
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostFailed, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
 from balsad.balsadm.operations.engine.lost_writes import Kept, KeptCluster, LostWrites
@@ -113,8 +114,8 @@ class DataGate:
             on_all(works, HostWork.stop_again)
             read = {position.name: position.fingerprint for position in self.require_announced(displacement)}
             on_approval()
-            on_all(retired, lambda host: host.supervisor.retire(stamp, read.get(host.name)))
-            on_all(placed, lambda host: host.supervisor.place_data(archives[host.name], stamp, read.get(host.name)))
+            on_all(retired, lambda host: supervisor_of(host).retire(stamp, read.get(host.name)))
+            on_all(placed, lambda host: supervisor_of(host).place_data(archives[host.name], stamp, read.get(host.name)))
 
         try:
             attempt()
@@ -168,7 +169,7 @@ class DataGate:
 
     def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
         """The members of clusters of which a majority runs. They may serve clients that this machine does not see."""
-        pids = on_all(hosts, lambda host: host.supervisor.pid())
+        pids = on_all(hosts, lambda host: supervisor_of(host).pid())
         if not any(pids) and not any(host.start for host in hosts):  # only a `start` command can hide a process
             return []
         urls = [*self._cluster.client.endpoints, *(url for host in hosts for url in host.client_urls)]

@@ -15,8 +15,9 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health, quorum_of
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.release import series_name, series_of
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.output.printer import Output
@@ -172,4 +173,4 @@ def is_out_of_service(host: MemberHost, members: Sequence[MemberStatus]) -> bool
     healthy = [member.name for member in members if member.is_healthy and not member.member.isLearner]
     if host.name in healthy:
         return False
-    return len(healthy) >= quorum_of(len(members)) or not host.supervisor.pid()
+    return len(healthy) >= quorum_of(len(members)) or not supervisor_of(host).pid()

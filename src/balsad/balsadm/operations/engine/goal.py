@@ -15,9 +15,10 @@ from typing import Generic, TypeVar
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.release import series_name, series_of
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import Baseline, known_member, observe_process
 from balsad.balsadm.operations.engine.member_hosts import has_data, inspect_member
@@ -79,7 +80,7 @@ class Survey:
 
     def require_retired(self, host: MemberHost) -> None:
         """Require that a former member does not run, and has no data to start with."""
-        if host.supervisor.pid() or has_data(host):
+        if supervisor_of(host).pid() or has_data(host):
             raise Problem("goal-not-retired", member=host.name, host=host.place)
 
     def require_established_release(self, member: MemberStatus, allowed: str = "") -> None:

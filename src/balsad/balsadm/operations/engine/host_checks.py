@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
 from balsad.balsadm.operations.engine.installed_program import check_same_series, require_can_open
 from balsad.balsadm.operations.engine.intent import Intent
@@ -21,10 +22,10 @@ def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Fi
         return None
     change = next((change for change in intent.restarted if change.host.name == host.name), None)
     if change is None and (intent.joined or intent.removed):
-        host.supervisor.require_movable_data()
+        supervisor_of(host).require_movable_data()
     if host.name not in intent.started:
         return None
-    host.supervisor.require_startable()
+    supervisor_of(host).require_startable()
     member = reinspect(host)
     if intent.data_version:
         require_can_open(member, intent.data_version)

@@ -21,8 +21,8 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.engine.journal import STAMP, Journal, new_stamp, time_of
 from balsad.balsadm.operations.engine.timing import TIMING
 
@@ -159,7 +159,7 @@ class HostLock:
         user = os.environ.get("SUDO_USER") or os.environ.get("USER") or str(os.getuid())
         mark = self.owner.mark
         values |= {"directory": self.host.repair_dir, "lock": self._path, "owner": user + mark, "mark": mark}
-        return self.host.machine.run(script.format(**{name: shlex.quote(text) for name, text in values.items()}))
+        return machine_of(self.host).run(script.format(**{name: shlex.quote(text) for name, text in values.items()}))
 
     def _refusal(self, holder: str) -> LockedError:
         who, _, since = holder.partition(" #")[0].partition(" ")

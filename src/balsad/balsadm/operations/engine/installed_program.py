@@ -13,10 +13,11 @@ from dataclasses import replace
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.release import Release, series_name, series_of
+from balsad.balsadm.hosts.inspection import installed_release, reinspect, running_release
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.release import Release, series_name, series_of
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.output.printer import Output
 
 
@@ -34,7 +35,7 @@ def check_installed_program(output: Output, host: MemberHost, running: str = "")
     installed = _installed_release(installation)
     if installed is None or installed.balsad:
         return None
-    if not running and (release := installation.running_release()):
+    if not running and (release := running_release(installation)):
         running = release.version
     if not running:
         return installed
@@ -71,7 +72,7 @@ def check_same_series(member: Installation, data_version: str, former_version: s
     host, installed = member.host, _installed_release(member)
     if installed is None or installed.balsad or installed.series <= series_of(data_version):
         return None
-    if running := member.running_release():
+    if running := running_release(member):
         require_not_newer(member, [running.version])
     elif () < series_of(former_version) < installed.series:
         if member.running is not None:  # its host does not show the program of its process
@@ -83,9 +84,9 @@ def check_same_series(member: Installation, data_version: str, former_version: s
 
 def _installed_release(installation: Installation) -> Release | None:
     """Raises Problem if the member's program is missing."""
-    release, stored, host = installation.installed_release(), installation.stored, installation.host
+    release, stored, host = installed_release(installation), installation.stored, installation.host
     if release is None and stored is not None and not (stored.image or host.manifest) and os.path.isabs(stored.program):
         path = stored.host_path(stored.program)
-        if host.machine.run(f"test -s {shlex.quote(path)} || echo missing"):
+        if machine_of(host).run(f"test -s {shlex.quote(path)} || echo missing"):
             raise Problem("restart-program-missing", code=REFUSED, member=host.name, path=path)
     return release

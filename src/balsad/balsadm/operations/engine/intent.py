@@ -10,11 +10,12 @@ from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.hosts.files import FileChange
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.file_change import FileChange
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.output.printer import Output
 
@@ -97,7 +98,7 @@ class Baseline:
 
 def observe_process(cluster: ClusterClient, host: MemberHost, member: MemberStatus | None) -> ProcessMark:
     """Raises Problem."""
-    pid = host.supervisor.pid()
+    pid = supervisor_of(host).pid()
     if member is None or not member.is_alive:
         return ProcessMark(pid=pid)
     started_at = cluster.metrics(member).value("process_start_time_seconds") or 0.0

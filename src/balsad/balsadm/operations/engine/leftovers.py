@@ -18,10 +18,11 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.journal import END, FILE, STAMP, Journal, time_of
 
 if TYPE_CHECKING:
-    from balsad.balsadm.hosts.host import MemberHost
+    from balsad.balsadm.hosts.model.host import MemberHost
 
 _OF_REPAIR: Final = re.compile(rf"\.({STAMP})$")
 _LIST: Final = """for live in {paths}; do
@@ -51,7 +52,7 @@ class Leftover:
     def remove(self) -> None:
         """Raises Problem, OSError."""
         if self.host is not None:
-            self.host.machine.run(f"rm -rf {shlex.quote(self.path)}")
+            machine_of(self.host).run(f"rm -rf {shlex.quote(self.path)}")
             return
         import shutil
 
@@ -76,7 +77,7 @@ def on_host(host: MemberHost, journaled: Collection[str] = ()) -> list[Leftover]
         f"{member}/snap",
         host.wal_dir or f"{member}/wal",
     ]
-    output = host.machine.run(_LIST.format(paths=shlex.join(paths)))
+    output = machine_of(host).run(_LIST.format(paths=shlex.join(paths)))
     leftovers = []
     for line in output.splitlines():
         size, _, path = line.partition("\t")

@@ -20,8 +20,8 @@ from typing import Any
 
 from balsad.balsadm.base.problem import ignored
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.positions import (
     DataPosition,

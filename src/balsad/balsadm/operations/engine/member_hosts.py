@@ -11,10 +11,11 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.host import MemberHost, configured_host
+from balsad.balsadm.hosts.detection import configured_host, survey_host
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.roster import take_roster
 from balsad.balsadm.output.printer import Output
@@ -57,7 +58,7 @@ def _configured_at(session: ClusterSession, endpoint: str) -> list[KnownMember]:
     for name in names:
         host = configured_host(name or endpoint, [url], session.connection.host_settings(name))
         with suppress(Problem):
-            for server in host.survey().servers:
+            for server in survey_host(host).servers:
                 urls = [*server.endpoints, *server.flags.get("listen-client-urls", "").split(",")]
                 if urlsplit(url).netloc in {urlsplit(item).netloc for item in urls}:
                     own = KnownMember(name=server.name, peer_urls=server.peer_urls, client_urls=server.endpoints)
@@ -99,4 +100,4 @@ def report_data_dir(output: Output, host: MemberHost) -> None:
 
 def has_data(host: MemberHost) -> bool:
     """Raises Problem."""
-    return bool(host.machine.run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present"))
+    return bool(machine_of(host).run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present"))

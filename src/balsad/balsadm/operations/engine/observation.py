@@ -11,8 +11,10 @@ from dataclasses import replace
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
@@ -26,11 +28,11 @@ def observe(cluster: ClusterClient, change: MemberChange, duration_s: float) -> 
     A supervisor restarts a crashed member within seconds, so its health alone could hide a crash.
     """
     host, began = change.host, time.monotonic()
-    pid = host.supervisor.pid()
+    pid = supervisor_of(host).pid()
     while (remaining_s := began + duration_s - time.monotonic()) > 0:
         time.sleep(min(remaining_s, 8 * TIMING.poll_s))
         # The process of a member that a `start` command runs elsewhere is not visible.
-        is_running = host.supervisor.pid() == pid if pid else _responds(cluster, host.name)
+        is_running = supervisor_of(host).pid() == pid if pid else _responds(cluster, host.name)
         if not is_running:
             raise Problem("member-crashed", member=host.name, seconds=int(time.monotonic() - began))
     await_healthy(cluster, replace(change, timeout_s=min(change.timeout_s, TIMING.settle_s)))
@@ -75,7 +77,7 @@ def require_usable(cluster: ClusterClient, host: MemberHost, old_urls: Sequence[
         urls = member.member.clientURLs
         is_unconfirmed = bool(old_urls) and set(urls) != set(old_urls) and member.endpoint not in urls
         # This machine may be outside the clients' network.
-        if is_unconfirmed and not any(map(host.machine.can_connect, urls)):
+        if is_unconfirmed and not any(map(machine_of(host).can_connect, urls)):
             raise Problem("client-url-closed", member=host.name, urls=", ".join(urls))
         try:
             with suppress(NoSpaceError, CorruptError):  # the gate and the verification report alarms
@@ -107,7 +109,7 @@ def require_applied(change: MemberChange, member: MemberStatus) -> None:
 def await_dependents(host: MemberHost) -> None:
     """Wait until the services that ran before the member was stopped run again."""
     deadline = time.monotonic() + TIMING.wait_s
-    while stopped := host.supervisor.stopped_dependents():
+    while stopped := supervisor_of(host).stopped_dependents():
         if time.monotonic() > deadline:
             command = host.command_from_here(shlex.join(["systemctl", "start", *stopped]))
             raise Problem("dependents-stopped", host=host.place, units=", ".join(stopped), command=command)

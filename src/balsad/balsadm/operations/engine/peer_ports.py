@@ -20,8 +20,9 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.cluster import routes
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.output.printer import Output
 
 _CONNECT_S: Final = 5.0
@@ -35,14 +36,14 @@ def require_peer_ports(
     tcp_urls = {name: [url for url in urls[name] if url.startswith("http")] for name in urls}
 
     def reaches(source: str, target: str) -> bool:
-        return source in by_name and any(map(by_name[source].machine.can_connect, tcp_urls[target]))
+        return source in by_name and any(map(machine_of(by_name[source]).can_connect, tcp_urls[target]))
 
     def is_observed(source: str, target: str) -> bool:
         if reaches(source, target):
             return True
         if not reaches(source, source):
             return False
-        deadline = time.monotonic() + by_name[source].supervisor.stale_address_s
+        deadline = time.monotonic() + supervisor_of(by_name[source]).stale_address_s
         while not reaches(source, target):
             if time.monotonic() >= deadline:
                 place = by_name[source].place
@@ -71,7 +72,7 @@ def _require_other_evidence(
     if witnesses:
         report("peer-port-checked-elsewhere", host=", ".join(witnesses))
         return
-    has_connections = None if host is None else host.supervisor.has_peer_connections()
+    has_connections = None if host is None else supervisor_of(host).has_peer_connections()
     if has_connections:
         report("peer-port-checked-in-process")
     elif has_connections is None and any(map(_connects_from_here, urls)):

@@ -21,8 +21,8 @@ from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.balsadm.history.log_entries import operation_of, store_request, written_keys
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable, on_all
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
 from balsad.server.env import Disk

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.server.offline.db_file import store_revision
 from balsad.server.storage import StorageError
 from balsad.server.storage.bolt import View
@@ -52,7 +52,7 @@ def read_db(host: MemberHost, read: Callable[[View], T]) -> T | None:
     path, reason = f"{host.data_dir}/member/snap/db", ""
     for _ in range(_ATTEMPTS):
         try:
-            file = _RemoteFile(host.machine, path)
+            file = _RemoteFile(machine_of(host), path)
             if not len(file):
                 return None
             view = View(path, _newest_meta(file), file)

@@ -27,10 +27,11 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import require_content
 from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable
 from balsad.balsadm.hosts.rejoining import require_intact_files
+from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, machine_of
 from balsad.balsadm.operations.engine import observation
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, check_ready
@@ -139,7 +140,7 @@ class RollingOperation(Operation[P]):
         for step_id, change in self._rolled.items():
             if step_id in self.journal.done and change.files and not self.is_urgent:
                 with suppress(HostUnreachable):
-                    if not change.host.supervisor.pid():
+                    if not supervisor_of(change.host).pid():
                         self._recover_from(change)
         if self._rolled.keys() - self.journal.done:
             self.runtime.output.note("roll.stopped")
@@ -180,7 +181,7 @@ class RollingOperation(Operation[P]):
         """Restore a member's old files, restart it, and wait until it is healthy. Raises Problem."""
         self._reconfigure(change, undo=True)
         for file in change.files:
-            require_content(change.host.machine, file, is_applied=bool(change.reverses))
+            require_content(machine_of(change.host), file, is_applied=bool(change.reverses))
         await_healthy(self.cluster, MemberChange(host=change.host, timeout_s=change.timeout_s))
 
     def _back_up(self) -> None:
@@ -279,8 +280,8 @@ class RollingOperation(Operation[P]):
                 output.find("roll-undo-failed", severity="error", about=change.host.name, remedy="balsadm doctor")
                 output.note(f"problem.{problem.id}", **problem.facts)
         with suppress(HostFailed):  # the failure is reported already
-            change.host.supervisor.start()  # never leave a unit stopped or a manifest moved aside
+            supervisor_of(change.host).start()  # never leave a unit stopped or a manifest moved aside
 
     def _reconfigure(self, change: MemberChange, *, undo: bool = False) -> None:
         stamp, restores = change.reverses or self.journal.stamp, undo != bool(change.reverses)
-        change.host.supervisor.reconfigure(change.files, stamp, undo=restores, timeout_s=change.timeout_s)
+        supervisor_of(change.host).reconfigure(change.files, stamp, undo=restores, timeout_s=change.timeout_s)

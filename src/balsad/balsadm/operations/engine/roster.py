@@ -22,9 +22,9 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, newes
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.salvage import salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
-from balsad.balsadm.hosts.machine import HostUnreachable, on_all
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.positions import (
     DataPosition,

@@ -29,7 +29,8 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
-from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable, on_all
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
@@ -467,7 +468,7 @@ def _releasing_members(cluster_lock: lock.ClusterLock, journal: Journal) -> Iter
         yield
     finally:
         if END in journal.done:
-            on_all(cluster_lock.hosts, lambda host: host.supervisor.release())
+            on_all(cluster_lock.hosts, lambda host: supervisor_of(host).release())
 
 
 @contextmanager

@@ -12,8 +12,8 @@ from typing import Final, TypeAlias, TypeVar
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import HostUnreachable
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.operations.engine.remote_db import read_db
 from balsad.client.client import Client
 from balsad.errors import CompactedError

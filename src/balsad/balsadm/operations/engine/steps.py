@@ -26,7 +26,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.data_gate import DataGate, Displacement
 from balsad.balsadm.operations.engine.gate import Disruption

@@ -18,12 +18,13 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, log_in
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.inspection import NoSupervisor
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.installers import Installer, Task
-from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable
-from balsad.balsadm.hosts.release import numbers
-from balsad.balsadm.hosts.static_pods import is_stacked
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.inspection import NoSupervisor, installed_release
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import Installer, Task
+from balsad.balsadm.hosts.model.release import numbers
+from balsad.balsadm.hosts.supervisors.static_pod.supervisor import is_stacked
+from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine import peer_ports
@@ -157,7 +158,7 @@ def _choose_model(output: Output, members: Sequence[Installation], request: AddR
 
 def _novelty(member: Installation) -> tuple[bool, tuple[int, ...]]:
     """A new member gets the established release, not one that is on trial: a rollback would not cover it."""
-    release = member.installed_release()
+    release = installed_release(member)
     return (True, ()) if release is None else (bool(release.balsad), numbers(release.version))
 
 
@@ -273,7 +274,7 @@ class AddMember(MembershipChange[AddPlan]):
         with self._removing_learner_on_failure():
             self._require_listed()
             self.runtime.claim.restarting(self.plan.installation.host.name, duration_s=2 * self.plan.timeout_s + 300)
-            supervisor = self.plan.installation.host.supervisor
+            supervisor = supervisor_of(self.plan.installation.host)
             with supervisor.unlimited_start():
                 supervisor.start()
                 self._await_caught_up()

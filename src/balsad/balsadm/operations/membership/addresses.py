@@ -10,7 +10,8 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.hosts.machine import Machine, ssh_to
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.ssh import ssh_to
 
 PEER_URLS: Final = "initial-advertise-peer-urls"
 CLIENT_URLS: Final = "advertise-client-urls"

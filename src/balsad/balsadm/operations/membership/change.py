@@ -9,8 +9,9 @@ from typing import Any, TypeVar
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.config import cluster_file as config
-from balsad.balsadm.hosts.host import DEFAULT_PROGRAM_DIR, MemberHost, hostname_of
-from balsad.balsadm.hosts.machine import ssh_to
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import DEFAULT_PROGRAM_DIR, MemberHost, hostname_of
+from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.rolling import RollingOperation
@@ -83,8 +84,8 @@ class MembershipChange(RollingOperation[P]):
 
     def decommission(self, host: MemberHost, member_id: int) -> None:
         """Stop a removed member, keep it from starting again, and move its data aside."""
-        host.supervisor.stop()
-        host.supervisor.disable()
+        supervisor_of(host).stop()
+        supervisor_of(host).disable()
         self.runtime.data_gate.set_aside(Displacement.of_member(self.cluster, host, member_id), {})
 
     def update_cluster_file(

@@ -24,9 +24,10 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.config import cluster_file as config
-from balsad.balsadm.hosts.host import DEFAULT_PROGRAM_DIR, MemberHost
-from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.hosts.settings import variable_name
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import DEFAULT_PROGRAM_DIR, MemberHost
+from balsad.balsadm.hosts.model.settings import variable_name
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.certs.issuing import CA_DAYS_MIN, LEAF_DAYS_MIN, Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.goal import Goal, Survey
@@ -137,8 +138,8 @@ def check_plan(output: Output, plan: CreatePlan, release: str, journal: Journal)
     def check(host: MemberHost) -> list[str]:
         installation.require_vacant(host)
         program.require_installable(host, journal.path(program.ARCHIVE))
-        address = addresses.listen_address_for(host.machine, addresses.host_of(host.peer_urls[0]))
-        addresses.require_free(host.machine, addresses.listen_urls(_listen_settings(address)))
+        address = addresses.listen_address_for(machine_of(host), addresses.host_of(host.peer_urls[0]))
+        addresses.require_free(machine_of(host), addresses.listen_urls(_listen_settings(address)))
         KeyFile(host.ssh, f"{_HOST_PKI}/member-key.pem").public_key()
         return check_files(host)
 
@@ -154,7 +155,7 @@ def check_files(host: MemberHost, root: str = "") -> list[str]:
     Raises Problem for certificates and keys, which other programs may use, and for drop-ins that would override the
     new settings.
     """
-    machine, unit_path = host.machine, f"{root}{installation.UNIT_DIRECTORY}/{host.service}"
+    machine, unit_path = machine_of(host), f"{root}{installation.UNIT_DIRECTORY}/{host.service}"
     pki = [f"{root}{_HOST_PKI}/{name}.pem" for name in ("ca", "member", "member-key")]
     if certificates := installation.existing_files(machine, pki):
         raise Problem("host-has-certificates", code=REFUSED, host=host.place, paths=", ".join(certificates))
@@ -254,7 +255,7 @@ class CreateCluster(Operation[CreatePlan]):
             config.add(plan.cluster_file, plan.name, plan.settings, make_default=not known.default)
 
     def _install(self, host: MemberHost) -> None:
-        plan, stamp, machine = self.plan, self.journal.stamp, host.machine
+        plan, stamp, machine = self.plan, self.journal.stamp, machine_of(host)
         ca_pem, address = Path(plan.pki_path("ca")).read_text(), addresses.host_of(host.peer_urls[0])
         program.install_program(host, self.journal)
         installation.create_directories(host)
@@ -277,7 +278,7 @@ class CreateCluster(Operation[CreatePlan]):
         installation.put_file(machine, _ENVIRONMENT_FILE, lines, stamp)
         unit = _UNIT.format(environment_file=_ENVIRONMENT_FILE, program=program.installed_path(host, stamp))
         installation.put_file(machine, f"{installation.UNIT_DIRECTORY}/{host.service}", unit, stamp)
-        host.supervisor.enable()
+        supervisor_of(host).enable()
 
     def _settings(self, host: MemberHost, listen_address: str, order: CertificateOrder) -> dict[str, str]:
         settings = {
@@ -297,7 +298,7 @@ class CreateCluster(Operation[CreatePlan]):
 
     def _start(self) -> CreatePlan:
         plan, cluster = self.plan, self.cluster
-        on_all(plan.hosts, lambda host: host.supervisor.start())
+        on_all(plan.hosts, lambda host: supervisor_of(host).start())
         self._connect()
         for host in plan.hosts:
             await_healthy(cluster, MemberChange(host=host, timeout_s=plan.timeout_s))

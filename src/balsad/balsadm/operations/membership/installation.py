@@ -19,16 +19,17 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts import unit
+from balsad.balsadm.hosts.detection import supervisor_of, survey_host
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.files import read_file, write_file
-from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.machine import Machine, on_all
-from balsad.balsadm.hosts.servers import EtcdServer
-from balsad.balsadm.hosts.settings import MemberSettings
-from balsad.balsadm.hosts.unit_settings import UnitSettings
+from balsad.balsadm.hosts.model import unit
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -151,8 +152,8 @@ def report_installation(output: Output, installation: InstallPlan) -> None:
     """Warn about replaced files, and about a host without an address in the model's client network."""
     host, model = installation.host, installation.model
     report_replaced(output, host, installation.replaced)
-    if addresses.other_hosts(model.machine, model.client_urls, model.peer_urls) and not addresses.other_hosts(
-        host.machine, host.client_urls, host.peer_urls
+    if addresses.other_hosts(machine_of(model), model.client_urls, model.peer_urls) and not addresses.other_hosts(
+        machine_of(host), host.client_urls, host.peer_urls
     ):
         urls = {"urls": ", ".join(host.client_urls), "model_urls": ", ".join(model.client_urls)}
         output.find("client-network-unknown", about=host.name, model=model.name, **urls)
@@ -162,7 +163,7 @@ class _Names:
     """Replaces the model's member name and host name with the new member's."""
 
     def __init__(self, model: MemberHost, new: NewMember) -> None:
-        old_hostname, hostname = (machine.run("uname -n") for machine in (model.machine, new.machine))
+        old_hostname, hostname = (machine.run("uname -n") for machine in (machine_of(model), new.machine))
         self._new = {old_hostname: hostname, model.name: new.name}
         self._new |= {addresses.host_of(url): addresses.host_of(new.peer_urls[0]) for url in model.peer_urls}
 
@@ -189,7 +190,7 @@ class HostOccupied(Problem):
 
 def require_vacant(host: MemberHost) -> None:
     """Refuse a host without systemd, and one where the new member would displace another server or its data."""
-    machine, survey = host.machine, host.survey()
+    machine, survey = machine_of(host), survey_host(host)
     if not survey.is_root:
         raise PermissionMissing(host, UNIT_DIRECTORY)
     if not survey.has_systemd:
@@ -210,7 +211,7 @@ def require_vacant(host: MemberHost) -> None:
 
 def require_separate(hosts: Sequence[MemberHost]) -> None:
     """Refuse two members with one data directory, as when two addresses belong to the same machine."""
-    locations = on_all(hosts, lambda host: host.machine.run(_LOCATE.format(path=shlex.quote(host.data_dir))))
+    locations = on_all(hosts, lambda host: machine_of(host).run(_LOCATE.format(path=shlex.quote(host.data_dir))))
     seen: dict[tuple[str, str], MemberHost] = {}
     for host, location in zip(hosts, locations, strict=True):
         first = seen.setdefault((location or host.ssh, host.data_dir), host)
@@ -226,14 +227,14 @@ def _model_settings(model: MemberHost) -> MemberSettings:
 
 def _plan_program(settings: MemberSettings, model: MemberHost, host: MemberHost, journal: Journal) -> bool:
     """Whether the model's program must be copied."""
-    release = model.supervisor.release_of(settings.program)
-    if release is not None and release == host.supervisor.release_of(settings.program):
+    release = supervisor_of(model).release_of(settings.program)
+    if release is not None and release == supervisor_of(host).release_of(settings.program):
         return False
-    target = host.machine
+    target = machine_of(host)
     if release is None and settings.is_direct and existing_files(target, [settings.program]):
         return False  # an interpreter, as in `python -m balsad`
-    program.require_same_architecture(model.machine, target)
-    if release is None or not program.pack_from_host(model.machine, settings.program, journal):
+    program.require_same_architecture(machine_of(model), target)
+    if release is None or not program.pack_from_host(machine_of(model), settings.program, journal):
         facts = {"host": target.place, "model": model.name, "program": settings.program}
         raise Problem("program-not-copyable", code=REFUSED, **facts)
     program.require_installable(host, journal.path(program.ARCHIVE))
@@ -267,7 +268,7 @@ def _plan_certificates(
     peers = [url for name, urls in new.cluster.items() if name != new.name for url in urls]
     # A certificate that all members share has all their addresses.
     others = {addresses.host_of(url) for url in (*peers, *model.client_urls) if addresses.is_host_specific(url)}
-    others |= set(addresses.source_addresses(model.machine, new.peer_urls))
+    others |= set(addresses.source_addresses(machine_of(model), new.peer_urls))
     pinned = {name for key, value in values.items() if "-cert-allowed-" in key for name in value.split(",")}
     for file in inventory.files:
         if not certificates.is_transferable(file, model.name):
@@ -283,7 +284,7 @@ def _plan_certificates(
         removed = [name for name in pem.names(leaf) if name in renamed and (name in others or renamed[name] != name)]
         added = [*needed, *(renamed[name] for name in removed if renamed[name] != name)]
         if needed and Role.PEER_CLIENT in file.roles:
-            added += addresses.source_addresses(host.machine, peers)
+            added += addresses.source_addresses(machine_of(host), peers)
         yield CertificateOrder(
             ssh=host.ssh,
             path=path,
@@ -308,7 +309,7 @@ def _require_other_files(settings: MemberSettings, installation: InstallPlan) ->
     }
     host = installation.host
     for path in dict.fromkeys(map(settings.host_path, paths)):
-        if path not in created and not host.machine.run(f"test ! -e {shlex.quote(path)} || echo present"):
+        if path not in created and not machine_of(host).run(f"test ! -e {shlex.quote(path)} || echo present"):
             raise Problem("host-lacks-file", code=REFUSED, host=host.place, path=path, model=installation.model.name)
 
 
@@ -328,13 +329,13 @@ def install(installation: InstallPlan, journal: Journal) -> None:
         program.install_program(host, journal)
     create_directories(host)
     for path, text in installation.ca_files.items():
-        put_file(host.machine, path, text, stamp)
+        put_file(machine_of(host), path, text, stamp)
     for order in installation.orders:
         certificates.issue(order, stamp)
     settings = _model_settings(installation.model)
     for path, text in _edited_files(settings, installation, stamp).items():
         _copy_settings_file(installation, settings, path, text, stamp)
-    host.supervisor.enable()
+    supervisor_of(host).enable()
     expected = {
         name: value for name, value in {**settings.values, **installation.settings}.items() if value is not None
     }
@@ -354,16 +355,16 @@ def _target_path(settings: MemberSettings, path: str) -> str:
 
 def _copy_settings_file(installation: InstallPlan, settings: MemberSettings, path: str, text: str, stamp: str) -> None:
     host = installation.host
-    mode, user, group = installation.model.machine.run(f"stat -L -c '%a %u %g' {shlex.quote(path)}").split()
+    mode, user, group = machine_of(installation.model).run(f"stat -L -c '%a %u %g' {shlex.quote(path)}").split()
     if _is_unit_file(settings, path):
         for directory in unit.directives(text, "WorkingDirectory"):
             if directory.value.startswith("/"):
-                host.machine.run(f"mkdir -p {shlex.quote(directory.value.strip())}")
+                machine_of(host).run(f"mkdir -p {shlex.quote(directory.value.strip())}")
     path = _target_path(settings, path)
-    put_file(host.machine, path, text, stamp, mode=int(mode, 8))
+    put_file(machine_of(host), path, text, stamp, mode=int(mode, 8))
     if host.user and (user, group) != ("0", "0"):
         owner = f"{'0' if user == '0' else shlex.quote(host.user)}:$(id -g {shlex.quote(host.user)})"
-        host.machine.run(f"chown {owner} {shlex.quote(path)}")
+        machine_of(host).run(f"chown {owner} {shlex.quote(path)}")
 
 
 def put_file(machine: Machine, path: str, text: str, stamp: str, *, mode: int = 0o644) -> None:
@@ -375,13 +376,13 @@ def put_file(machine: Machine, path: str, text: str, stamp: str, *, mode: int = 
 def create_directories(host: MemberHost) -> None:
     """Create the member's user and the directories for its data."""
     if host.user:
-        host.machine.run(_CREATE_USER.format(user=shlex.quote(host.user)))
+        machine_of(host).run(_CREATE_USER.format(user=shlex.quote(host.user)))
     owner = shlex.quote(f"{host.user or 'root'}:")
-    host.machine.run(_CREATE_DIRECTORY.format(path=shlex.quote(host.data_dir), owner=owner))
+    machine_of(host).run(_CREATE_DIRECTORY.format(path=shlex.quote(host.data_dir), owner=owner))
     if host.wal_dir and not host.wal_dir.startswith(f"{host.data_dir}/"):
         # etcd creates the WAL directory by renaming a temporary one beside it.
         parent = shlex.quote(os.path.dirname(host.wal_dir))
-        host.machine.run(f"test -d {parent} || {{ mkdir -m 700 -p {parent} && chown {owner} {parent}; }}")
+        machine_of(host).run(f"test -d {parent} || {{ mkdir -m 700 -p {parent} && chown {owner} {parent}; }}")
 
 
 def installation_step(installation: InstallPlan, journal: Journal) -> Step:

@@ -19,10 +19,12 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.host import MemberHost, configured_host
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.machine import HostUnreachable, on_all, ssh_to
+from balsad.balsadm.hosts.detection import configured_host, supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of, on_all
+from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -95,8 +97,8 @@ def plan_move(
     refuse_host_of_another(host, member, others)
     check_installed_program(output, host, member.status.version if member.status else "")
     settings = moved.require_stored()
-    changes = addresses.readdressed(settings.values, peer_urls, host.machine)
-    addresses.require_free(host.machine, addresses.listen_urls(changes), own=addresses.listen_urls(settings.values))
+    changes = addresses.readdressed(settings.values, peer_urls, machine_of(host))
+    addresses.require_free(machine_of(host), addresses.listen_urls(changes), own=addresses.listen_urls(settings.values))
     if "initial-cluster" in settings.values:
         everyone = {other.name: peer_urls if other is member else other.member.peerURLs for other in members}
         changes["initial-cluster"] = addresses.initial_cluster(everyone)
@@ -122,7 +124,7 @@ def plan_move(
         witness=next(iter(reachable), None),
         endpoints=working_endpoints(others) or (member.endpoint, *client_urls),
         new_ssh=new_ssh,
-        old_source=old_host if old_host in addresses.source_addresses(host.machine, peers) else "",
+        old_source=old_host if old_host in addresses.source_addresses(machine_of(host), peers) else "",
     )
 
 
@@ -147,12 +149,12 @@ def _inspect_moved(session: ClusterSession, member: MemberStatus, address: str) 
         # Ask the old address first, so that a mistyped address is never contacted.
         old = configured_host(member.name, member.member.peerURLs, settings)
         if _listens_on_address(inspect_member(session, _known(member))):
-            addresses.listen_address_for(old.machine, address)
+            addresses.listen_address_for(machine_of(old), address)
     ssh = new_ssh or settings.get("ssh", ssh_to(address))
     moved = inspect_member(session, _known(member), ssh=ssh)
     host = moved.require_control(Task.MOVE_MEMBER)
-    has_data = host.machine.run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present")
-    if not has_data or (member.is_alive and not host.supervisor.pid()):
+    has_data = machine_of(host).run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present")
+    if not has_data or (member.is_alive and not supervisor_of(host).pid()):
         raise Problem("move-other-host", code=REFUSED, name=member.name, host=host.place)
     return moved, new_ssh
 
@@ -173,7 +175,7 @@ class MoveGoal(Goal[MovePlan]):
 
     def require(self, survey: Survey, plan: MovePlan | None) -> None:
         member = survey.healthy(select_member(survey.members, self.member).name)
-        process = survey.host_of(member).supervisor.running()
+        process = supervisor_of(survey.host_of(member)).running()
         for urls in (member.member.peerURLs, process.peer_urls if process else ()):
             if self.address not in map(addresses.host_of, urls):
                 raise Problem("goal-other-address", member=member.name, address=self.address)
@@ -220,7 +222,7 @@ class MoveMember(MembershipChange[MovePlan]):
         urls = {"peer_urls": list(plan.peer_urls), "client_urls": list(plan.client_urls)}
         done = Note("membership.moved", {"member": name, "urls": ", ".join(plan.client_urls)})
         # etcd notices only after minutes that the source address of its connections is gone.
-        facts, remedy = {"address": plan.old_source}, plan.change.host.restart_command
+        facts, remedy = {"address": plan.old_source}, supervisor_of(plan.change.host).restart_command()
         return Outcome(
             result={**result, **urls},
             sentences=(done, Note("roll.files-kept", {"stamp": self.journal.stamp})),
@@ -258,10 +260,10 @@ class MoveMember(MembershipChange[MovePlan]):
         source = plan.witness or plan.change.host
 
         def stays_reachable() -> bool | None:
-            if not source.machine.can_connect(url) or not (pid := plan.change.host.supervisor.pid()):
+            if not machine_of(source).can_connect(url) or not (pid := supervisor_of(plan.change.host).pid()):
                 return None
             time.sleep(_SETTLE_S)
-            return (source.machine.can_connect(url) and plan.change.host.supervisor.pid() == pid) or None
+            return (machine_of(source).can_connect(url) and supervisor_of(plan.change.host).pid() == pid) or None
 
         try:
             self.cluster.until("members", stays_reachable, plan.change.timeout_s)
@@ -271,11 +273,11 @@ class MoveMember(MembershipChange[MovePlan]):
     def _require_own_address(self) -> None:
         """An address that the host does not have may be translated to it, or be a typo for another server."""
         plan, host, url = self.plan, self.plan.change.host, self.plan.peer_urls[0]
-        if addresses.is_assigned(host.machine, addresses.host_of(url)):
+        if addresses.is_assigned(machine_of(host), addresses.host_of(url)):
             return
-        host.supervisor.stop()
-        is_open = (plan.witness or host).machine.can_connect(url)
-        host.supervisor.start()
+        supervisor_of(host).stop()
+        is_open = machine_of(plan.witness or host).can_connect(url)
+        supervisor_of(host).start()
         self._await_reachable()
         # A proxy accepts connections even while the member is stopped.
         if is_open and not any(

@@ -17,8 +17,8 @@ from typing import Final
 
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import HostFailed, Machine
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostFailed, Machine, machine_of
 from balsad.balsadm.operations.engine.journal import Journal
 
 ARCHIVE: Final = "program.tar"
@@ -59,7 +59,7 @@ def require_installable(host: MemberHost, archive: str) -> None:
     facts = {"member": host.name, "host": host.place, "path": host.program_dir}
     if not _PLAIN_PATH.fullmatch(host.program_dir):
         raise Problem("program-dir-invalid", code=USAGE, **facts)
-    free_kib, _, options = host.machine.run(_FILE_SYSTEM.format(path=host.program_dir)).partition("\n")
+    free_kib, _, options = machine_of(host).run(_FILE_SYSTEM.format(path=host.program_dir)).partition("\n")
     if forbidden := {"noexec", "ro"}.intersection(options.split(",")):
         raise Problem("program-dir-unusable", code=REFUSED, option=min(forbidden), **facts)
     size = os.path.getsize(archive) if os.path.exists(archive) else 0  # a check of a version number has no archive
@@ -111,7 +111,7 @@ def _pack(directory: Path, journal: Journal) -> None:
 def install_program(host: MemberHost, journal: Journal) -> None:
     """Unpack the packed program at `installed_path`, if it runs on that host."""
     directory = os.path.dirname(installed_path(host, journal.stamp))
-    host.machine.run(_UNPACK.format(directory=shlex.quote(directory)), send=journal.path(ARCHIVE))
+    machine_of(host).run(_UNPACK.format(directory=shlex.quote(directory)), send=journal.path(ARCHIVE))
 
 
 def require_same_architecture(source: Machine, target: Machine) -> None:

@@ -19,12 +19,13 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.commands import read_start_command
+from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.evidence import NotInstalled
-from balsad.balsadm.hosts.host import MemberHost, configured_host
 from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.machine import HostFailed, HostUnreachable, on_all
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.supervisors.commands import read_start_command
+from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, machine_of, on_all
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -70,7 +71,7 @@ class Relocation:
         """kubelet would restart a running pod as soon as its manifest changes."""
 
         def edit_all() -> None:
-            on_all(self.changes, lambda change: change.host.supervisor.change_files(change.files, stamp))
+            on_all(self.changes, lambda change: supervisor_of(change.host).change_files(change.files, stamp))
 
         names = ", ".join(change.host.name for change in self.changes)
         return [Step("relocate-settings", edit_all, {"members": names})] if self.changes else []
@@ -97,7 +98,7 @@ def _check_running(host: MemberHost, hosts: Sequence[MemberHost]) -> Finding | N
         if not url.startswith("http") or (process is not None and process.container):
             return None
         # Behind address translation, a host may not reach itself at its public address.
-        return None if any(other.machine.can_connect(url) for other in hosts) else finding
+        return None if any(machine_of(other).can_connect(url) for other in hosts) else finding
     except (HostUnreachable, HostFailed) as problem:
         return replace(finding, id="address-unconfirmed", facts={"url": url, "reason": problem.facts["reason"]})
 
@@ -195,7 +196,7 @@ def _plan_settings(
         return MemberChange(host=host), NewUrls(peer=host.peer_urls, client=server.endpoints if server else ())
     if is_editable:
         settings = member.require_stored()
-        changes = addresses.readdressed(settings.values, host.peer_urls, host.machine)
+        changes = addresses.readdressed(settings.values, host.peer_urls, machine_of(host))
         if is_renamed:
             changes["name"] = host.name
             changes["data-dir"] = settings.values.get("data-dir") or host.data_dir  # the default follows the name

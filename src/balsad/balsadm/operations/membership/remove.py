@@ -16,10 +16,10 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.installers import Installer, Task
-from balsad.balsadm.hosts.machine import HostUnreachable
-from balsad.balsadm.hosts.static_pods import is_stacked
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installers import Installer, Task
+from balsad.balsadm.hosts.supervisors.static_pod.supervisor import is_stacked
+from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.data_gate import Displacement

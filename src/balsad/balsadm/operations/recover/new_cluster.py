@@ -25,10 +25,11 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name
-from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.hosts.release import series_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.release import series_of
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.data_gate import Displacement
@@ -188,7 +189,7 @@ class NewCluster(Operation[ClusterPlan]):
         old = [host for host in plan.hosts if not placement.is_moved_aside(host, plan.stamp)]
         newer = self._newer_than_copy(old) if "fetch-source" in done else []
         if len(old) == len(plan.hosts):
-            is_outdated = bool(newer) or any(host.supervisor.pid() for host in old)
+            is_outdated = bool(newer) or any(supervisor_of(host).pid() for host in old)
             return ("make-all", "apply-log", "fetch-source", "stop-all") if is_outdated else ()
         names = [host.name for host in old]
         verification.require_silent(self.cluster, [member for member in plan.known if member.name in names])
@@ -306,7 +307,7 @@ class NewCluster(Operation[ClusterPlan]):
         # No member starts before all have their data: a StatefulSet creates a missing pod once the lower ones run.
         self.runtime.data_gate.set_aside(displacement, archives, self._start_timeline)
         # All at once: a service that counts as started only when it serves waits for the others.
-        on_all(self._hosts, lambda work: work.host.supervisor.start())
+        on_all(self._hosts, lambda work: supervisor_of(work.host).start())
 
     def _start_timeline(self) -> None:
         """Before an archiver can meet the new cluster."""

@@ -19,9 +19,9 @@ from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
-from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.host_script import archive_name
-from balsad.balsadm.hosts.release import series_name, series_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.balsadm.operations.engine.positions import stored_members
 from balsad.balsadm.operations.engine.remote_db import read_db

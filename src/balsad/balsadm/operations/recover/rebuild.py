@@ -20,12 +20,13 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, newes
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import inspect_installation, reinspect
-from balsad.balsadm.hosts.installers import ClusterNames, Task
-from balsad.balsadm.hosts.machine import HostUnreachable, on_all
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.model.installers import ClusterNames, Task
+from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.rejoining import require_intact_files
-from balsad.balsadm.hosts.release import series_name, series_of
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import Journal
@@ -130,7 +131,7 @@ class RebuildPlanner:
             search.refuse_newer_elsewhere(chosen, plan.hosts, [*self.session.recorded, known])
         has_majority = len(intact) > len(known.members) // 2 and not self._unlisted_majority(plan.hosts)
         if request.needs_outage and has_majority and not plan.relocation.changes:
-            commands = dict.fromkeys(host.start_command for host in plan.hosts if host.name in intact)
+            commands = dict.fromkeys(supervisor_of(host).start_command() for host in plan.hosts if host.name in intact)
             self.output.say("quorum.startable", members=", ".join(intact), command="; ".join(commands))
         # Its data is copied after the stop, which would destroy a file that only its process still has.
         require_intact_files(reinspect(next(host for host in plan.hosts if host.name == chosen.name)))
@@ -185,7 +186,7 @@ class RebuildPlanner:
     def _with_replicas(self, known: Membership) -> Membership:
         if (statefulset := self.session.connection.statefulset) is None:
             return known
-        from balsad.balsadm.hosts.pods.replicas import with_all_replicas
+        from balsad.balsadm.hosts.supervisors.statefulset.replicas import with_all_replicas
 
         return with_all_replicas(statefulset, known)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.hosts.release import series_of
+from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, read_digest
 from balsad.errors import CompactedError

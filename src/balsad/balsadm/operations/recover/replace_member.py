@@ -24,8 +24,9 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
@@ -313,7 +314,7 @@ class ReplaceMember(Operation[MemberPlan]):
         displacement = self.displacement()
         assert displacement is not None
         self.runtime.data_gate.set_aside(displacement, {self.plan.host.name: self._archive})
-        self.plan.host.supervisor.start()
+        supervisor_of(self.plan.host).start()
 
     def _promote(self) -> None:
         cluster, new_id = self.cluster, self.plan.new_id

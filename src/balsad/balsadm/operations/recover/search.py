@@ -15,9 +15,9 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import Membership, former_addresses, newest
 from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
 from balsad.balsadm.hosts.inspection import find_any_data
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.recover.new_data import storage_version
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
 

@@ -17,8 +17,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import on_all
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import FILE, Journal
 from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db

@@ -11,11 +11,11 @@ from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.evidence import NotInstalled
-from balsad.balsadm.hosts.files import FileChange
 from balsad.balsadm.hosts.inspection import DEFAULT_QUOTA_BYTES, NoSupervisor
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.settings import Changes
+from balsad.balsadm.hosts.model.file_change import FileChange
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.model.settings import Changes
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
 from balsad.balsadm.operations.engine.goal import Goal, Survey

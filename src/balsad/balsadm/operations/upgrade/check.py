@@ -14,9 +14,10 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.member_records import membership_of
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
-from balsad.balsadm.hosts.installers import Task, own_command
-from balsad.balsadm.hosts.release import Release, numbers, series_name, series_of
-from balsad.balsadm.hosts.settings import MemberSettings, variable_name
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.installers import Task, own_command
+from balsad.balsadm.hosts.model.release import Release, numbers, series_name, series_of
+from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.membership import program
@@ -144,7 +145,7 @@ class UpgradeCheck:
                 program.require_installable(host, os.path.join(self.scratch, program.ARCHIVE))
             except Problem as problem:
                 yield _error(problem.id, member.name, "", **problem.facts)
-        elif image and (running is None or running.container_id) and not host.supervisor.has_image(image):
+        elif image and (running is None or running.container_id) and not supervisor_of(host).has_image(image):
             remedy = host.command_from_here(f"crictl pull {quote(image)}")
             yield _error("upgrade-image-missing", member.name, remedy, image=image, host=host.place)
 

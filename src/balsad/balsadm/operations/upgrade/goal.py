@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.release import Release, series_name, series_of
+from balsad.balsadm.hosts.inspection import running_release
+from balsad.balsadm.hosts.model.release import Release, series_name, series_of
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.upgrade.plan import Action, UpgradePlan
 from balsad.balsadm.operations.upgrade.records import Record
@@ -75,7 +76,7 @@ def _runs(member: SurveyedMember, release: Release) -> bool:
     found = member.release
     if not release.balsad:
         return not found.balsad and found.version == release.version
-    process = member.inspected.running_release()
+    process = running_release(member.inspected)
     is_balsad = bool(found.balsad) and (process is None or bool(process.balsad))
     return is_balsad and release.series in ((), found.series)
 

@@ -7,10 +7,13 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.pod_settings import PodSettings
-from balsad.balsadm.hosts.release import Release, release_of_program
-from balsad.balsadm.hosts.settings import Changes, MemberSettings
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.release import Release
+from balsad.balsadm.hosts.model.settings import Changes, MemberSettings
+from balsad.balsadm.hosts.programs import release_of_program
+from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.intent import MemberChange
 
 KIND: Final = "upgrade"
@@ -42,7 +45,7 @@ class Setup:
     def is_installed_on(self, host: MemberHost) -> bool:
         """Whether `program` is still this release."""
         # A script is safe to run here, because it reported its version when this setup was recorded.
-        found = host.supervisor.release_of(self.program) or release_of_program(host.machine, self.program)
+        found = supervisor_of(host).release_of(self.program) or release_of_program(machine_of(host), self.program)
         if found is not None and self.release.balsad:
             return bool(found.balsad)  # any version of balsad serves the level
         return found == self.release

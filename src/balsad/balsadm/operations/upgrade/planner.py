@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.release import Release, series_name, series_of
+from balsad.balsadm.hosts.model.release import Release, series_name, series_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.journal import Journal

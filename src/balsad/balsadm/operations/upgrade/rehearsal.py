@@ -22,8 +22,8 @@ import yaml
 from balsad.balsadm.backup.drill import restore
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.release import Release, series_of
-from balsad.balsadm.hosts.settings import MemberSettings, variable_name
+from balsad.balsadm.hosts.model.release import Release, series_of
+from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, BlockingClient
 from balsad.balsadm.operations.engine.rolling import VerifiedBackup
 from balsad.client.client import Client

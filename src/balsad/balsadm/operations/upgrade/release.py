@@ -12,8 +12,9 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.hosts.machine import Machine
-from balsad.balsadm.hosts.release import Release, release_of_image, release_of_program, series_name, series_of
+from balsad.balsadm.hosts.model.release import Release, release_of_image, series_name, series_of
+from balsad.balsadm.hosts.programs import release_of_program
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.membership import program
 from balsad.server.config.versions import LEVELS

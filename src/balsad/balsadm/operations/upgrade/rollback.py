@@ -10,8 +10,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import is_reversible
-from balsad.balsadm.hosts.release import series_name
+from balsad.balsadm.hosts.model.release import series_name
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
 from balsad.balsadm.operations.engine.rolling import announce, print_diffs, restarting_member
@@ -110,7 +112,9 @@ def _reverse(output: Output, member: SurveyedMember, record: Record, switch: Swi
         output.find("upgrade-setting-lost", about=member.name, names=", ".join(lost), release=str(old.release))
     is_unedited = not unsupported and all(values.get(name) == value for name, value in old.settings.items())
     if is_unedited and all(
-        is_reversible(host.machine, file, host.supervisor.kept_path(file.path, record.journal.stamp), settings.files)
+        is_reversible(
+            machine_of(host), file, supervisor_of(host).kept_path(file.path, record.journal.stamp), settings.files
+        )
         for file in switch.change.files
     ):
         change = replace(switch.change, host=host, version=old.release.version, timeout_s=timeout_s)

@@ -9,8 +9,8 @@ from typing import Final
 
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.machine import HostUnreachable
-from balsad.balsadm.hosts.release import series_name, series_of
+from balsad.balsadm.hosts.model.release import series_name, series_of
+from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.journal import END
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation

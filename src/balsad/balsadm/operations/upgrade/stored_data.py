@@ -18,7 +18,8 @@ from typing import Final
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
@@ -79,7 +80,7 @@ def read_v2_content(host: MemberHost, scratch: str) -> V2Content:
         for suffix, source in sources.items():  # the WAL comes first: the .snap file that it names exists by then
             copy = Path(directory, "member", suffix)
             copy.mkdir(parents=True)
-            host.machine.fetch(_PACK.format(directory=shlex.quote(source), suffix=suffix), str(copy))
+            machine_of(host).fetch(_PACK.format(directory=shlex.quote(source), suffix=suffix), str(copy))
         try:
             if not any(Path(directory).glob("member/wal/*.wal")):
                 raise OpsError(f"no WAL files in {sources['wal']}")

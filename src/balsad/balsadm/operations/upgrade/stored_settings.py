@@ -15,19 +15,20 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts import unit
-from balsad.balsadm.hosts.config_file import key_of
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.release import Release
-from balsad.balsadm.hosts.servers import EtcdServer
-from balsad.balsadm.hosts.settings import (
+from balsad.balsadm.hosts.model import unit
+from balsad.balsadm.hosts.model.config_file import key_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.release import Release
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.model.settings import (
     PARSE_ERRORS,
     Changes,
     MemberSettings,
     server_arguments,
     variable_name,
 )
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.upgrade.translation import find_unsupported
 from balsad.server.config.checks import check
 from balsad.server.config.config_file import read_config
@@ -92,7 +93,7 @@ class _StartCheck:
         if not path or not names or self.release.balsad:
             return
         program = f"/proc/{self.running.pid}/exe" if self.host.manifest else self.settings.program
-        keys = self.host.machine.run(_CONFIG_KEYS.format(program=shlex.quote(program))).split()
+        keys = machine_of(self.host).run(_CONFIG_KEYS.format(program=shlex.quote(program))).split()
         for name in names:
             if "data-dir" in keys and key_of(name)[1] not in keys:
                 raise Problem("setting-without-key", code=REFUSED, member=self.host.name, name=name, path=path)
@@ -148,7 +149,7 @@ class _StartCheck:
             return
         words = [word for name, _, words in known if name != "version" for word in words]
         parse = shlex.join([command[0], "--version", *words])
-        if error := self.host.machine.run(_PARSE_FLAGS.format(command=parse, pattern=shlex.quote(_FLAG_ERROR))):
+        if error := machine_of(self.host).run(_PARSE_FLAGS.format(command=parse, pattern=shlex.quote(_FLAG_ERROR))):
             raise self._invalid(error)
 
     def _check_variables(self) -> None:
@@ -199,7 +200,7 @@ class _StartCheck:
         if not os.path.isabs(path) or _UNRESOLVED.search(path) or self._prepares_start or not self.running.pid:
             return
         paths = [self.settings.host_path(path), f"/proc/{self.running.pid}/root{path}"]
-        if self.host.machine.run(_MISSING.format(paths=shlex.join(paths))) == str(len(paths)):
+        if machine_of(self.host).run(_MISSING.format(paths=shlex.join(paths))) == str(len(paths)):
             raise Problem("restart-path-missing", code=REFUSED, name=name, path=path, **self._location())
 
     @property

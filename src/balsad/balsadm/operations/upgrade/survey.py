@@ -8,11 +8,12 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.installers import Task
-from balsad.balsadm.hosts.machine import on_all
-from balsad.balsadm.hosts.release import Release, series_name, series_of
-from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.hosts.inspection import installed_release
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.model.release import Release, series_name, series_of
+from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.upgrade.translation import LEVEL
@@ -103,7 +104,7 @@ def _survey(inspected: Installation, status: MemberStatus | None) -> SurveyedMem
     if inspected.problem is not None or inspected.installer.owns_files:
         return member
     try:
-        settings, installed = inspected.require_stored(), inspected.installed_release()
+        settings, installed = inspected.require_stored(), installed_release(inspected)
         if installed is None and inspected.host.manifest:
             installed = Release(version="", image=settings.image)
         return replace(member, settings=settings, installed=installed)

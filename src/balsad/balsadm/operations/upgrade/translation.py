@@ -11,8 +11,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.hosts.release import Release
-from balsad.balsadm.hosts.settings import Changes
+from balsad.balsadm.hosts.model.release import Release
+from balsad.balsadm.hosts.model.settings import Changes
 from balsad.base.go.numbers import parse_bool
 
 LEVEL: Final = "etcd-level"

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.installers import ClusterNames, Installer, Task, refuse_owned
+from balsad.balsadm.hosts.model.installers import ClusterNames, Installer, Task, refuse_owned
 from balsad.balsadm.texts import Texts
 
 NAMES = ClusterNames(addresses=("cp1", "cp2", "cp3"), survivor="cp2", member_id="8e9e")

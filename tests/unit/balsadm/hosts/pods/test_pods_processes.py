@@ -1,4 +1,4 @@
-"""The shells and child processes around kubectl, with local programs in its place."""
+"""The child processes around kubectl, with local programs in its place."""
 
 import subprocess
 import sys
@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.kubectl.companions import Companion
-from balsad.balsadm.kubectl.shells import KUBECTL_FAILED, Shells
 from tests.kit.waiting import wait_until
 
 KILLED = """import os, sys
@@ -17,26 +16,6 @@ cleanup, server = Cleanup(["rmdir", sys.argv[1]]), Companion(["sh", "-c", "echo 
 print(server.ready_text, flush=True)
 os.kill(os.getpid(), 9)
 """
-
-
-def test_a_shell_separates_output_errors_and_exit_code():
-    with closing(Shells(["sh"])) as shells:
-        assert shells.run(["sh", "-c", "cat; printf 'a)\nb'; echo \"it's\" >&2; exit 7"]) == (7, "a)\nb", "it's")
-        assert shells.run(["true"]) == (0, "", "")
-
-
-def test_binary_output_is_streamed_whole(tmp_path):
-    content, received = bytes(range(256)) * 4099, []
-    (tmp_path / "file").write_bytes(content)
-    with closing(Shells(["sh"])) as shells:
-        assert shells.run(["cat", f"{tmp_path}/file"], lambda stream: received.append(stream.read())).code == 0
-    assert received == [content]
-
-
-def test_a_broken_shell_is_reported_and_replaced():
-    with closing(Shells(["sh", "-c", "export shell=$$; exec sh"])) as shells:
-        assert shells.run(["sh", "-c", "kill -9 $shell"]).code == KUBECTL_FAILED
-        assert shells.run(["echo", "again"]) == (0, "again", "")
 
 
 def test_a_program_that_does_not_start_reports_its_last_line():

@@ -9,11 +9,11 @@ from balsad.balsadm.cli.tree import common_flags
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import connection_of
 from balsad.balsadm.config.cluster_file import ClusterFile
-from balsad.balsadm.hosts.host import configured_host
-from balsad.balsadm.hosts.pods.helper import helper_manifest
-from balsad.balsadm.hosts.pods.hold import hold_patch
-from balsad.balsadm.hosts.pods.member_pod import MemberPod
-from balsad.balsadm.hosts.pods.obstacles import require_forwardable
+from balsad.balsadm.hosts.detection import configured_host
+from balsad.balsadm.hosts.supervisors.statefulset.obstacles import require_forwardable
+from balsad.balsadm.hosts.transport.pods.held import hold_patch
+from balsad.balsadm.hosts.transport.pods.helper import helper_manifest
+from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.texts import Texts
 from balsad.ctl.flags import FlagSet

@@ -2,15 +2,14 @@
 
 import os
 import shutil
-from contextlib import closing
 
 import pytest
 
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import HostFailed
-from balsad.balsadm.hosts.pods.platform import PodPlatform
-from balsad.balsadm.kubectl.shells import Shells
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.interface import Transport
+from balsad.balsadm.hosts.transport.machine import HostFailed
+from balsad.balsadm.hosts.transport.pods.exec import PodTransport
 
 SEGMENT = os.urandom(100_000) + bytes(3 << 20)
 
@@ -25,11 +24,9 @@ def fetch_wal(tmp_path, monkeypatch):
     def fetch(condition):
         tar = f'tar() {{ {shutil.which("tar")} "$@" | if {condition}; then head -c 50000; false; else cat; fi; }}'
 
-        def run(_platform, _machine, script, consume):
-            with closing(Shells(["sh"])) as shells:
-                return shells.run(["sh", "-c", f"{tar}\n{script}"], consume).output
-
-        monkeypatch.setattr(PodPlatform, "run", run)
+        monkeypatch.setattr(PodTransport, "command", lambda _: ["sh"])
+        monkeypatch.setattr(PodTransport, "call", Transport.call)
+        monkeypatch.setattr(PodTransport, "prepare", lambda _, script, as_root: f"{tar}\n({script}) || :")
         HostWork(host, "").fetch("wal", f"{tmp_path}/copy")
         return (tmp_path / "copy/0.wal").read_bytes()
 

@@ -13,7 +13,7 @@ from cryptography import x509
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.files import write_file
-from balsad.balsadm.hosts.machine import Machine
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import file_defects, require_replaceable, require_startable
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use, read_certificates

@@ -8,7 +8,6 @@ import shutil
 from dataclasses import is_dataclass, replace
 from pathlib import Path
 from pkgutil import resolve_name
-from unittest.mock import Mock
 
 import pytest
 
@@ -16,8 +15,7 @@ import balsad.balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import placement
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.probe import Probe
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.journal import Journal, new_stamp
 from balsad.balsadm.operations.engine.lost_writes import KeptLog, LostWrites
 from balsad.balsadm.operations.engine.positions import DataPosition, covers_every_quorum
@@ -72,11 +70,6 @@ def test_operations_that_begin_together_have_different_ids() -> None:
     assert len(set(stamps)) == 3
     assert Journal(f"{stamps[0]}-prod").stamp == stamps[0]
     assert Journal("20261218-151200-abcdef12").stamp == "20261218-151200"
-
-
-def test_a_host_that_runs_nothing_gives_no_facts() -> None:
-    with pytest.raises(Problem, match="host-ran-nothing"):
-        Probe(Mock(run=lambda script: "")).ask("section state")
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
 from balsad.balsadm.operations.engine.timing import TIMING
 

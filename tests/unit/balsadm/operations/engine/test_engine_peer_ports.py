@@ -8,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.supervisor import Supervisor
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.operations.engine.peer_ports import require_peer_ports
 
 

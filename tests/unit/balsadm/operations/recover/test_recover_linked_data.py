@@ -11,8 +11,9 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.machine import HostFailed
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostFailed
 from balsad.balsadm.operations.engine import leftovers
 from balsad.balsadm.operations.recover.new_data import pack
 
@@ -45,8 +46,8 @@ def test_a_link_is_kept_wherever_the_replacement_is_interrupted(linked: str, tmp
         monkeypatch.setenv("FAILS", str(call))
 
         with suppress(HostFailed):
-            host.supervisor.place_data(str(root / "archive"), STAMP)
-        host.supervisor.place_data(str(root / "archive"), STAMP)
+            supervisor_of(host).place_data(str(root / "archive"), STAMP)
+        supervisor_of(host).place_data(str(root / "archive"), STAMP)
 
         assert (root / linked).resolve() == root / "disk"
         for suffix, content in (("", ["new"]), (f".{STAMP}", ["old"])):
@@ -62,4 +63,4 @@ def test_a_target_that_holds_other_directories_is_refused(tmp_path: Path) -> Non
     (tmp_path / "disk" / "postgres").mkdir()
 
     with pytest.raises(Problem, match="data-unmovable"):
-        host.supervisor.require_movable_data()
+        supervisor_of(host).require_movable_data()

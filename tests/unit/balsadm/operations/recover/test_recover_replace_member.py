@@ -9,7 +9,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.hosts.host import MemberHost
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.operations.engine.member_hosts import refuse_host_of_another
 from balsad.balsadm.operations.recover.replace_member import find_member

@@ -15,7 +15,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.host import configured_host
+from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
 from balsad.base.ports import HeldPort

@@ -4,9 +4,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.release import Release
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.operations.upgrade import check
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember
 

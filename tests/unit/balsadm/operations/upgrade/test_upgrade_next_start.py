@@ -12,17 +12,17 @@ import pytest
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.platform import use_platform
-from balsad.balsadm.hosts.release import release_of_service
-from balsad.balsadm.hosts.servers import EtcdServer, describe_server
-from balsad.balsadm.hosts.settings import MemberSettings
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.programs import release_of_service
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine import installed_program
 from balsad.balsadm.operations.engine.host_checks import check_host
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.upgrade import next_start
-from tests.kit.hosts.described import DescribedPlatform
+from tests.kit.hosts.described import described_hosts
 from tests.kit.processes.servers import newest
 
 pytestmark = pytest.mark.slow
@@ -36,7 +36,7 @@ def unit_of(program: Path, pid: str = "") -> EtcdServer:
 @pytest.fixture
 def program(tmp_path: Path) -> Iterator[Path]:
     """The path that the member's unit starts."""
-    with use_platform(DescribedPlatform(unit_of(tmp_path / "etcd"))):
+    with described_hosts(unit_of(tmp_path / "etcd")):
         yield tmp_path / "etcd"
 
 
@@ -92,7 +92,7 @@ def test_an_upgrade_check_does_not_run_a_start_script(tmp_path: Path) -> None:
     script.write_text(f"#!/bin/sh\nrm {script}\n")
     script.chmod(0o755)
 
-    assert release_of_service(HOST.machine, str(script)) is None
+    assert release_of_service(machine_of(HOST), str(script)) is None
     assert script.exists()
 
 
@@ -102,10 +102,10 @@ def test_the_version_of_a_member_that_does_not_respond_is_that_of_its_process(pr
     command = [newest("3.5").command[0], "gateway", "start", "--listen-addr=127.0.0.1:0", "--endpoints=127.0.0.1:1"]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as process:
         try:
-            platform = DescribedPlatform(unit_of(program, str(process.pid)), unit_of(program))
-            with use_platform(platform), pytest.raises(Problem, match="restart-other-series") as raised:
+            servers = (unit_of(program, str(process.pid)), unit_of(program))
+            with described_hosts(*servers), pytest.raises(Problem, match="restart-other-series") as raised:
                 installed_program.check_installed_program(Mock(), HOST)
-            with use_platform(platform):
+            with described_hosts(*servers):
                 with pytest.raises(Problem, match="program-too-new"):
                     check_rebuilt(data_version="3.0", former_version="3.5")
                 assert check_rebuilt(data_version="3.6.0", former_version="3.6") is None

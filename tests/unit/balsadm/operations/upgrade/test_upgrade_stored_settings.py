@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.installation import Installation
-from balsad.balsadm.hosts.release import Release
-from balsad.balsadm.hosts.servers import EtcdServer, describe_server
-from balsad.balsadm.hosts.systemd import parse_environment
-from balsad.balsadm.hosts.unit_settings import UnitSettings
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.release import Release
+from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.supervisors.systemd.supervisor import parse_environment
+from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
 from balsad.balsadm.operations.upgrade import stored_settings
 from tests.kit.processes.servers import newest
 

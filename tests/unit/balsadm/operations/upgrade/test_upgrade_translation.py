@@ -7,10 +7,10 @@ import subprocess
 
 import pytest
 
-from balsad.balsadm.hosts.host import MemberHost
-from balsad.balsadm.hosts.release import Release
-from balsad.balsadm.hosts.settings import MemberSettings
-from balsad.balsadm.hosts.unit_settings import UnitSettings
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.release import Release
+from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
 from balsad.balsadm.operations.upgrade.plan import Setup, plan_switch
 from balsad.balsadm.operations.upgrade.translation import (
     changes_for,

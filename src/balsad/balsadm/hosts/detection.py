@@ -1,0 +1,111 @@
+"""The kinds of host. Asks each supervisor which servers it has on a host, and whether it controls a member."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.cluster import routes
+from balsad.balsadm.hosts.model.host import POD_PREFIX, MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.installers import Installer
+from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
+from balsad.balsadm.hosts.processes import Process, process_questions, read_processes
+from balsad.balsadm.hosts.supervisors.commands import CommandSupervisor
+from balsad.balsadm.hosts.supervisors.container import ContainerSupervisor
+from balsad.balsadm.hosts.supervisors.interface import Scan, Supervisor
+from balsad.balsadm.hosts.supervisors.statefulset.hold import PodSupervisor
+from balsad.balsadm.hosts.supervisors.static_pod.supervisor import StaticPodSupervisor
+from balsad.balsadm.hosts.supervisors.systemd.supervisor import SystemdSupervisor, masked_units
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import load_script
+from balsad.balsadm.hosts.transport.ssh import ssh_to
+
+SUPERVISORS: Final[tuple[type[Supervisor], ...]] = (
+    PodSupervisor,
+    ContainerSupervisor,
+    CommandSupervisor,
+    StaticPodSupervisor,
+    SystemdSupervisor,
+)
+"""The first that controls a member is its supervisor."""
+_SCRIPT: Final = load_script(__name__, "detection.sh")
+
+
+def supervisor_of(host: MemberHost) -> Supervisor:
+    """The supervisor of an inspected member. Does not contact the host."""
+    return next(kind for kind in SUPERVISORS if kind.controls(host))(host, survey_host)
+
+
+def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = "/proc") -> HostSurvey:
+    """The servers that run on a host or are installed there, also those of other members. Raises Problem."""
+    if (survey := supervisor_of(host).own_survey()) is not None:
+        return survey
+    questions = (kind.questions(host) for kind in reversed(SUPERVISORS))
+    probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_host"), process_questions(proc), *questions)
+    sudo_user = probe.text("sudo") if host.ssh else ""
+    processes = list(read_processes(probe))
+    scan = Scan(host=host, probe=probe, processes=processes, with_containers=with_containers, uses_sudo=bool(sudo_user))
+    stored: list[tuple[type[Supervisor], EtcdServer]] = []
+    for kind in reversed(SUPERVISORS):
+        stored[:0] = [(kind, server) for server in kind.detect(scan)]
+        scan = replace(scan, found=[server for _, server in stored])
+    return HostSurvey(
+        servers=(*(_describe_process(probe, process, stored) for process in processes), *scan.found),
+        distribution=Installer(probe.text("distribution") or "none"),
+        has_systemd="" in probe.sections["systemd"],
+        masked_units=masked_units(probe),
+        has_openrc="" in probe.sections["openrc"],
+        is_root=probe.text("uid") == "0",
+        sudo_user=sudo_user,
+        denied=tuple(probe.sections["denied"]),
+    )
+
+
+def find_local(root: str = "/") -> list[EtcdServer]:
+    """The servers of this machine, running ones first. `root` is the directory that contains `proc`."""
+    return list(survey_host(MemberHost(name="-"), proc=os.path.join(root, "proc")).servers)
+
+
+def find_running(root: str = "/") -> list[EtcdServer]:
+    """The processes of this machine, or else its static pods, whose processes this user may not see."""
+    servers = find_local(root)
+    return [server for server in servers if server.pid] or [server for server in servers if server.manifest]
+
+
+def configured_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> MemberHost:
+    """A member's host from its peer URL and the cluster file, without contacting the host."""
+    address = urlsplit(peer_urls[0]).hostname or "localhost" if peer_urls else "localhost"
+    named = {key.replace("-", "_"): value for key, value in settings.items()}
+    for key in ("data_dir", "wal_dir"):
+        named[key] = named.get(key, "").rstrip("/")
+    endpoints = named.pop("endpoints", "").split(",")
+    named.pop("distribution", None)
+    named.pop("metrics_url", None)
+    if statefulset := routes.selected():
+        named.pop("ssh", None)
+        ssh = f"{POD_PREFIX}{statefulset.namespace}/{statefulset.pod_named_by(address) or name}"
+    elif "ssh" in named:
+        ssh = named.pop("ssh")
+    elif is_loopback(address):
+        # Such a peer URL says nothing about the machine, except that all members share it.
+        machines = [ssh_to(hostname_of(endpoint)) for endpoint in endpoints if not endpoint.startswith("unix")]
+        ssh = next(filter(None, machines), "")
+    else:
+        ssh = ssh_to(address)
+    return MemberHost(name=name, peer_urls=tuple(peer_urls), ssh=ssh, **named)  # type: ignore[arg-type]
+
+
+def _describe_process(
+    probe: Probe, process: Process, stored: Sequence[tuple[type[Supervisor], EtcdServer]]
+) -> EtcdServer:
+    """A process with the supervisor that started it, whose mounts translate its paths."""
+    origin = next((server for kind, server in stored if kind.has_started(server, process)), None)
+    mounts = origin.settings.mounts if origin is not None and origin.settings is not None else {}
+    server = process.describe(probe, mounts)
+    if origin is None:
+        return server
+    return replace(server, unit=origin.unit, manifest=origin.manifest, container=origin.container)

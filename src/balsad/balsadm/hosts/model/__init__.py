@@ -1,0 +1,1 @@
+"""Plain values that describe a member's installation. Nothing here contacts a host."""

@@ -1,0 +1,69 @@
+"""`FileChange`: a planned change of a text file on a host."""
+
+from __future__ import annotations
+
+import difflib
+import hashlib
+import re
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Hunk:
+    """Replaces the lines from `start` up to `end`, counted from 0."""
+
+    start: int
+    end: int
+    text: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FileChange:
+    """A planned change of one text file. It holds only the changed lines, so other secrets stay out of the journal."""
+
+    path: str
+    old_sha256: str
+    """Empty for a file that does not exist yet."""
+    new_sha256: str
+    hunks: tuple[Hunk, ...]
+    diff: str
+    template: str = ""
+    """For a new file: the file that it starts as a copy of, with the same owner and mode."""
+
+    @classmethod
+    def between(cls, path: str, old: str | None, new: str, *, template: str = "") -> FileChange:
+        """`old` is None for a new file, or the text of `template`."""
+        before, after = (old or "").splitlines(keepends=True), new.splitlines(keepends=True)
+        opcodes = difflib.SequenceMatcher(None, before, after, autojunk=False).get_opcodes()
+        hunks = tuple(Hunk(i, j, "".join(after[k:m])) for tag, i, j, k, m in opcodes if tag != "equal")
+        source = template or ("/dev/null" if old is None else path)
+        diff = difflib.unified_diff((old or "").splitlines(), new.splitlines(), source, path, n=0, lineterm="")
+        return cls(
+            path=path,
+            old_sha256="" if template else text_digest(old),
+            new_sha256=text_digest(new),
+            hunks=hunks,
+            diff="\n".join(diff),
+            template=template,
+        )
+
+    @property
+    def reverse_diff(self) -> str:
+        """The diff of undoing this change."""
+        source, target, *lines = self.diff.splitlines()
+        hunks = []
+        for hunk in re.split(r"(?m)^(?=@@ )", "\n".join(lines))[1:]:
+            header, *rows = hunk.splitlines()
+            hunks.append(re.sub(r"-(\S+) \+(\S+)", r"-\2 +\1", header, count=1))
+            hunks += [new + row[1:] for old, new in ("+-", "-+") for row in rows if row.startswith(old)]
+        return "\n".join([f"--- {target[4:]}", f"+++ {source[4:]}", *hunks])
+
+    def patched(self, old: str) -> str:
+        lines = old.splitlines(keepends=True)
+        for hunk in reversed(self.hunks):
+            lines[hunk.start : hunk.end] = [hunk.text]
+        return "".join(lines)
+
+
+def text_digest(text: str | None) -> str:
+    return "" if text is None else hashlib.sha256(text.encode()).hexdigest()

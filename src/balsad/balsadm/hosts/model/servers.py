@@ -1,0 +1,133 @@
+"""The servers on a host. A running member appears twice: as its process, and as what its supervisor would start."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.model.installers import Installer
+from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, MemberSettings
+
+KUBEADM_PKI: Final = "/etc/kubernetes/pki/etcd"
+_DEFAULT_PEER_URL: Final = "http://localhost:2380"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EtcdServer:
+    """One server. Its paths are those of the host, also if it runs in a container."""
+
+    name: str
+    endpoints: tuple[str, ...]
+    peer_urls: tuple[str, ...] = ()
+    data_dir: str = ""
+    """Empty if its settings do not determine it."""
+    wal_dir: str = ""
+    flags: Mapping[str, str] = field(default_factory=dict)
+    """The effective settings by flag name, wherever they are set."""
+    settings: MemberSettings | None = None
+    source: str = ""
+    """`pid 4711`, or the unit, file or container that would start it."""
+    pid: str = ""
+    open_db: str = ""
+    """The link in /proc to the database that the process has open."""
+    unit: str = ""
+    manifest: str = ""
+    """The file of its static pod, in the directory that the kubelet reads."""
+    container: str = ""
+    container_id: str = ""
+    stop: str = ""
+    start: str = ""
+    """The commands of a container or an OpenRC service."""
+    user: str = ""
+    is_stopped: bool = False
+    """Whether an operator stopped it."""
+    dependents: tuple[str, ...] = ()
+    """The active units that stop when it stops."""
+    obstacle: Problem | None = None
+    """Why its supervisor would not start it with these settings."""
+
+    @property
+    def program(self) -> str:
+        return "" if self.settings is None else self.settings.program
+
+    def path(self, setting: str) -> str:
+        """The file on the host that a setting names; empty if it is not set."""
+        value = self.flags.get(setting, "")
+        return self.settings.host_path(value) if value and self.settings is not None else value
+
+    def client_files(self) -> dict[str, Any]:
+        """The `cacert`, `cert` and `key` with which a client can connect to a server on this machine."""
+        if not any(url.startswith("https") for url in self.endpoints):
+            return {}
+        ca = self.path("trusted-ca-file")
+        kubeadm = [f"{os.path.dirname(ca)}/healthcheck-client.{suffix}" for suffix in ("crt", "key")]
+        if all(os.access(path, os.R_OK) for path in kubeadm):
+            return {"cacert": ca, "cert": kubeadm[0], "key": kubeadm[1]}
+        return {"cacert": ca, "cert": self.path("cert-file"), "key": self.path("key-file")}
+
+    @property
+    def auto_compaction_retention(self) -> str:
+        """Empty if automatic compaction is off."""
+        retention = self.flags.get("auto-compaction-retention", "")
+        return "" if retention in ("", "0", "0s", "0m", "0h") else retention
+
+    def has_address(self, urls: Sequence[str]) -> bool:
+        """Whether its settings name one of these peer or client URLs."""
+        own = [*self.peer_urls, *self.endpoints, *_urls(self.flags.get("listen-peer-urls", ""))]
+        if not self.peer_urls and self.data_dir:
+            own.append(_DEFAULT_PEER_URL)
+        return bool(_addresses(urls) & _addresses(own))
+
+    def is_origin_of(self, process: EtcdServer) -> bool:
+        """Whether this is the unit, manifest or container that started the process."""
+        identity = (self.unit, self.manifest, self.container)
+        return not self.pid and any(identity) and identity == (process.unit, process.manifest, process.container)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HostSurvey:
+    servers: tuple[EtcdServer, ...] = ()
+    distribution: Installer = Installer.NONE
+    """k3s, RKE2 or Talos, if one of them manages an etcd on the host."""
+    has_systemd: bool = False
+    masked_units: Mapping[str, str] = field(default_factory=dict)
+    """With the ID of each one's main process, which keeps running."""
+    has_openrc: bool = False
+    is_root: bool = True
+    sudo_user: str = ""
+    """`UID:GID` of the ssh user, if commands run through sudo."""
+    denied: tuple[str, ...] = ()
+    """The files that could not be read for lack of permission."""
+
+
+def describe_server(settings: MemberSettings, **fields: Any) -> EtcdServer:
+    """The server that has these settings. `fields` say where it was found and what runs it."""
+    try:
+        values = settings.values
+    except PARSE_ERRORS:
+        return EtcdServer(name="", endpoints=(), settings=settings, **fields)
+    name = values.get("name", "default")
+    # etcd's default applies only if no start script can set another directory.
+    data_dir = values.get("data-dir") or (f"{name}.etcd" if settings.is_direct else "")
+    listed = values.get("advertise-client-urls") or values.get("listen-client-urls") or "http://localhost:2379"
+    return EtcdServer(
+        name=name,
+        endpoints=tuple(url.replace("//0.0.0.0:", "//127.0.0.1:") for url in _urls(listed)),
+        peer_urls=_urls(values.get("initial-advertise-peer-urls", "")),
+        data_dir=settings.host_path(data_dir) if data_dir else "",
+        wal_dir=settings.host_path(values["wal-dir"]) if values.get("wal-dir") else "",
+        flags=values,
+        settings=settings,
+        **fields,
+    )
+
+
+def _urls(text: str) -> tuple[str, ...]:
+    return tuple(url.strip() for url in text.split(",") if url.strip())
+
+
+def _addresses(urls: Iterable[str]) -> set[str]:
+    return {url.rpartition("//")[2].rstrip("/").lower() for url in urls}

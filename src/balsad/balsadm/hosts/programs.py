@@ -1,0 +1,47 @@
+"""The program files of servers on a host. All functions raise Problem."""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Final
+
+from balsad.balsadm.hosts.model.release import Release
+from balsad.balsadm.hosts.model.settings import SERVER_NAME
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.script import load_script
+
+_SCRIPT: Final = load_script(__name__, "programs.sh")
+_INSTALLED: Final = re.compile(r"/etcd-\d{8}-\d{6}(_[0-9a-f]{8})?/etcd$")
+_PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=", re.MULTILINE)
+"""An executable, or one of the scripts that balsad's wheel installs."""
+
+
+def release_of_program(machine: Machine, path: str) -> Release | None:
+    """What a program reports for --version; None if it does not run, or is neither etcd nor balsad."""
+    printed = machine.run(_SCRIPT.call("print_version", path))
+    version = re.search(r"(?m)^etcd Version: (\d+\.\d+\.\d+\S*)", printed)
+    own = re.search(r"\(balsad (\S+)\)", printed)
+    return None if version is None else Release(version=version[1], balsad=own[1] if own else "")
+
+
+def release_of_service(machine: Machine, path: str) -> Release | None:
+    """Like `release_of_program`, for what a supervisor starts. Only a server's program file is run.
+
+    A start script or a shell may ignore --version and start a second server.
+    """
+    if not SERVER_NAME.fullmatch(os.path.basename(path)):
+        return None
+    head = machine.run(_SCRIPT.call("print_head", path))
+    return release_of_program(machine, path) if is_program_file(path, head) else None
+
+
+def is_program_file(path: str, head: str) -> bool:
+    """Whether a file that begins with `head` is no start script. balsadm has tried the releases that it installed."""
+    return bool(_PROGRAM_FILE.search(head) or _INSTALLED.search(path))
+
+
+def release_of_process(machine: Machine, pid: str, program: str) -> Release | None:
+    """The release of a running etcd that was started as `program`, even if that file has been replaced."""
+    path = machine.run(_SCRIPT.call("running_program", pid, program))
+    return release_of_program(machine, path) if path else None

@@ -1,0 +1,47 @@
+# shellcheck shell=sh
+# Reads and replaces files.
+
+# Takes the arguments of `test`.
+check() { if test "$@"; then echo yes; fi; }
+
+# The marks protect leading and trailing whitespace. The file may hold secrets, so a failure prints none of it.
+read_file() {
+    if [ ! -e "$1" ]; then return; fi
+    cat "$1" > /dev/null && printf '<' && cat "$1" && printf '>'
+}
+
+copy_file() { mkdir -p "$(dirname "$2")" && cp -pL "$1" "$2"; }
+
+# PATH KEPT MODE SIZE RETAIN. The temporary name starts with a dot, so kubelet and systemd ignore it.
+write_file() {
+    set -e
+    path=$1 kept=$2 mode=''
+    if [ -e "$path" ]; then path=$(readlink -f "$path"); else mkdir -p "${path%/*}"; fi
+    new="${path%/*}/.${path##*/}.balsadm.$$"
+    trap 'rm -f "$new"' EXIT
+    rm -f "$new"
+    if [ -e "$path" ]; then
+        if [ ! -e "$kept" ]; then cp -a "$path" "$new"; mv "$new" "$kept"; fi
+        cp -a "$path" "$new"
+        test -w "$new" || { mode=$(stat -c %a "$new"); chmod u+w "$new"; }
+    else
+        (umask 077; : > "$new"); mode=$3
+    fi
+    cat > "$new"
+    test "$(wc -c < "$new")" -eq "$4"  # a connection that breaks ends the input too
+    if [ -n "$5" ]; then sed "$5" "$path" >> "$new"; fi
+    if [ -n "$mode" ]; then chmod "$mode" "$new"; fi
+    sync "$new" 2> /dev/null || sync
+    mv "$new" "$path"
+}
+
+# PATH OTHER-PATH. On Debian, rpm would create a database in the home directory.
+is_packaged() {
+    found=''
+    for path in "$1" "$(readlink -f "$1")" "$2"; do
+        if dpkg -S "$path" || { test ! -s /var/lib/dpkg/status && rpm -qf "$path"; } || apk info -qW "$path"; then
+            found=yes
+        fi
+    done > /dev/null 2>&1
+    echo "$found"
+}

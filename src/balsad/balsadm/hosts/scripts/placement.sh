@@ -1,0 +1,162 @@
+# shellcheck shell=sh disable=SC2154,SC2174
+# Puts new data in place, and moves old data aside. Needs data_lock.sh, $stamp and the member's variables.
+
+set -eu
+
+# Every write changes the last segment of the log, and every commit of the db one of its first two pages.
+fingerprint() {
+    # Debian's BusyBox has no cksum.
+    sum=$(command -v cksum || command -v md5sum) || { echo "neither cksum nor md5sum is installed" >&2; exit 1; }
+    last=''
+    for last in "${wal:-$data/member/wal}"/*.wal; do :; done
+    if [ -f "$last" ] || [ -f "$db" ]; then
+        echo "${last##*/} $("$sum" 2> /dev/null < "$last") $(head -c 131072 "$db" 2> /dev/null | "$sum")"
+    fi
+}
+
+require_unchanged() {
+    if [ -z "${is_checked:-}" ]; then return; fi
+    if is_open || [ "$(fingerprint)" != "$expected" ]; then
+        echo "the data has changed since it was checked" >&2; exit 1
+    fi
+}
+
+# A link keeps data on another disk. It stays, and its target is replaced.
+followed() {
+    if [ -L "$1" ] && target=$(readlink -f "$1") && { [ -e "$target" ] || [ -e "$target.$stamp" ]; }; then
+        printf '%s\n' "$target"
+    else
+        printf '%s\n' "$1"
+    fi
+}
+member=$(followed "$data/member")
+new="$member.new"
+aside="$member.$stamp"
+if [ -n "${side:-}" ]; then new="$side/member.new" aside="$side/member.$stamp"; fi
+# A log in its usual place moves with the data.
+if [ "$wal" = "$data/member/wal" ]; then wal=''; fi
+wal=$(followed "$wal")
+
+# Prints the mount points, which cannot be renamed, and the link targets that also hold other directories.
+unmovable() {
+    for path in "$member" "$member/snap" "${wal:-$member/wal}"; do
+        if [ ! -d "$path" ]; then continue; fi
+        target=$(readlink -f "$path")
+        if cut -d ' ' -f 2 /proc/mounts | sed 's/[\]040/ /g' | grep -qxF -- "$target"; then printf '%s\n' "$target"
+        elif [ -L "$path" ] && ls -d "$target"/*/ > /dev/null 2>&1; then printf '%s\n' "$target"; fi
+    done
+}
+require_movable() {
+    if [ -n "$(unmovable)" ]; then
+        echo "cannot move $(unmovable) aside: it is a mount point, or holds other directories" >&2; exit 1
+    fi
+}
+
+move_aside() {
+    if [ -L "$data/member" ] && [ "$member" != "$data/member" ]; then ln -sfn "$aside" "$data/member.$stamp"; fi
+    if [ -e "$member" ] || [ -L "$member" ]; then mv "$member" "$aside"; fi
+    if [ ! -e "$aside" ]; then rm -f "$aside"; mkdir "$aside"; fi
+}
+
+# Rename a directory, moving an existing one aside. One may already have been moved aside if this script was
+# interrupted, and an etcd that was started meanwhile made data of its own.
+place() {
+    if [ ! -e "$1" ]; then return; fi
+    if [ -e "$2.$stamp" ]; then old=$2.started.$stamp; else old=$2.$stamp; fi
+    if [ -e "$2" ]; then mv "$2" "$old"; fi
+    mv "$1" "$2"
+}
+
+# For `snap` and `wal`: if the old one is a link, the new one is written beside its target and gets the same link.
+stage_linked() {
+    if [ ! -L "$member/$1" ] || [ ! -d "$member/$1" ] || [ ! -d "$new/$1" ]; then return; fi
+    target=$(readlink -f "$member/$1")
+    case $target in "$(readlink -f "$member")"/*) return ;; esac
+    rm -rf "$target.new"
+    mv "$new/$1" "$target.new"
+    cp -a "$member/$1" "$new/$1"
+}
+place_linked() {
+    if [ ! -L "$new/$1" ]; then return; fi
+    target=$(readlink -f "$new/$1")
+    place "$target.new" "$target"
+    ln -sfn "$target.$stamp" "$aside/$1"
+}
+
+place_data() {
+    # An earlier run may still be at work here, whose connection broke.
+    if command -v flock > /dev/null; then
+        exec 9> .lock
+        left=600
+        until flock -n 9; do
+            left=$((left - 1))
+            if [ "$left" = 0 ]; then echo "another run of this script is still in progress" >&2; exit 1; fi
+            sleep 1
+        done
+    fi
+    if [ ! -e "$aside" ] || [ -e "$new" ]; then
+        if is_open; then echo "etcd is running on $data; stop it first" >&2; exit 1; fi
+    fi
+    # Whatever needs disk space is written before anything is moved.
+    if [ ! -e "$aside" ]; then
+        require_movable
+        mkdir -m 700 -p "$data"
+        rm -rf "$new"
+        mkdir -m 700 "$new"
+        tar -xzf "$archive" -C "$new"
+        # The data dir may be a link, or root's with rights for etcd's group.
+        owner=$(stat -L -c %u:%g "$data")
+        if [ "${owner%:*}" = 0 ] && [ -e "$data/member/snap" ]; then owner=$(stat -L -c %u:%g "$data/member/snap"); fi
+        # A data dir that was lost is recreated, and the disk below may be new, too.
+        if [ "${owner%:*}" = 0 ] && [ -n "$user" ]; then
+            case "$user" in *:*) owner=$user ;; *) owner=$(id -u "$user"):$(id -g "$user") ;; esac
+            chown "$owner" "$data"
+        fi
+        if [ -z "${runs_as_member:-}" ]; then chown -R "$owner" "$new"; fi
+        if command -v chcon > /dev/null; then chcon -R --reference="$data" "$new" 2> /dev/null || true; fi
+        stage_linked snap
+        if [ -z "$wal" ]; then stage_linked wal; fi
+    fi
+    if [ -n "$wal" ] && [ -e "$new/wal" ]; then
+        rm -rf "$wal.new"
+        cp -a "$new/wal" "$wal.new"
+        rm -r "$new/wal"
+    fi
+    sync
+    if [ ! -e "$aside" ]; then
+        if is_open; then echo "etcd was started on $data meanwhile" >&2; exit 1; fi
+        require_unchanged
+        move_aside
+    fi
+    place_linked snap
+    place_linked wal
+    if [ -n "$wal" ]; then place "$wal.new" "$wal"; fi
+    place "$new" "$member"
+    exec 9>&-
+}
+
+retire_data() {
+    mkdir -m 700 -p "$data"
+    # A file replaces the member directory, so that an etcd started here cannot serve the old data.
+    if [ ! -e "$aside" ] && [ -e "$data/member" ]; then require_unchanged; move_aside; fi
+    if [ ! -e "$data/member" ]; then
+        echo "$name is in no cluster now. Its data is in $aside. To add it: balsadm recover member" > "$data/member"
+    fi
+    if [ -d "$wal" ] && [ ! -e "$wal.$stamp" ]; then mv "$wal" "$wal.$stamp"; fi
+}
+
+# SIZE. The directory is beside the data, where there is disk space. A connection that breaks ends the input too.
+receive_data() {
+    work="${side:-$data}/repair.$stamp" archive=data.$$.tar.gz
+    mkdir -m 700 -p "$data" "$work"
+    cd "$work"
+    rm -f data.*.tar.gz
+    (umask 077; cat > "$archive")
+    test "$(wc -c < "$archive")" -eq "$1"
+    place_data
+    cd /
+    rm -rf "$work"
+}
+
+is_placed() { if [ -e "$aside" ] && [ ! -e "$new" ]; then echo yes; fi; }
+is_moved_aside() { if [ -e "$aside" ]; then echo yes; fi; }

@@ -1,0 +1,110 @@
+"""Members that commands stop and start: those of the cluster file, of a container runtime, or of OpenRC."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from dataclasses import replace
+from hashlib import sha256
+from typing import Final
+
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, Scan, Surveyor
+from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
+from balsad.balsadm.hosts.supervisors.static_pod.supervisor import StaticPodSupervisor
+from balsad.balsadm.hosts.supervisors.systemd.supervisor import SystemdSupervisor
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import Script, assign, load_script
+
+_ENVIRONMENT_FILES: Final = ("/etc/default/etcd", "/etc/etcd/etcd.conf", "/etc/etcd.env")
+_QUESTIONS: Final = load_script(__name__, "commands_probe.sh")
+_CONTROL: Final = load_script(__name__, "commands.sh")
+_OWN_STOP: Final = load_script(__name__, "commands_stop.sh")
+_OWN_START: Final = load_script(__name__, "commands_start.sh")
+_FLAG: Final = re.compile(r"--([a-z-]+-(?:file|urls))[= ]+([^\s\"'\\]+)")
+
+
+def read_services(probe: Probe, service: str) -> list[EtcdServer]:
+    """The server of a host without a unit. An init script cannot be asked for its settings, so they are incomplete."""
+    files = probe.sections["file"]
+    paths = [path for path in _ENVIRONMENT_FILES if re.search(r"(?m)^\s*(export\s+)?ETCD_", files.get(path, ""))][:1]
+    texts = {path: re.sub(r"(?m)^\s*export\s+", "", files[path]) for path in paths}
+    settings = MemberSettings(arguments=("init",), environment_files=tuple(paths), files=texts)
+    server = replace(describe_server(settings, source="".join(paths) or service), settings=None)
+    if status := probe.text("openrc"):
+        sudo = "sudo -n " if probe.text("sudo") else ""
+        command = f"{sudo}rc-service {shlex.quote(service.removesuffix('.service'))}"
+        is_stopped = "status: stopped" in status
+        return [replace(server, unit=service, stop=f"{command} stop", start=f"{command} start", is_stopped=is_stopped)]
+    return [server] if paths else []
+
+
+def read_start_command(host: MemberHost) -> EtcdServer | None:
+    """The flags in the cluster file's start command and the script that it runs, where they are unambiguous."""
+    scripts = [word for word in host.start.split() if word.startswith("/")]
+    text = host.start + "\n" + (machine_of(host).run(_QUESTIONS.call("flag_lines", *scripts)) if scripts else "")
+    pairs = set(_FLAG.findall(text))
+    flags = dict(pairs)
+    is_literal = all("$" not in value and (name.endswith("-urls") or value.startswith("/")) for name, value in pairs)
+    if len(flags) < len(pairs) or not is_literal or "initial-advertise-peer-urls" not in flags:
+        return None
+    arguments = ("etcd", f"--name={host.name}", *(f"--{name}={value}" for name, value in flags.items()))
+    server = describe_server(MemberSettings(arguments=arguments), source=host.start)
+    return replace(server, data_dir=host.data_dir, settings=None)
+
+
+class CommandSupervisor(ShellSupervisor):
+    def __init__(self, host: MemberHost, survey: Surveyor) -> None:
+        super().__init__(host, survey)
+        self._detected = (StaticPodSupervisor if host.manifest else SystemdSupervisor)(host, survey)
+        """Supplies the other command if the cluster file has only one."""
+
+    @classmethod
+    def controls(cls, host: MemberHost) -> bool:
+        return bool(host.stop or host.start)
+
+    @classmethod
+    def questions(cls, host: MemberHost) -> str:
+        return _QUESTIONS.call("probe_services", host.service.removesuffix(".service"), *_ENVIRONMENT_FILES)
+
+    @classmethod
+    def detect(cls, scan: Scan) -> list[EtcdServer]:
+        return [] if any(server.unit for server in scan.found) else read_services(scan.probe, scan.host.service)
+
+    def functions(self) -> Script:
+        host = self.host
+        return (Script() if host.stop and host.start else self._detected.functions()) + own_functions(host)
+
+    def log(self, lines: int = LOG_LINES) -> list[str]:
+        """The output of the last start command, which includes that of a server that it left in the background."""
+        if not self.host.start:
+            return self._detected.log(lines)
+        return self._machine.run(own_functions(self.host).call("start_log", lines)).splitlines()
+
+    def start_command(self) -> str:
+        host = self.host
+        return host.over_ssh(host.start, is_quoted=True) if host.start else self._detected.start_command()
+
+    def restart_command(self) -> str:
+        host = self.host
+        if not host.start:
+            return self._detected.restart_command()
+        return host.over_ssh(f"{host.stop} && {host.start}" if host.stop else host.start, is_quoted=True)
+
+    @property
+    def _machine(self) -> Machine:
+        # With sudo, a start command that was written for the ssh user would run the server as root.
+        return replace(machine_of(self.host), as_root=False)
+
+
+def own_functions(host: MemberHost) -> Script:
+    """Replaces `stop_etcd` and `start_etcd` with the commands that the host has."""
+    if not host.stop and not host.start:
+        return Script()
+    log_name = f"start-{sha256(os.fsencode(host.data_dir or host.name)).hexdigest()[:12]}.log"
+    script = assign(stop_command=host.stop, start_command=host.start, log_name=log_name) + _CONTROL
+    return script + (_OWN_STOP if host.stop else Script()) + (_OWN_START if host.start else Script())

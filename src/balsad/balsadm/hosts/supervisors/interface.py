@@ -1,0 +1,235 @@
+"""`Supervisor`: stops, starts and reconfigures one member, and puts data in place for it.
+
+All methods raise Problem, need no response from the cluster, and may be repeated after an interruption.
+"""
+
+from __future__ import annotations
+
+import re
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass
+from typing import ClassVar, Final
+
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.files import apply_change, kept_path, undo_change
+from balsad.balsadm.hosts.model.file_change import FileChange
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.release import Release
+from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
+from balsad.balsadm.hosts.processes import Process, has_connections
+from balsad.balsadm.hosts.programs import release_of_service
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+
+STOP_WAIT_S: Final = 120
+"""How long a member may take to exit once it was asked to stop.
+
+etcd 3.5 hangs at shutdown if it was the leader when a member's address disappeared: it waits for its request for that
+member's /version, which has no timeout. systemd kills it after 90 s. kubelet does so after 30 s, and may need 20 s more
+to notice that the manifest is gone.
+"""
+LOG_LINES: Final = 50
+Surveyor = Callable[[MemberHost, bool], HostSurvey]
+"""Lists the servers on a host. The second argument says whether to ask container runtimes."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Scan:
+    """What a host has answered to the `questions` of all supervisors."""
+
+    host: MemberHost
+    probe: Probe
+    processes: Sequence[Process]
+    with_containers: bool
+    uses_sudo: bool
+    found: Sequence[EtcdServer] = ()
+    """The servers of the supervisors that come later in `detection.SUPERVISORS`."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberState:
+    running: bool
+    description: str
+    """In the supervisor's own words, such as `failed (exit-code)`."""
+
+
+class Supervisor(ABC):
+    needs_release: ClassVar[bool] = False
+    """Whether `stop` leaves the member in a state that only `start` or `release` ends."""
+    stale_address_s: ClassVar[float] = 0.0
+    """How long the member's name may resolve to its previous address after a start."""
+    runs_image: ClassVar[bool] = False
+    """Whether the member's program is an image, and not a file on the host."""
+
+    def __init__(self, host: MemberHost, survey: Surveyor) -> None:
+        """Does not contact the host."""
+        self.host = host
+        self._survey = survey
+
+    # ---- detection
+
+    @classmethod
+    @abstractmethod
+    def controls(cls, host: MemberHost) -> bool:
+        """Whether an inspected member is of this kind. Decided from the record alone, which may come from a journal."""
+
+    @classmethod
+    def questions(cls, host: MemberHost) -> str:
+        """Its part of the probe that surveys a host."""
+        return ""
+
+    @classmethod
+    def detect(cls, scan: Scan) -> list[EtcdServer]:
+        """The servers that it would start on a host, whether they run or not."""
+        return []
+
+    @classmethod
+    def has_started(cls, server: EtcdServer, process: Process) -> bool:
+        """Whether a process belongs to a server that `detect` has returned."""
+        return False
+
+    def own_survey(self) -> HostSurvey | None:
+        """The servers on a host that the supervisor itself defines. None if a probe has to find them."""
+        return None
+
+    def describe(self) -> Installation | None:
+        """The installation of a member on such a host. None if it has to be selected from a survey."""
+        return None
+
+    # ---- state
+
+    def state(self) -> MemberState:
+        is_running = bool(self.pid())
+        return MemberState(is_running, "running" if is_running else "not running")
+
+    def log(self, lines: int = LOG_LINES) -> list[str]:
+        """The last lines of the member's log, oldest first; empty if the supervisor keeps none."""
+        return []
+
+    def log_command(self) -> str:
+        """What the operator types on this machine to read the log; empty if that is unknown."""
+        return ""
+
+    def start_command(self) -> str:
+        """What the operator types on this machine to start the member; empty if that is unknown."""
+        return ""
+
+    def restart_command(self) -> str:
+        """The same for a member that runs."""
+        return ""
+
+    # ---- control
+
+    @abstractmethod
+    def stop(self, timeout_s: float = STOP_WAIT_S) -> None:
+        """Returns when the process has ended."""
+
+    @abstractmethod
+    def start(self) -> None:
+        """Start the member and its dependents. Does not wait until it is ready, which may need other members."""
+
+    def require_startable(self) -> None:
+        """Refuse a member that the supervisor would not start again, whatever its data and settings."""
+        return
+
+    def require_movable_data(self) -> None:
+        """Refuse a member whose data `place_data` could not move aside."""
+        return
+
+    def release(self) -> None:
+        """Return control of the member to its supervisor when an operation ends, in whatever way."""
+        return
+
+    def restart(self, timeout_s: float = STOP_WAIT_S) -> None:
+        """Returns when the old process has ended."""
+        self.stop(timeout_s)
+        self.start()
+
+    def reconfigure(
+        self, files: Sequence[FileChange], stamp: str, *, undo: bool = False, timeout_s: float = STOP_WAIT_S
+    ) -> None:
+        """Restart the member with changed files, or (`undo`) with their previous versions."""
+        self.change_files(files, stamp, undo=undo)
+        self.restart(timeout_s)
+
+    def change_files(self, files: Sequence[FileChange], stamp: str, *, undo: bool = False) -> None:
+        """Change the files of a stopped member."""
+        change = undo_change if undo else apply_change
+        for file in reversed(files) if undo else files:
+            change(
+                machine_of(self.host),
+                file,
+                stamp,
+                at=self.stopped_path(file.path),
+                kept=self.kept_path(file.path, stamp),
+            )
+
+    def stopped_path(self, path: str) -> str:
+        """Where one of the member's files is while the member is stopped."""
+        return path
+
+    def kept_path(self, path: str, stamp: str) -> str:
+        """Where the previous version of a changed file is kept."""
+        return kept_path(path, stamp)
+
+    def place_data(self, archive: str, stamp: str, expected: str | None = None) -> None:
+        """Move the data of the stopped member aside, and unpack a local archive in its place.
+
+        Only the data gate calls this and `retire`. `expected` is the fingerprint of the data that it has checked.
+        """
+        placement.place(self.host, archive, stamp, expected)
+
+    def retire(self, stamp: str, expected: str | None = None) -> None:
+        """Move the data of the stopped member aside, so that no server can start with it."""
+        placement.retire(self.host, stamp, expected)
+
+    def running(self) -> EtcdServer | None:
+        """The member's process."""
+        host = self.host
+        processes = self._processes()
+        by_address = [server for server in processes if server.has_address(host.peer_urls)]
+        by_data = [server for server in processes if server.data_dir == host.data_dir]
+        return next(iter([server for server in by_address if server in by_data] or by_data or by_address), None)
+
+    def _processes(self) -> list[EtcdServer]:
+        return [server for server in self._survey(self.host, False).servers if server.pid]
+
+    def pid(self) -> str:
+        """The ID of the member's process; empty if it is not running."""
+        process = self.running()
+        return "" if process is None else process.pid
+
+    def has_peer_connections(self) -> bool | None:
+        """Whether the member's process has accepted a connection on a peer port; None if that is not visible."""
+        process = self.running()
+        if process is None:
+            return None
+        ports = re.findall(r":(\d+)/?(?:,|$)", process.flags.get("listen-peer-urls") or ",".join(self.host.peer_urls))
+        return has_connections(machine_of(self.host), process.pid, [int(port) for port in ports])
+
+    def release_of(self, program: str) -> Release | None:
+        """The release of a program file on the host; None if it is missing or is not a server."""
+        return release_of_service(machine_of(self.host), program)
+
+    def has_image(self, image: str) -> bool:
+        """Whether the member could start from this image without a download."""
+        return False
+
+    def stopped_dependents(self) -> list[str]:
+        """Those of `host.dependents` that are not active now."""
+        return []
+
+    def enable(self) -> None:
+        """Have a newly installed member start at boot, unless that is implied."""
+        return
+
+    def disable(self) -> None:
+        """Keep a stopped member from starting at boot, unless that is implied."""
+        return
+
+    def unlimited_start(self) -> AbstractContextManager[None]:
+        """During the block, the supervisor does not kill a member that is slow to become ready."""
+        return nullcontext()

@@ -1,0 +1,60 @@
+"""`ShellSupervisor`: controls a member with shell functions, which the script of `--print` contains too."""
+
+from __future__ import annotations
+
+import math
+from abc import abstractmethod
+from typing import Final
+
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.processes import process_questions, read_processes
+from balsad.balsadm.hosts.supervisors.interface import STOP_WAIT_S, Supervisor
+from balsad.balsadm.hosts.transport.machine import CALL_S, Machine, machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import Script, load_script
+
+CONTROL: Final = load_script(__name__, "control.sh")
+_WAITS_MAX: Final = 3
+"""A restart waits for the stop command, for the exit, and for the start command."""
+
+
+class ShellSupervisor(Supervisor):
+    @abstractmethod
+    def functions(self) -> Script:
+        """Defines `stop_etcd`, which waits for the exit, and `start_etcd`. It may redefine `restart_etcd`."""
+
+    def stop(self, timeout_s: float = STOP_WAIT_S) -> None:
+        self._call("stop_and_confirm", timeout_s, self.running())
+
+    def start(self) -> None:
+        self._call("start_etcd")
+
+    def restart(self, timeout_s: float = STOP_WAIT_S) -> None:
+        # One script: if balsadm is killed meanwhile, the host still starts the member.
+        self._call("restart_etcd", timeout_s, self.running())
+
+    def require_movable_data(self) -> None:
+        placement.require_movable(self.host)
+
+    @property
+    def _machine(self) -> Machine:
+        """Runs the `functions`."""
+        return machine_of(self.host)
+
+    def _processes(self) -> list[EtcdServer]:
+        """A full survey is needed only to translate the paths of containers."""
+        probe = Probe(machine_of(self.host)).ask(process_questions())
+        processes = list(read_processes(probe))
+        servers = [process.describe(probe, {}) for process in processes]
+        if len(own := [server for server in servers if server.has_address(self.host.peer_urls)]) == 1:
+            return own
+        if any(process.container_id for process in processes):
+            return [server for server in self._survey(self.host, not self.host.manifest).servers if server.pid]
+        return servers
+
+    def _call(self, function: str, timeout_s: float = STOP_WAIT_S, process: EtcdServer | None = None) -> None:
+        wait_s = max(1, math.ceil(timeout_s))
+        script = placement.variables(self.host) + placement.DATA_LOCK + CONTROL + self.functions()
+        command = script.call(function, wait_s=wait_s, pid=process.pid if process else "")
+        self._machine.run(command, timeout_s=_WAITS_MAX * wait_s + CALL_S)

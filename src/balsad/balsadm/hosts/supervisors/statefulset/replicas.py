@@ -1,0 +1,53 @@
+"""Compares the replicas of a StatefulSet with the member list. All functions raise Problem.
+
+Scaling changes only the former. Bitnami's pre-stop hook changes only the latter, whenever a container is stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
+from balsad.balsadm.kubectl.statefulset import StatefulSet
+
+
+def member_of_pod(pod: MemberPod) -> KnownMember:
+    name = pod.server.flags.get("name", "$")
+    return KnownMember(name=pod.name if "$" in name else name, peer_urls=pod.peer_urls, client_urls=(pod.endpoint,))
+
+
+def with_all_replicas(statefulset: StatefulSet, known: Membership) -> Membership:
+    """The members of a new cluster. A replica that is left out would keep running on the old data."""
+    unlisted = (member_of_pod(MemberPod(statefulset, name)) for name in _unlisted(statefulset, known.members))
+    members = [*known.members, *(member for member in unlisted if member.peer_urls)]
+    return replace(known, members=tuple(sorted(members, key=lambda member: member.name)))
+
+
+def replica_findings(statefulset: StatefulSet, members: Sequence[KnownMember]) -> Iterator[Finding]:
+    statefulset.read()
+    for name in _unlisted(statefulset, members):
+        yield Finding(id="pod-not-member", about=name, severity="error", remedy=f"balsadm recover member {name}")
+    if missing := sorted(_pods_of(statefulset, members) - {"", *statefulset.pod_names}):
+        first = statefulset.resource["spec"].get("ordinals", {}).get("start", 0)
+        count = max(int(name.rpartition("-")[2]) for name in missing) - first + 1
+        if count > len(statefulset.pod_names):
+            yield Finding(
+                id="scaled-down",
+                about=statefulset.title,
+                severity="error",
+                remedy=statefulset.kubectl.typed("scale", "statefulset", statefulset.name, f"--replicas={count}"),
+                facts={"members": ", ".join(missing)},
+            )
+
+
+def _unlisted(statefulset: StatefulSet, members: Sequence[KnownMember]) -> list[str]:
+    """The replicas without a member; none if any member's pod is unknown."""
+    listed = _pods_of(statefulset, members)
+    return [] if "" in listed else [name for name in statefulset.pod_names if name not in listed]
+
+
+def _pods_of(statefulset: StatefulSet, members: Sequence[KnownMember]) -> set[str]:
+    return {statefulset.pod_of_member(member.name, member.peer_urls) for member in members}

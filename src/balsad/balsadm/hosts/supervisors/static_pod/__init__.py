@@ -1,0 +1,1 @@
+"""Members that the kubelet runs as static pods."""

@@ -1,0 +1,118 @@
+"""The settings of a static pod, read from its manifest and edited in place."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Any, Final, Self
+
+import yaml
+
+from balsad.balsadm.hosts.model import unit
+from balsad.balsadm.hosts.model.config_file import yaml_entry, yaml_scalar
+from balsad.balsadm.hosts.model.settings import MemberSettings, server_arguments
+
+_KUBEADM_URLS: Final = "kubeadm.kubernetes.io/etcd.advertise-client-urls"
+"""kubeadm finds the members through this annotation when it joins, upgrades or resets a node."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PodSettings(MemberSettings):
+    manifest: str
+    container_index: int = 0
+
+    @classmethod
+    def parse(cls, manifest: str, text: str) -> Self:
+        """Raises one of PARSE_ERRORS unless the pod runs a server."""
+        pod = yaml.safe_load(text)["spec"]
+        commands = [_command(container) for container in pod["containers"]]
+        index = [server_arguments(command) is not None for command in commands].index(True)
+        container = pod["containers"][index]
+        environment = {item["name"]: str(item["value"]) for item in container.get("env") or () if "value" in item}
+        return cls(
+            manifest=manifest,
+            container_index=index,
+            files={manifest: text},
+            arguments=tuple(_expand(word, environment) for word in commands[index]),
+            environment=environment,
+            directory=container.get("workingDir", "/"),
+            mounts=_mounts(pod, container),
+            image=str(container.get("image", "")),
+        )
+
+    @property
+    def _prefers_variables(self) -> bool:
+        return False
+
+    def _with_setting(self, name: str, value: str | None) -> Self:
+        edited = MemberSettings._with_setting(self, name, value)
+        if name == "advertise-client-urls" and value:
+            with suppress(IndexError):  # the pod is not kubeadm's
+                return edited._with_scalar(edited._node("metadata", "annotations", _KUBEADM_URLS), value)
+        return edited
+
+    def _with_flag(self, name: str, value: str | None) -> Self:
+        entries = {key.value: node for key, node in self._container.value}
+        lists = [entries[key] for key in ("command", "args") if key in entries and entries[key].value]
+        nodes = [node for items in lists for node in items.value]
+        spans = [(first, last) for flag, _, first, last in unit.flags([node.value for node in nodes]) if flag == name]
+        word, end = f"--{name}={value}", nodes[spans[-1][1] if spans else -1].end_mark.index
+        if spans and value is None:
+            return self._with_text(nodes[spans[-1][0] - 1].end_mark.index, end, "")
+        scalar = json.dumps(word) if any(items.flow_style for items in lists) else yaml_scalar(word)
+        if spans:
+            return self._with_text(nodes[spans[-1][0]].start_mark.index, end, scalar)
+        text = self.files[self.manifest]
+        indent = text[text.rfind("\n", 0, end) + 1 : nodes[-1].start_mark.index]
+        return self._with_text(end, end, f", {scalar}" if lists[-1].flow_style else f"\n{indent}{scalar}")
+
+    def _with_inline_variable(self, name: str, value: str | None) -> Self:
+        items = yaml_entry(self._container, "env")[1].value
+        item = [item for item in items if yaml_entry(item, "name")[1].value == name][-1]
+        return self._with_scalar(yaml_entry(item, "value")[1], value or "")  # etcd ignores an empty variable
+
+    def _with_program(self, program: str) -> Self:
+        return self._with_scalar(yaml_entry(self._container, "command")[1].value[0], program)
+
+    def _with_image(self, image: str) -> Self:
+        return self._with_scalar(yaml_entry(self._container, "image")[1], image)
+
+    @property
+    def _container(self) -> Any:
+        return self._node("spec", "containers").value[self.container_index]
+
+    def _node(self, *keys: str) -> Any:
+        node = yaml.compose(self.files[self.manifest])
+        for key in keys:
+            node = yaml_entry(node, key)[1]
+        return node
+
+    def _with_scalar(self, node: Any, value: str) -> Self:
+        scalar = json.dumps(value) if node.style == '"' else yaml_scalar(value)
+        return self._with_text(node.start_mark.index, node.end_mark.index, scalar)
+
+    def _with_text(self, start: int, end: int, new: str) -> Self:
+        text = self.files[self.manifest]
+        edited = self.parse(self.manifest, text[:start] + new + text[end:])
+        return replace(edited, member=self.member, files={**self.files, **edited.files})
+
+
+def _command(container: Mapping[str, Any]) -> list[str]:
+    return [str(word) for key in ("command", "args") for word in container.get(key) or ()]
+
+
+def _expand(word: str, environment: Mapping[str, str]) -> str:
+    return re.sub(r"\$\((\w+)\)", lambda match: environment.get(match[1], match[0]), word)
+
+
+def _mounts(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
+    volumes = {item["name"]: item["hostPath"]["path"] for item in pod.get("volumes") or () if "hostPath" in item}
+    return {
+        str(mount["mountPath"]).rstrip("/"): os.path.join(str(volumes[mount["name"]]), str(mount.get("subPath", "")))
+        for mount in container.get("volumeMounts") or ()
+        if mount["name"] in volumes
+    }

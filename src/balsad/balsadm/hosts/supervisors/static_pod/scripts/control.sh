@@ -1,0 +1,52 @@
+# shellcheck shell=sh disable=SC2154
+# Controls the static pod of $manifest. Needs kubelet.sh and $start_mark.
+#
+# The kubelet delays the start of a pod that has crashed by up to five minutes, even if its manifest was moved away
+# meanwhile. A changed annotation makes it another pod.
+# A kubelet that has not reached the API server since its own start, as after a reboot with a broken etcd, ends no pod
+# and does not start its successor. It reads the manifests every 20 s. Restarting it leaves all containers running.
+
+stopped_path() { directory=${manifest%/*}; printf '%s\n' "${directory%/*}/${manifest##*/}.stopped"; }
+annotate() {
+    awk -v mark=" $start_mark" -v value="$(date +%s)-$$" '
+        $0 ~ "^ +(annotations:|balsad/started: [^ ]+)" mark "$" { next }
+        { lines[++count] = $0 }
+        /^[^ #]/ { inside = /^metadata: *$/; if (inside) at = count }
+        inside && /^ +annotations:/ { has_key = 1; at = /^ +annotations: *$/ ? count : 0 }
+        END {
+            for (n = at + 1; n < count && lines[n] ~ /^ *(#|$)/; n++) continue
+            indent = lines[n]; sub(/[^ ].*/, "", indent)
+            outer = lines[at]; sub(/[^ ].*/, "", outer)
+            if (length(indent) <= length(outer)) indent = outer "  "
+            for (n = 1; n <= count; n++) {
+                print lines[n]
+                if (n != at) continue
+                if (!has_key) { print indent "annotations:" mark; indent = indent "  " }
+                print indent "balsad/started: \"" value "\"" mark
+            }
+            exit !at
+        }' "$1"
+}
+has_kubelet() { [ -n "$kubelet" ] && [ "$manifests" = "${manifest%/*}" ]; }
+has_new_pod() { is_open || find /var/log/pods/*etcd* -maxdepth 1 -newer "$manifest" 2> /dev/null | grep -q .; }
+stop_pod() {
+    if [ -e "$manifest" ]; then mv "$manifest" "$(stopped_path)"; fi
+    if [ -n "$pid" ] && has_kubelet && ! wait_for has_exited 25; then kill "$pid" || :; fi
+    await_exit 'check that kubelet is running, or stop the etcd container manually'
+}
+start_pod() {
+    stopped=$(stopped_path)
+    if [ ! -e "$stopped" ] || [ -e "$manifest" ]; then return; fi
+    if [ ! -L "$stopped" ] && [ -z "$(tail -c 1 "$stopped")" ] &&
+        cp -p "$stopped" "$stopped.new" && annotate "$stopped" > "$stopped.new"; then
+        sync "$stopped.new" 2> /dev/null || sync
+        mv "$stopped.new" "$stopped"
+    fi
+    rm -f "$stopped.new"
+    mv "$stopped" "$manifest"
+    if grep -q " $start_mark\$" "$manifest" && has_kubelet && ! wait_for has_new_pod 25; then
+        systemctl try-restart kubelet || rc-service kubelet restart || :
+    fi
+}
+stop_etcd() { stop_pod; }
+start_etcd() { start_pod; }

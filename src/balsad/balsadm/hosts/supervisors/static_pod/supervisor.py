@@ -1,0 +1,155 @@
+"""Members that the kubelet runs as static pods.
+
+The kubelet runs every file in its manifest directory whose name does not begin with a dot. A member is stopped by
+moving its manifest to the parent directory, with `.stopped` appended to its name.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+import yaml
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.files import START_MARK, exists, kept_path, read_file, without_start_mark
+from balsad.balsadm.hosts.model.file_change import FileChange
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
+from balsad.balsadm.hosts.processes import Process
+from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, STOP_WAIT_S, MemberState, Scan
+from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
+from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import Script, assign, load_script
+
+KUBEADM_MANIFEST: Final = "/etc/kubernetes/manifests/etcd.yaml"
+_RUNTIME_PREFIX: Final = re.compile(r"^\S+ std(?:out|err) [FP] ")
+_KUBELET: Final = load_script(__name__, "kubelet.sh")
+CONTROL: Final = assign(start_mark=START_MARK) + _KUBELET + load_script(__name__, "control.sh")
+
+
+def _outside(manifest: str) -> str:
+    """The same name in the parent directory, which the kubelet does not read."""
+    directory, name = os.path.split(manifest)
+    return os.path.join(os.path.dirname(directory), name)
+
+
+class StaticPodSupervisor(ShellSupervisor):
+    runs_image = True
+
+    @classmethod
+    def controls(cls, host: MemberHost) -> bool:
+        return bool(host.manifest)
+
+    @classmethod
+    def questions(cls, host: MemberHost) -> str:
+        return _KUBELET.call("probe_manifests")
+
+    @classmethod
+    def detect(cls, scan: Scan) -> list[EtcdServer]:
+        return read_pods(scan.probe)
+
+    @classmethod
+    def has_started(cls, server: EtcdServer, process: Process) -> bool:
+        if server.settings is None or re.search("etcd|balsad", process.unit):
+            return False
+        identifying = ("name", "data-dir", "initial-advertise-peer-urls", "config-file")
+        own, running = server.settings.given, process.settings.given
+        return all(own.get(name) == running.get(name) or "$(" in own.get(name, "") for name in identifying)
+
+    def functions(self) -> Script:
+        return CONTROL
+
+    def state(self) -> MemberState:
+        state = super().state()
+        if exists(self._machine, self.host.manifest):
+            return state
+        return replace(state, description=f"{state.description} ({self.host.manifest} is missing)")
+
+    def log(self, lines: int = LOG_LINES) -> list[str]:
+        path = self._log_path()
+        text = self._machine.run(_KUBELET.call("tail", "-n", lines, path)) if path else ""
+        return [_RUNTIME_PREFIX.sub("", line) for line in text.splitlines()]
+
+    def log_command(self) -> str:
+        path = self._log_path()
+        return self.host.command_from_here(shlex.join(["tail", "-n", str(LOG_LINES), path])) if path else ""
+
+    def start_command(self) -> str:
+        """There is no command for a restart, which a change of the manifest causes."""
+        command = "rc-service kubelet start" if self.host.has_openrc else "systemctl start kubelet"
+        return self.host.command_from_here(command)
+
+    def _log_path(self) -> str:
+        """The newest log of its container, in /var/log/pods/NAMESPACE_POD-NODE_UID/CONTAINER."""
+        manifest = self.host.manifest
+        text = read_file(self._machine, manifest) or read_file(self._machine, self.stopped_path(manifest)) or ""
+        try:
+            pod = yaml.safe_load(text)
+            container = pod["spec"]["containers"][PodSettings.parse(manifest, text).container_index]["name"]
+            prefix = f"{pod['metadata'].get('namespace', 'default')}_{pod['metadata']['name']}-"
+        except PARSE_ERRORS:
+            return ""
+        paths = self._machine.run(_KUBELET.call("container_logs", prefix, container)).splitlines()
+        # The pod `etcd-events` has the prefix of the pod `etcd`, and the same node.
+        return min(paths, key=lambda path: len(path.rpartition("_")[0]), default="")
+
+    def reconfigure(
+        self, files: Sequence[FileChange], stamp: str, *, undo: bool = False, timeout_s: float = STOP_WAIT_S
+    ) -> None:
+        if not files:
+            self.restart(timeout_s)
+            return
+        # The kubelet would restart the pod as soon as the manifest changes, and then a second time.
+        self.stop(timeout_s)
+        self.change_files(files, stamp, undo=undo)
+        self.start()
+
+    def stopped_path(self, path: str) -> str:
+        return f"{_outside(path)}.stopped" if path == self.host.manifest else path
+
+    def kept_path(self, path: str, stamp: str) -> str:
+        return kept_path(_outside(path) if path == self.host.manifest else path, stamp)
+
+    def has_image(self, image: str) -> bool:
+        return bool(machine_of(self.host).run(_KUBELET.call("has_image", image)))
+
+
+def is_stacked(host: MemberHost) -> bool:
+    """Whether kubeadm runs the member on a control plane node, rather than as an external etcd. Raises Problem."""
+    path = os.path.join(os.path.dirname(host.manifest or KUBEADM_MANIFEST), "kube-apiserver.yaml")
+    return exists(machine_of(host), path)
+
+
+def read_pods(probe: Probe) -> list[EtcdServer]:
+    directory = probe.text("manifests")
+    pods: dict[str, EtcdServer] = {}
+    for path, text in probe.read(*probe.sections["manifest"]).items():
+        is_stopped = os.path.dirname(path) != directory
+        manifest = f"{directory}/{os.path.basename(path).removesuffix('.stopped')}" if is_stopped else path
+        with suppress(*PARSE_ERRORS):  # such as an API server, which names etcd in its flags
+            settings = PodSettings.parse(manifest, without_start_mark(text))
+            settings = replace(settings, files={**settings.files, **probe.read(settings.config_path)})
+            pods.setdefault(manifest, describe_server(settings, source=path, manifest=manifest))
+    return [replace(pod, obstacle=_obstacle(probe, pod, list(pods.values()))) for pod in pods.values()]
+
+
+def _obstacle(probe: Probe, pod: EtcdServer, pods: Sequence[EtcdServer]) -> Problem | None:
+    rivals = [other for other in pods if other.data_dir == pod.data_dir or other.has_address(pod.peer_urls)]
+    original, *copies = sorted(rivals, key=lambda other: (len(other.manifest), other.manifest))
+    if paths := [copy.manifest for copy in copies if copy.source == copy.manifest]:
+        command = shlex.join(["mv", *paths, os.path.dirname(_outside(pod.manifest))])
+        facts = {"path": original.manifest, "paths": ", ".join(paths), "command": command}
+        return Problem("manifest-duplicate", code=REFUSED, **facts)
+    state = probe.text("kubelet").split()
+    if "LoadState=loaded" in state and "ActiveState=active" not in state:
+        return Problem("kubelet-stopped", code=REFUSED, command="systemctl start kubelet")
+    return None

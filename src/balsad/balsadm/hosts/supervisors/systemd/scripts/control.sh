@@ -1,0 +1,58 @@
+# shellcheck shell=sh disable=SC2086,SC2154
+# Controls the unit $unit. Needs dependents.sh.
+
+record_dependents() {
+    dependents="$dependents $(active_dependents "$unit")"
+    if mkdir -p /run/balsadm 2> /dev/null; then printf '%s\n' $dependents > "/run/balsadm/$unit" || :; fi
+}
+# A unit that crashed repeatedly refuses to start until its failures are reset.
+prepare_start() {
+    case $(systemctl show -p NeedDaemonReload -- "$unit") in *=yes) systemctl daemon-reload ;; esac
+    systemctl reset-failed -- "$unit" 2> /dev/null || :
+}
+# As systemd does after TimeoutStopSec. While it still waits for a dependent, the member has not been asked to stop.
+await_unit() {
+    if wait_for "$1" "$wait_s"; then return; fi
+    if [ "$(systemctl is-active -- "$unit")" = deactivating ]; then systemctl kill -s KILL -- "$unit" || :; fi
+    wait_for "$1" 10 || { echo "$unit did not stop within $wait_s s; see systemctl list-jobs" >&2; exit 1; }
+}
+is_inactive() {
+    case $(systemctl is-active -- "$unit") in inactive | failed | unknown) ;; *) return 1 ;; esac
+}
+start_with_dependents() {
+    systemctl start --no-block -- "$unit"
+    for other in $dependents; do systemctl start --no-block -- "$other" || :; done
+    rm -f "/run/balsadm/$unit" 2> /dev/null || :
+}
+stop_unit() {
+    record_dependents
+    systemctl stop --no-block -- "$unit"
+    await_unit is_inactive
+    await_exit "$unit does not control it, so stop it manually"
+}
+start_unit() {
+    record_dependents
+    prepare_start
+    start_with_dependents
+}
+restart_unit() {
+    record_dependents
+    prepare_start
+    systemctl restart --no-block -- "$unit"
+    if [ -n "$pid" ]; then await_unit has_exited; fi
+    start_with_dependents
+}
+stop_etcd() { stop_unit; }
+start_etcd() { start_unit; }
+restart_etcd() { restart_unit; }
+
+unit_state() { systemctl show -p ActiveState -p SubState -p Result -p MainPID -- "$unit"; }
+unit_log() { journalctl -q --no-pager -o cat -n "$1" -u "$unit"; }
+inactive_units() { for other; do systemctl is-active -q -- "$other" || echo "$other"; done; }
+reload_units() { systemctl daemon-reload; }
+enable_unit() { reload_units && systemctl enable -- "$unit"; }
+disable_unit() { systemctl disable -- "$unit" && rm -f "/run/balsadm/$unit"; }
+
+# systemd 219 does not know `infinity`.
+lift_start_timeout() { mkdir -p "${1%/*}" && printf '[Service]\nTimeoutStartSec=0\n' > "$1" && reload_units; }
+restore_start_timeout() { rm -f "$1" && reload_units; }

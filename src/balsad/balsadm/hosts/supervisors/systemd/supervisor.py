@@ -1,0 +1,225 @@
+"""Members that systemd runs. `systemctl show` has already applied specifiers, drop-ins and resets.
+
+systemd 219 has no `--value`, prints `EnvironmentFile=` for `EnvironmentFiles`, and does not quote variables.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import cache, partial
+from pathlib import PurePosixPath
+from typing import Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.files import is_packaged
+from balsad.balsadm.hosts.model import unit
+from balsad.balsadm.hosts.model.file_change import FileChange
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, server_arguments
+from balsad.balsadm.hosts.processes import Process
+from balsad.balsadm.hosts.programs import is_program_file
+from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, MemberState, Scan
+from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
+from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
+from balsad.balsadm.hosts.supervisors.systemd.unit_start import require_startable
+from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import Script, load_script
+
+HIDES_DIRECTORIES: Final = "docker|podman|nerdctl|(data|wal)[-_]dir|config[-_]file"
+"""A start script with one of these words may give the server other directories than its unit shows."""
+_START_DROP_IN: Final = "zzz-balsadm-start.conf"
+_DEPENDENTS: Final = load_script(__name__, "dependents.sh")
+_PROBE: Final = _DEPENDENTS + load_script(__name__, "probe.sh")
+CONTROL: Final = _DEPENDENTS + load_script(__name__, "control.sh")
+
+
+class SystemdSupervisor(ShellSupervisor):
+    @classmethod
+    def controls(cls, host: MemberHost) -> bool:
+        """A record that names no other supervisor names a unit."""
+        return True
+
+    @classmethod
+    def questions(cls, host: MemberHost) -> str:
+        return _PROBE.call("probe_units", service=host.service)
+
+    @classmethod
+    def detect(cls, scan: Scan) -> list[EtcdServer]:
+        return read_units(scan.probe, scan.host.service, scan.processes)
+
+    @classmethod
+    def has_started(cls, server: EtcdServer, process: Process) -> bool:
+        return bool(process.unit) and server.unit == process.unit
+
+    def functions(self) -> Script:
+        return CONTROL
+
+    def state(self) -> MemberState:
+        report = unit.Report(self._run("unit_state"))
+        detail = report["SubState"] if report["Result"] in ("", "success") else report["Result"]
+        return MemberState(report["MainPID"] not in ("", "0"), f"{report['ActiveState']} ({detail})")
+
+    def log(self, lines: int = LOG_LINES) -> list[str]:
+        return self._run("unit_log", lines).splitlines()
+
+    def log_command(self) -> str:
+        return self._typed("journalctl", "-n", str(LOG_LINES), "-u")
+
+    def start_command(self) -> str:
+        return self._typed("systemctl", "start")
+
+    def restart_command(self) -> str:
+        return self._typed("systemctl", "restart")
+
+    def require_startable(self) -> None:
+        require_startable(self.host)
+
+    def change_files(self, files: Sequence[FileChange], stamp: str, *, undo: bool = False) -> None:
+        super().change_files(files, stamp, undo=undo)
+        if files:
+            self._run("reload_units")
+
+    def stopped_dependents(self) -> list[str]:
+        return self._run("inactive_units", *self.host.dependents).split() if self.host.dependents else []
+
+    def enable(self) -> None:
+        self._run("enable_unit")
+
+    def disable(self) -> None:
+        self._run("disable_unit")
+
+    @contextmanager
+    def unlimited_start(self) -> Iterator[None]:
+        """With Type=notify, a joining member is ready only once it has the leader's snapshot."""
+        path = f"/run/systemd/system/{self.host.service.removesuffix('.service')}.service.d/{_START_DROP_IN}"
+        self._run("lift_start_timeout", path)
+        try:
+            yield
+        finally:
+            with suppress(HostUnreachable):  # the file ends with the next boot
+                self._run("restore_start_timeout", path)
+
+    def _run(self, function: str, *arguments: object) -> str:
+        return self._machine.run(CONTROL.call(function, *arguments, unit=self.host.service))
+
+    def _typed(self, *words: str) -> str:
+        return self.host.command_from_here(shlex.join([*words, self.host.service.removesuffix(".service")]))
+
+
+def read_units(probe: Probe, service: str, running: Sequence[Process]) -> list[EtcdServer]:
+    """The units that start a server. The unit `service` counts as one whatever it starts."""
+    servers = {}
+    for name, text in probe.sections["unit"].items():
+        report = unit.Report(text)
+        if report["LoadState"] != "loaded" or not report.command:
+            continue
+        server = _describe_unit(probe, name, report)
+        if name == service or _starts_server(server, report, running):
+            servers[server.unit] = server  # an alias has the ID of its unit
+    return list(servers.values())
+
+
+def masked_units(probe: Probe) -> dict[str, str]:
+    reports = {name: unit.Report(text) for name, text in probe.sections["unit"].items()}
+    return {name: report["MainPID"] for name, report in reports.items() if report["LoadState"] == "masked"}
+
+
+def _starts_server(server: EtcdServer, report: unit.Report, running: Sequence[Process]) -> bool:
+    """A process that was started by hand may be in the control group of sshd or cron."""
+    if pids := [process.pid for process in running if process.unit == server.unit]:
+        return report["MainPID"] in pids or bool(re.search("etcd|balsad", f"{server.unit} {report.command}"))
+    if server.settings is None:
+        return server_arguments(report.command.split()) is not None
+    is_script = server.settings.has_start_script and bool(server.peer_urls) and "oneshot" not in report["Type"]
+    return server_arguments(server.settings.command) is not None or server.settings.runs_container or is_script
+
+
+def _describe_unit(probe: Probe, name: str, report: unit.Report) -> EtcdServer:
+    settings = _read_settings(probe, name, report)
+    server = EtcdServer(name="", endpoints=()) if settings is None else describe_server(settings)
+    if settings is not None and _hides_directories(settings, report, probe.text("script", name)):
+        server = replace(server, data_dir="", wal_dir="")
+    if report["NeedDaemonReload"] == "yes":
+        obstacle = Problem("unit-not-reloaded", code=REFUSED, service=report["Id"], command="systemctl daemon-reload")
+        server = replace(server, obstacle=obstacle)
+    return replace(
+        server,
+        source=report["Id"],
+        unit=report["Id"],
+        user=report["User"],
+        is_stopped=report["ActiveState"] == "inactive",
+        dependents=tuple(sorted(set(probe.text("dependents", name).split()))),
+    )
+
+
+def _hides_directories(settings: UnitSettings, report: unit.Report, script: str) -> bool:
+    """Whether the data may be elsewhere than the settings say, because something else decides that at the start."""
+    if settings.runs_container:
+        return True
+    if not settings.is_direct:
+        own_text = script if settings.has_start_script else report.command
+        if re.search(HIDES_DIRECTORIES, own_text, re.IGNORECASE):
+            return True
+    used = re.findall(r"\$\{(\w+)\}", " ".join(re.findall(r"-(?:data|wal)-dir[= ]\S*", report.command)))
+    return not set(used) <= settings.environ.keys()
+
+
+def _read_settings(probe: Probe, name: str, report: unit.Report) -> UnitSettings | None:
+    """None unless the unit's files have the command line that systemd reports."""
+    paths = f"{report['FragmentPath']} {report['DropInPaths']}".split()
+    unit_paths = tuple(path for path in paths if os.path.basename(path) != _START_DROP_IN)
+    environment_files = tuple(_environment_files(probe, report))
+    if probe.sections["denied"].keys() & set(environment_files):
+        return None
+    script = probe.text("script", name)
+    settings = UnitSettings(
+        service=report["Id"],
+        unit_paths=unit_paths,
+        environment=parse_environment(f"{probe.text('systemd')} {report['Environment']}"),
+        environment_files=environment_files,
+        unset=tuple(unit.split_value(report["UnsetEnvironment"])),
+        directory=report["WorkingDirectory"].lstrip("!-") or "/",
+        mounts=_mounts(report),
+        files=probe.read(*unit_paths, *environment_files),
+        has_start_script=script.startswith("#!") and not is_program_file(report.command.split()[0], script),
+        script=script,
+        is_packaged=cache(partial(is_packaged, probe.machine)),
+    )
+    with suppress(*PARSE_ERRORS):
+        specifiers = unit.learn_specifiers(settings.exec_start[1].value, report.command)
+        if specifiers is not None:
+            settings = replace(settings, specifiers=specifiers)
+            return replace(settings, files={**settings.files, **probe.read(settings.config_path)})
+    return None
+
+
+def _environment_files(probe: Probe, report: unit.Report) -> Iterator[str]:
+    for line in filter(None, (*report.lines["EnvironmentFiles"], *report.lines["EnvironmentFile"])):
+        pattern = line.rpartition(" (ignore_errors=")[0]
+        yield from sorted(path for path in probe.sections["file"] if PurePosixPath(path).match(pattern)) or [pattern]
+
+
+def _mounts(report: unit.Report) -> dict[str, str]:
+    pairs = (item.lstrip("-").split(":") for item in report["BindPaths"].split() if ":" in item)
+    root = {"": report["RootDirectory"]} if report["RootDirectory"] else {}
+    return root | {pair[1].rstrip("/"): pair[0] for pair in pairs}
+
+
+def parse_environment(text: str) -> dict[str, str]:
+    """The variables in the property `Environment`."""
+    variables: dict[str, str] = {}
+    name = ""
+    for word in unit.words(re.sub(r"(\\\\)|\\([$`])", r"\1\2", text)):
+        if re.match(r"\w+=", word.value):
+            name, _, value = word.value.partition("=")
+            variables[name] = value
+        elif name:
+            variables[name] += f" {word.value}"
+    return variables

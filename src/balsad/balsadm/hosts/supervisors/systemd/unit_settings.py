@@ -1,0 +1,134 @@
+"""The settings of a systemd unit.
+
+Variables, environment files and the working directory come from systemd. It does not report how arguments are quoted,
+so they are split from the text of `ExecStart=`, which `systemd.py` has compared with systemd's report.
+A unit that a package owns is overridden by a drop-in.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Final, Self
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.model import unit
+from balsad.balsadm.hosts.model.settings import Changes, MemberSettings, server_arguments
+
+_DROP_IN: Final = "/etc/systemd/system/{service}.d/zz-balsadm.conf"
+_SHELLS: Final = ("sh", "bash", "dash")
+_LAUNCHERS: Final = ("env", "nice", "ionice", "chrt", "taskset", "numactl")
+"""Programs that run the rest of their command line unchanged."""
+_PASSES_ARGUMENTS: Final = re.compile(r"(?mi)^(?![ \t]*#).*(\$\{?[@*]|\bargv\b)")
+_SHELL_PREFIX: Final = re.compile(r"\s*(?:(?!ETCD_)\w+=(?:\$\(nproc\)|`nproc`|[\w.%]*)\s+)*(?:exec\s+)?")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnitSettings(MemberSettings):
+    service: str
+    unit_paths: tuple[str, ...]
+    """The unit file, then its drop-ins in the order in which they apply."""
+    specifiers: Mapping[str, str] = field(default_factory=dict)
+    """The values that systemd gave the specifiers in `ExecStart=`, by letter."""
+    script: str = ""
+    """The text of the program, if it is a script."""
+
+    @property
+    def exec_start(self) -> tuple[str, unit.Span]:
+        """The command line that takes effect, and the file that holds it."""
+        return [(path, span) for path in self.unit_paths for span in unit.directives(self.files[path], "ExecStart")][-1]
+
+    @property
+    def command(self) -> list[str]:
+        """The server's own command line if the unit only passes it through a shell or a launcher such as `nice`."""
+        whole = inner = self._whole_command
+        if self._uses_shell and whole[1:-1] == ["-c"]:
+            text = _SHELL_PREFIX.sub("", whole[2], count=1)
+            text = re.sub(r"\$([A-Za-z_]\w*)", lambda match: self.environ.get(match[1], ""), text)
+            inner = [] if re.search(r"[$`;&|<>()\\\n]", text) else unit.split_value(text)
+        if inner and os.path.basename(inner[0]) in _LAUNCHERS:
+            while inner and server_arguments(inner) is None and not inner[0].startswith("ETCD_"):
+                inner = inner[1:]
+        return whole if server_arguments(inner) is None else inner
+
+    @property
+    def _whole_command(self) -> list[str]:
+        return unit.expand(self.exec_start[1].value, self.environ, self.specifiers)
+
+    @property
+    def _uses_shell(self) -> bool:
+        return os.path.basename(self._whole_command[0]) in _SHELLS
+
+    @property
+    def _prefers_variables(self) -> bool:
+        return "ETCD_DATA_DIR" in self.environ or (self._uses_shell and self.is_direct)
+
+    def _with_variable(self, name: str, value: str | None) -> Self:
+        if self.has_start_script and re.search(rf"(?m)^[^#\n]*\b{name}=(?!.*\$\{{?{name}\b)", self.script):
+            raise KeyError(name)
+        return MemberSettings._with_variable(self, name, value)
+
+    def _with_flag(self, name: str, value: str | None) -> Self:
+        if self.has_start_script and not _PASSES_ARGUMENTS.search(self.script):
+            raise KeyError(name)
+        source = unit.variable_sources(self.exec_start[1].value, self.environ).get(name, "")
+        if re.fullmatch(r"\$\w+", source):  # such as Debian's $DAEMON_ARGS
+            arguments = unit.set_flag(f"etcd {self.environ[source[1:]]}", name, value, quote=unit.quote_value)
+            return self._with_variable(source[1:], arguments.removeprefix("etcd").strip())
+        if not self._uses_shell and not self.runs_container:
+            return self._with_command(lambda command: unit.set_flag(command, name, value))
+        raise KeyError(name)
+
+    def _with_program(self, program: str) -> Self:
+        def replace_program(command: str) -> str:
+            if self.command != self._whole_command:
+                return re.sub(rf"(?<![\w/=.-]){re.escape(self.program)}(?![\w/.-])", lambda _: program, command)
+            start = len(command) - len(command.lstrip(unit.PREFIXES))
+            return command[:start] + unit.quote(program) + command[unit.words(command)[0].end :]
+
+        return self._with_command(replace_program)
+
+    def _with_command(self, edit: Callable[[str], str]) -> Self:
+        path, span = self.exec_start
+        if self.is_packaged(path):
+            return self._with_override(f"ExecStart=\nExecStart={edit(span.value)}\n")
+        text = self.files[path]
+        return self._with_file(path, text[: span.start] + edit(span.value) + text[span.end :])
+
+    def _with_inline_variable(self, name: str, value: str | None) -> Self:
+        environment = {key: text for key, text in {**self.environment, name: value}.items() if text is not None}
+        edited = replace(self, environment=environment)
+        holders = [path for path in self.unit_paths if unit.has_inline_variable(self.files[path], name)]
+        if value is not None:
+            holders = holders[-1:] if name in self.environment else []
+        if holders and not any(map(self.is_packaged, holders)):
+            for path in holders:
+                edited = edited._with_file(path, unit.set_inline_variable(self.files[path], name, value))
+            return edited
+        if value is not None:
+            return edited._with_override(unit.inline_variable(name, value))
+        if not holders:  # systemd sets it for all units
+            raise KeyError(name)
+        return edited._with_override(unit.inline_variable(name, ""))  # etcd ignores an empty variable
+
+    def _with_override(self, lines: str) -> Self:
+        """Append directives to balsadm's own drop-in."""
+        path = _DROP_IN.format(service=self.service)
+        main, *drop_ins = dict.fromkeys((*self.unit_paths, path))
+        edited = self._with_file(path, unit.ending_in_newline(self.files.get(path, "[Service]\n")) + lines)
+        return replace(edited, unit_paths=(main, *sorted(drop_ins, key=os.path.basename)))
+
+    def _refusal(self, changes: Changes, names: str) -> Problem:
+        path, command = self.exec_start
+        facts = {"member": self.member, "path": path}
+        if not self.config_path:
+            if self._uses_shell or self.runs_container or self.has_start_script:
+                wrapper = os.path.basename(self._whole_command[0])
+                return Problem("settings-behind-wrapper", code=REFUSED, names=names, wrapper=wrapper, **facts)
+            sources = unit.variable_sources(command.value, self.environ)
+            for name, value in changes.items():
+                if name in sources and self.values.get(name) != value:
+                    return Problem("setting-in-variable", code=REFUSED, name=name, variable=sources[name], **facts)
+        return MemberSettings._refusal(self, changes, names)

@@ -1,0 +1,101 @@
+"""Finds the directives that would keep systemd from starting a unit again.
+
+Only certain failures are reported. A path is not judged if the start itself may create or map it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.model import unit
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.probe import Probe
+from balsad.balsadm.hosts.transport.script import Script, load_script
+
+_Test = tuple[str, Sequence[str]]
+"""A directive, and a function of start.sh with its arguments, which fails if the directive prevents the start."""
+_SCRIPT: Final = load_script(__name__, "start.sh")
+_MAPPINGS: Final = ("RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths")
+_CREATED: Final = ("StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory", "ExecStartPre")
+
+
+def require_startable(host: MemberHost) -> None:
+    """Raises Problem."""
+    probe = Probe(machine_of(host)).ask(_SCRIPT.call("probe_unit", host.service))
+    report = unit.Report(probe.text("report"))
+    if report["LoadState"] != "loaded":
+        return
+    if report["Transient"] == "yes":
+        raise Problem("unit-transient", code=REFUSED, member=host.name, host=host.place, service=host.service)
+    tests = [*_unit_tests(report), *_path_tests(report, host), *_condition_tests(probe.text("files"), host)]
+    probe.ask(_SCRIPT.text, *(Script().call("require", index, *test) for index, (_, test) in enumerate(tests)))
+    if failed := [tests[int(index)][0] for index in probe.sections["failed"]]:
+        facts = {"member": host.name, "host": host.place, "service": host.service, "directives": ", ".join(failed)}
+        raise Problem("unit-cannot-start", code=REFUSED, **facts)
+
+
+def _unit_tests(report: unit.Report) -> Iterator[_Test]:
+    for name in ("RefuseManualStart", "RefuseManualStop"):
+        if report[name] == "yes":
+            yield f"{name}=yes", ["false"]
+    for name in ("Requires", "BindsTo"):
+        for other in unit.split_value(report[name]):
+            if not other.endswith((".slice", ".mount", ".device")):
+                yield f"{name}={other}", ["is_loadable", other]
+    for name, database in (("User", "passwd"), ("Group", "group")):
+        if report[name] and not report[name].isdecimal() and report["DynamicUser"] != "yes":
+            yield f"{name}={report[name]}", ["is_known", database, report[name]]
+
+
+def _path_tests(report: unit.Report, host: MemberHost) -> Iterator[_Test]:
+    for name, function, path in _required_paths(report):
+        if path.startswith("/") and not _may_change(path, host):
+            yield f"{name}={path}", [function, path]
+
+
+def _required_paths(report: unit.Report) -> Iterator[tuple[str, str, str]]:
+    for line in (*report.lines["EnvironmentFiles"], *report.lines["EnvironmentFile"]):
+        if line.endswith(" (ignore_errors=no)"):
+            yield "EnvironmentFile", "has_match", line.removesuffix(" (ignore_errors=no)")
+    if any(report[name] for name in _MAPPINGS):
+        return
+    for name in ("ExecCondition", "ExecStartPre", "ExecStartPost"):
+        for line in report.lines[name]:
+            if match := re.match(r"\{ path=(.*?) ; .* ; ignore_errors=no ", line):
+                yield name, "is_program", match[1]
+    if not any(report[name] for name in _CREATED):
+        yield "WorkingDirectory", "exists", report["WorkingDirectory"]
+        for name in ("ReadWritePaths", "ReadOnlyPaths"):
+            for path in unit.split_value(report[name]):
+                yield name, "exists", path
+
+
+def _condition_tests(files: str, host: MemberHost) -> Iterator[_Test]:
+    """`systemctl show` does not print conditions. Of those that begin with `|`, one must hold."""
+    for kind in ("Condition", "Assert"):
+        lines: list[str] = []
+        for name, value in re.findall(rf"(?m)^[ \t]*({kind}\w+)[ \t]*=(.*)", files):
+            lines = [*lines, f"{name}={value.strip()}"] if value.strip() else []
+        alternatives = [line for line in lines if "=|" in line]
+        for group in (alternatives, *([line] for line in lines if line not in alternatives)):
+            if group and all(_is_decided(line, host) for line in group):
+                yield " ".join(group), ["holds", *group]
+
+
+def _is_decided(condition: str, host: MemberHost) -> bool:
+    """Whether a condition has the same result in a shell now as in systemd at the next start."""
+    name, _, value = condition.partition("=")
+    if re.search(r"[%\\]", value) or name.endswith(("Environment", "Credential", "Capability", "Pressure")):
+        return False
+    return name.endswith("IsMountPoint") or not _may_change(value.lstrip("|! "), host)
+
+
+def _may_change(path: str, host: MemberHost) -> bool:
+    """Whether a repair may create the path, or the stop and the start of units may change it."""
+    directory = f"{path.rstrip('/')}/"
+    restored = (f"{host.data_dir}/member/", f"{host.wal_dir or host.data_dir + '/member/wal'}/")
+    return directory.startswith(("/run/", "/var/run/", *restored)) or restored[0].startswith(directory)

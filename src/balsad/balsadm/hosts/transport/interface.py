@@ -1,0 +1,107 @@
+"""`Transport`: how the shell of a host is reached, and the errors of a call."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from contextlib import closing
+from typing import Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.model.host import place_of
+from balsad.balsadm.hosts.transport.connection import Completed, Connection, Interrupted, Request
+from balsad.balsadm.hosts.transport.script import load_script
+
+LOGIN: Final = load_script(__name__, "login.sh")
+_REASON_LINES: Final = 3
+_REASON_LINE_CHARACTERS: Final = 500
+
+
+class HostUnreachable(Problem):
+    """The connection to a host failed or broke."""
+
+    def __init__(self, host: str, member: str, reason: str) -> None:
+        super().__init__("host-unreachable", host=host, member=member, reason=reason)
+
+
+class HostTimeout(HostUnreachable):
+    """A call has passed its deadline. Its script may still be running."""
+
+    def __init__(self, host: str, member: str, reason: str) -> None:
+        Problem.__init__(self, "host-timeout", host=host, member=member, reason=reason)
+
+
+class LoginFailed(HostUnreachable):
+    """The login did not start a shell."""
+
+    def __init__(self, host: str, member: str, reason: str) -> None:
+        Problem.__init__(self, "host-ran-nothing", code=REFUSED, host=host, member=member, reason=reason)
+
+
+class SshMissing(Problem):
+    """This machine has no ssh client."""
+
+
+class HostFailed(Problem):
+    """A command failed on a host."""
+
+    def __init__(self, host: str, member: str, reason: str) -> None:
+        super().__init__("host-failed", host=host, member=member, reason=reason)
+
+
+class Transport(ABC):
+    """All methods may raise Problem, and may be called from several threads."""
+
+    def __init__(self, address: str, member: str) -> None:
+        self.address = address
+        self.member = member
+        self.place = place_of(address)
+
+    @staticmethod
+    @abstractmethod
+    def reaches(address: str) -> bool:
+        """Whether an address, which is `MemberHost.ssh`, belongs to this transport."""
+
+    @abstractmethod
+    def command(self) -> list[str]:
+        """The local command that starts a POSIX shell on the host."""
+
+    def prepare(self, script: str, *, as_root: bool) -> str:
+        """The script, with what makes it run as the right user."""
+        return LOGIN.call("run_with_umask", script) if as_root else script
+
+    def call(self, request: Request) -> Completed:
+        """Raises Interrupted."""
+        try:
+            connection = Connection(self.command())
+        except OSError as error:
+            raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
+        with closing(connection):
+            return connection.call(request)
+
+    def failure(self, completed: Completed) -> Problem:
+        """The error of a script that has failed."""
+        return HostFailed(self.place, self.member, describe_failure(*completed))
+
+    def interruption(self, interrupted: Interrupted) -> Problem:
+        """The error of a connection that has ended before the frame did."""
+        reason = describe_failure(interrupted.code, interrupted.output, interrupted.errors)
+        return HostUnreachable(self.place, self.member, reason)
+
+
+class LocalTransport(Transport):
+    @staticmethod
+    def reaches(address: str) -> bool:
+        return not address
+
+    def command(self) -> list[str]:
+        return ["sh"]
+
+
+def describe_failure(code: int, output: str, errors: str) -> str:
+    """The last lines of both streams. Some programs, such as supervisorctl, print their errors on standard output."""
+    lines: list[str] = []
+    for stream in (output, errors):
+        # tar's last line names no cause.
+        own = [line for line in stream.splitlines() if line.strip() and not line.startswith("tar: Exiting with")]
+        lines += (line.strip()[:_REASON_LINE_CHARACTERS] for line in own[-_REASON_LINES:])
+    return "; ".join(dict.fromkeys(lines)) or f"exit code {code}"

@@ -1,0 +1,131 @@
+"""`Machine`: runs scripts on a host."""
+
+from __future__ import annotations
+
+import gzip
+import tarfile
+import zlib
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
+from dataclasses import dataclass
+from typing import IO, Final, TypeVar
+from urllib.parse import urlsplit
+
+from balsad.balsadm.hosts.model.host import MemberHost, place_of
+from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES, Consumer, Interrupted, Request
+from balsad.balsadm.hosts.transport.interface import HostFailed as HostFailed
+from balsad.balsadm.hosts.transport.interface import HostTimeout as HostTimeout
+from balsad.balsadm.hosts.transport.interface import HostUnreachable as HostUnreachable
+from balsad.balsadm.hosts.transport.interface import LocalTransport, Transport
+from balsad.balsadm.hosts.transport.interface import SshMissing as SshMissing
+from balsad.balsadm.hosts.transport.pods.exec import PodTransport
+from balsad.balsadm.hosts.transport.script import load_script
+from balsad.balsadm.hosts.transport.ssh import SshTransport
+
+T = TypeVar("T")
+R = TypeVar("R")
+TRANSPORTS: Final[tuple[type[Transport], ...]] = (LocalTransport, PodTransport, SshTransport)
+"""The first that reaches an address is used."""
+CALL_S: Final = 120.0
+DISK_WORK_S: Final = 3600.0
+"""For a script that reads, writes or syncs a member's whole data without any output."""
+_CONNECT: Final = load_script(__name__, "connect.sh")
+
+
+class ArchiveBroken(HostFailed):
+    """A command has succeeded, but its archive is incomplete."""
+
+
+@dataclass(frozen=True, slots=True)
+class Machine:
+    """`ssh` is what the system's ssh calls it, empty for this machine. All calls raise Problem."""
+
+    ssh: str
+    member: str
+    """The member that it is asked about, for messages."""
+    as_root: bool = True
+    """False runs commands as the ssh user, with that user's umask."""
+
+    @property
+    def place(self) -> str:
+        """Its name in messages."""
+        return place_of(self.ssh)
+
+    def run(
+        self,
+        command: str,
+        *,
+        send: str | bytes | Iterable[bytes] | None = None,
+        consume: Consumer | None = None,
+        timeout_s: float = CALL_S,
+    ) -> str:
+        """Run what `Script.call` returns, and return its output without surrounding whitespace.
+
+        `send` is its input: a file's path, bytes, or blocks. If the blocks raise an exception, the input ends early,
+        and the exception is raised once the script has finished. `consume` reads the output as a stream.
+        `timeout_s` limits the whole call. With `send` or `consume`, it limits each pause in the transfer.
+        """
+        if isinstance(send, str):
+            with open(send, "rb", buffering=0) as file:
+                blocks = iter(lambda: file.read(BLOCK_BYTES), b"")
+                return self.run(command, send=blocks, consume=consume, timeout_s=timeout_s)
+        transport = next(kind for kind in TRANSPORTS if kind.reaches(self.ssh))(self.ssh, self.member)
+        script = transport.prepare(command, as_root=self.as_root)
+        try:
+            completed = transport.call(Request(script, timeout_s, [send] if isinstance(send, bytes) else send, consume))
+        except Interrupted as interrupted:
+            if not interrupted.is_late:
+                raise transport.interruption(interrupted) from None
+            printed = [*interrupted.output.splitlines()[-1:], *interrupted.errors.splitlines()[-1:]]
+            reason = "; ".join([f"no response within {timeout_s:g} s", *printed])
+            raise HostTimeout(self.place, self.member, reason) from None
+        if completed.code:
+            raise transport.failure(completed)
+        return completed.output
+
+    def fetch(self, command: str, directory: str, *, is_gzipped: bool = False) -> None:
+        """Unpack the tar archive that a command prints into a directory here.
+
+        Raises OSError if the local directory cannot be written, which is not a fault of the remote machine.
+        """
+        broken: Exception | None = None
+
+        def unpack(stream: IO[bytes]) -> None:
+            nonlocal broken
+            try:
+                with (
+                    # tarfile would expand all zeros of a WAL segment at once, and copy them again for each block.
+                    gzip.GzipFile(fileobj=stream, mode="rb") if is_gzipped else nullcontext(stream) as plain,
+                    tarfile.open(fileobj=plain, mode="r|", bufsize=BLOCK_BYTES) as archive,
+                ):
+                    archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # from Python 3.11.4 on
+                    # With the default, each read of 16 KiB copies the rest of the block.
+                    archive.copybufsize = BLOCK_BYTES  # type: ignore[attr-defined]
+                    archive.extractall(directory)
+            except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error) as error:
+                broken = error  # unless the command says why
+
+        self.run(command, consume=unpack)
+        if broken is not None:
+            raise ArchiveBroken(self.place, self.member, str(broken)) from broken
+
+    def can_connect(self, url: str) -> bool:
+        """Whether the host can open a TCP connection to a URL."""
+        parts = urlsplit(url)
+        try:
+            self.run(_CONNECT.call("connect", parts.hostname or "", parts.port))
+        except HostFailed:
+            return False
+        return True
+
+
+def machine_of(host: MemberHost) -> Machine:
+    return Machine(host.ssh, host.name)
+
+
+def on_all(hosts: Sequence[T], action: Callable[[T], R]) -> list[R]:
+    """On all hosts at the same time. Raises the first Problem, once all have ended."""
+    with ThreadPoolExecutor(max(1, len(hosts))) as pool:
+        futures = [pool.submit(action, host) for host in hosts]
+    return [future.result() for future in futures]

@@ -1,0 +1,61 @@
+"""The transport of hosts named `pod:NAMESPACE/NAME`: the pods of the selected cluster's StatefulSet."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster import routes
+from balsad.balsadm.hosts.model.host import POD_PREFIX
+from balsad.balsadm.hosts.transport.connection import Completed, Interrupted, Request
+from balsad.balsadm.hosts.transport.interface import HostUnreachable, Transport, describe_failure
+from balsad.balsadm.hosts.transport.pods.helper import helpers_for
+from balsad.balsadm.hosts.transport.script import load_script
+from balsad.balsadm.kubectl.statefulset import StatefulSet
+
+_SCRIPT: Final = load_script(__name__, "exec.sh")
+_SIGNALED: Final = 128
+
+
+class PodUnreachable(HostUnreachable):
+    def __init__(self, host: str, member: str, reason: str) -> None:
+        Problem.__init__(self, "pod-unreachable", host=host, member=member, reason=reason)
+
+
+class PodTransport(Transport):
+    @staticmethod
+    def reaches(address: str) -> bool:
+        return address.startswith(POD_PREFIX)
+
+    def command(self) -> list[str]:
+        statefulset, name = locate_pod(self.address)
+        return [*helpers_for(statefulset).exec_command(name), "sh"]
+
+    def prepare(self, script: str, *, as_root: bool) -> str:
+        return _SCRIPT.call("run_in_helper", script)
+
+    def call(self, request: Request) -> Completed:
+        """Each new `kubectl exec` logs in again, so the shells stay open."""
+        statefulset, name = locate_pod(self.address)
+        return helpers_for(statefulset).shells(name).call(request)
+
+    def failure(self, completed: Completed) -> Problem:
+        if completed.code > _SIGNALED:  # the helper is being ended, which says nothing about the member's data
+            return PodUnreachable(self.place, self.member, describe_failure(*completed))
+        return super().failure(completed)
+
+    def interruption(self, interrupted: Interrupted) -> Problem:
+        return PodUnreachable(self.place, self.member, describe_failure(interrupted.code, "", interrupted.errors))
+
+
+def locate_pod(ssh: str) -> tuple[StatefulSet, str]:
+    namespace, _, name = ssh.removeprefix(POD_PREFIX).partition("/")
+    statefulset = routes.selected()
+    if statefulset is None or statefulset.namespace != namespace or not statefulset.pod_named_by(name):
+        raise not_a_member(ssh)
+    return statefulset, name
+
+
+def not_a_member(ssh: str) -> Problem:
+    """`status` prints the command that scales the StatefulSet. Removing the member would need a quorum."""
+    return Problem("not-a-pod", code=REFUSED, name=ssh.partition("/")[2]).suggest("balsadm status")

@@ -1,0 +1,37 @@
+"""A held pod: its image has a tag that does not exist, so nothing runs in etcd's container."""
+
+from __future__ import annotations
+
+import re
+import time
+from typing import Final
+
+from balsad.balsadm.kubectl.api import Resource
+from balsad.balsadm.kubectl.statefulset import StatefulSet
+
+_TAG: Final = ":held-by-balsadm"
+_IMAGE: Final = "balsad/image"
+"""The annotation with a held pod's own image."""
+_HELD_AT: Final = "balsad/held-at"
+
+
+def is_held(pod: Resource) -> bool:
+    has_tag = any(container["image"].endswith(_TAG) for container in pod["spec"]["containers"])
+    return has_tag and _IMAGE in pod["metadata"].get("annotations", {})
+
+
+def hold_patch(statefulset: StatefulSet, pod: Resource) -> Resource:
+    """The repository stays the same, because admission policies often restrict it."""
+    container = statefulset.container(pod)
+    image = pod["metadata"]["annotations"][_IMAGE] if is_held(pod) else container["image"]
+    held = re.sub(r":[^:/]*$", "", image.partition("@")[0]) + _TAG
+    return _patch(container, held, {_IMAGE: image, _HELD_AT: f"{time.time():.0f}"})
+
+
+def release_patch(statefulset: StatefulSet, pod: Resource) -> Resource:
+    return _patch(statefulset.container(pod), pod["metadata"]["annotations"][_IMAGE], {_IMAGE: None, _HELD_AT: None})
+
+
+def _patch(container: Resource, image: str, annotations: Resource) -> Resource:
+    containers = [{"name": container["name"], "image": image}]
+    return {"metadata": {"annotations": annotations}, "spec": {"containers": containers}}

@@ -1,0 +1,45 @@
+"""Asks a host several questions in one round trip.
+
+A probe is a shell script that prints sections. `section KIND NAME` begins one, and `show PATH...` prints each file as a
+section of the kind `file`, or `denied` if this user may not read it.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections import defaultdict
+from typing import Final
+
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.script import Script, load_script
+
+_SCRIPT: Final = load_script(__name__, "probe.sh")
+
+
+class Probe:
+    """The sections that a host has printed so far. All calls raise Problem."""
+
+    def __init__(self, machine: Machine) -> None:
+        self.machine = machine
+        self.sections: dict[str, dict[str, str]] = defaultdict(dict)
+        """The text of each section, by kind and name."""
+
+    def ask(self, *calls: str) -> Probe:
+        boundary = secrets.token_hex(12)
+        # The last section protects the trailing whitespace of the one before it.
+        script = "\n".join([_SCRIPT.call("begin_probe", boundary=boundary), *calls, Script().call("section", "end")])
+        for section in self.machine.run(script).split(f"\n{boundary} ")[1:]:
+            heading, _, text = section.partition("\n")
+            kind, _, name = heading.partition(" ")
+            self.sections[kind][name] = text
+        return self
+
+    def text(self, kind: str, name: str = "") -> str:
+        return self.sections[kind].get(name, "").strip()
+
+    def read(self, *paths: str) -> dict[str, str]:
+        """The text of those files that can be read. The host is asked only for new paths."""
+        known = {"", *self.sections["file"], *self.sections["missing"], *self.sections["denied"]}
+        if new := [path for path in paths if path not in known]:
+            self.ask(Script().call("show", *new))
+        return {path: self.sections["file"][path] for path in paths if path in self.sections["file"]}
