@@ -40,7 +40,9 @@ def remove(context: Context) -> None:
     runner, cluster = start(context, supersedes=is_gone), _connect(context)
     with runner.prepared(supersedes=is_gone) as journal:
         plan = partial(plan_remove, context.session, context.output, context.args[0], is_gone=is_gone)
-        runner.carry_out(cluster, journal, RemoveMember, plan, RemoveGoal(member=context.args[0]))
+        if not runner.carry_out(cluster, journal, RemoveMember, plan, RemoveGoal(member=context.args[0])):
+            context.output.result["member"] = context.args[0]
+            context.output.say("membership.already-removed", member=context.args[0])
 
 
 def move(context: Context) -> None:

@@ -34,7 +34,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
-from balsad.balsadm.operations.engine.gate import oldest_series, probe_after_election, report_finalizing
+from balsad.balsadm.operations.engine.gate import is_in_quorum, oldest_series, probe_after_election, report_finalizing
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
 from balsad.balsadm.operations.engine.installed_program import ProgramTooOld, require_not_newer
 from balsad.balsadm.operations.engine.intent import known_member
@@ -193,7 +193,8 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
             context.output.say("member.startable", command=supervisor_of(host).start_command())
     else:
         context.output.say("member.answers", name=old.name)
-    context.output.say("member.others", alive=", ".join(other.name for other in others if other.status is not None))
+    voters = [other.name for other in others if is_in_quorum(other) and not other.member.isLearner]
+    context.output.say("member.others", alive=", ".join(voters))
 
 
 def _old_hosts(context: Context, members: Sequence[MemberStatus]) -> tuple[MemberHost, ...]:

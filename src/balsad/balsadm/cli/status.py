@@ -84,9 +84,10 @@ def _show(context: Context, report: Report, findings_max: int | None = None) -> 
 def _show_members(context: Context, report: Report) -> None:
     output, members = context.output, report.members
     health, summary = cluster_health(members), cluster_status(members)
+    state = report.facts.state or health.state
     alarms = sorted({alarm for _, alarm in health.alarms})
     output.result.update(
-        state=health.state.value,
+        state=state.value,
         members=[_json(member, facts.quota) for member, facts in zip(members, report.facts.members, strict=True)],
         leader=summary.leader,
         may_fail=health.can_lose,
@@ -94,8 +95,8 @@ def _show_members(context: Context, report: Report) -> None:
         alarms=alarms,
     )
     output.say_in(
-        _STATE_COLORS.get(health.state, Color.ERROR),
-        f"status.{health.state}",
+        _STATE_COLORS.get(state, Color.ERROR),
+        f"status.{state}",
         name=context.session.connection.title,
         alive=health.healthy_voters,
         count=health.voters,

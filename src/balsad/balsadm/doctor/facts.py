@@ -183,6 +183,8 @@ class Facts:
     """What would block a repair on the members' hosts."""
     replica_findings: tuple[Finding, ...] = ()
     """How the replicas of a StatefulSet differ from the members."""
+    missing_members: Finding | None = None
+    """Members that the cluster file lists, and that the cluster has lost."""
     backup_health: BackupHealth | None = None
     copy_health: BackupHealth | None = None
     """Of the second target."""

@@ -66,6 +66,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "flag-shadowed": ("is shadowed by corresponding command-line flag", "conflicting environment variable"),
     "flag-unknown": ("flag provided but not defined",),
+    "flag-invalid": ("invalid value * for flag", "invalid value * for ETCD_*:", "invalid boolean value * for"),
     "v2-content": (
         "illegal v2store content",
         "detected disallowed custom content in v2store",

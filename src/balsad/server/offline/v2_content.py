@@ -20,7 +20,16 @@ from balsad.server.offline.errors import OpsError
 from balsad.server.raft.messages import Entry, EntryType
 from balsad.server.storage import DataDir, StorageError, WalSnapshot
 from balsad.server.storage.wal import WalNotFoundError, read_log
-from balsad.server.v2store import SavedStoreError, is_of_clients, recover, request_in
+from balsad.server.v2store import (
+    CLUSTER_NAMESPACE,
+    KEYS_NAMESPACE,
+    Request,
+    SavedStoreError,
+    apply_request,
+    is_of_clients,
+    recover,
+    request_in,
+)
 from balsad.server.v2store import Store as V2Store
 
 
@@ -30,6 +39,10 @@ class V2Content:
 
     in_snapshot: bool
     in_log: bool
+    keys: tuple[str, ...] = ()
+    """The top-level keys and directories that exist at the end of the log, such as `/coreos.com`."""
+    accounts: tuple[str, ...] = ()
+    """The users and roles that exist there, such as `/users/alice`."""
 
     @property
     def problem(self) -> str:
@@ -61,14 +74,25 @@ def find_v2_content(data_dir: str, wal_dir: str = "", *, disk: Disk | None = Non
         raise OpsError(f"failed to recover v2store from snapshot: {error}") from error
     except StorageError as error:
         raise OpsError(str(error)) from error
-    return V2Content(in_snapshot=not tree.holds_only_cluster(), in_log=any(map(_is_custom, entries)))
+    in_snapshot = not tree.holds_only_cluster()
+    requests = [request for request in map(_client_request, entries) if request is not None]
+    for request in requests:
+        apply_request(tree, request, 0)
+    keys, accounts = [], []
+    for namespace in tree.get("/", recursive=True, in_order=True).node.nodes or ():
+        for node in namespace.nodes or ():
+            if namespace.key == KEYS_NAMESPACE:
+                keys.append(node.key.removeprefix(namespace.key))
+            elif namespace.key != CLUSTER_NAMESPACE:
+                accounts += [account.key.removeprefix(namespace.key) for account in node.nodes or ()]
+    return V2Content(in_snapshot=in_snapshot, in_log=bool(requests), keys=tuple(keys), accounts=tuple(accounts))
 
 
-def _is_custom(entry: Entry) -> bool:
+def _client_request(entry: Entry) -> Request | None:
     if entry.type != EntryType.NORMAL or not entry.data:
-        return False
+        return None
     try:
         request = request_in(entry.data)
     except (WireError, DecodeError) as error:
         raise OpsError(f"failed to unmarshal WAL entry at index {entry.index}: {error}") from error
-    return request is not None and is_of_clients(request)
+    return request if request is not None and is_of_clients(request) else None

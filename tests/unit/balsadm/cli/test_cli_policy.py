@@ -265,3 +265,15 @@ def test_doctor_works_in_an_image_without_a_shell(tmp_path, monkeypatch):
     back_up()
     found = {finding["id"] for finding in run("doctor", "--skip-hosts", code=1)["findings"]}
     assert "no-backup" in found and found <= CHECKS.keys()
+
+
+def test_a_missing_key_file_is_reported(config, tmp_path, recipient):
+    with_policy(config, f'target = "{tmp_path}/one"\nidentity = "{tmp_path}/key"\nrecipients = ["{recipient}"]')
+    run("backup", "run")
+
+    def causes():
+        return [finding["facts"].get("cause") for finding in balsadm("status", "-w", "json").json["findings"]]
+
+    assert causes() == []
+    (tmp_path / "key").unlink()
+    assert causes() == ["key-missing"]

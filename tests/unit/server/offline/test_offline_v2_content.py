@@ -82,3 +82,12 @@ def test_the_check_output_matches_etcdutl(tmp_path: Path, tree: dict[str, str], 
 def test_a_directory_that_is_not_a_data_dir(tmp_path: Path) -> None:
     with pytest.raises(OpsError, match="no such file or directory"):
         find_v2_content(str(tmp_path))
+
+
+def test_the_keys_and_accounts_that_still_exist_are_named(tmp_path: Path) -> None:
+    tree = {"/1/dir/a": "1", "/1/dir/b": "2", "/2/users/alice": "{}", "/2/enabled": "false"}
+
+    content = find_v2_content(str(data_dir(tmp_path / "d", tree, ["version", "key"])))
+
+    assert set(content.keys) == {"/dir", PUTS["key"].path.removeprefix("/1")}
+    assert content.accounts == ("/users/alice",)

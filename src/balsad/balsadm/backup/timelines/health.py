@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import math
+import os
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
@@ -28,6 +30,7 @@ from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.backup.timelines.users import users_periods
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.texts import Note
@@ -80,6 +83,8 @@ class BackupHealth:
     latest_refusal: Problem | None = None
     other_key_backup: str = ""
     """A backup that `restore latest` needs, but that is encrypted for another key."""
+    lacks_key: bool = False
+    """Whether the newest backup is encrypted, and no secret key can be read here."""
     is_continuous: bool = False
     """Whether the current timeline, or the one before it, has change segments."""
     continuous_range: Span | None = None
@@ -113,7 +118,30 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
         health = assess(history, revision, time.time(), is_target_full=is_full, keys=keys)
     archive.metadata.save()
     expiring = expired_backups(history, settings.keep(), datetime.now(UTC))
-    return replace(health, expiring=frozenset(backup.name for backup in expiring))
+    return _with_key_state(settings, replace(health, expiring=frozenset(backup.name for backup in expiring)))
+
+
+def _with_key_state(settings: BackupSettings, health: BackupHealth) -> BackupHealth:
+    """The secret key may be kept elsewhere, or from this user. Only a configured file that is gone is a finding."""
+    if not (health.backups and health.backups[0].manifest.recipients):
+        return health
+    with suppress(Problem):
+        if settings.identities():
+            return health
+    findings = health.findings
+    if (path := settings.text("identity")) and _is_missing(path) and not settings.is_copy:
+        facts = {"cause": "key-missing", "state": "key-missing", "path": path, "last": health.latest_revision}
+        remedy = command_line("cp", "COPY-OF-THE-KEY", path)
+        findings += (Finding(id="latest-not-restorable", about=health.cluster, remedy=remedy, facts=facts),)
+    return replace(health, lacks_key=True, findings=findings)
+
+
+def _is_missing(path: str) -> bool:
+    try:
+        os.stat(path)
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def copy_failure(health: BackupHealth, now: float) -> Finding | None:
@@ -287,6 +315,8 @@ def range_note(health: BackupHealth) -> Note | None:
     if span is None:
         return None
     fields = whole_seconds(span)
+    if health.lacks_key:
+        return Note("changes.span-without-key", fields)
     is_current = health.revision and not health.is_cluster_behind and span.last == health.latest_revision
     if not is_current or health.lag_s > LAG_WARNING_S:
         return Note("changes.span", fields)

@@ -49,6 +49,7 @@ CHECKS: Final[dict[str, Check]] = {
     "member-down": Check(availability.member_down),
     "member-hidden": Check(availability.member_hidden),
     "member-zombie": Check(availability.member_zombie),
+    "members-missing": Check(lambda facts: filter(None, [facts.missing_members])),
     "alarm-space": Check(resources.alarm_space),
     "pod-not-member": Check(availability.pod_not_member),
     "alarm-corrupt": Check(members.alarm_corrupt),
@@ -91,6 +92,7 @@ CHECKS: Final[dict[str, Check]] = {
 STATUS_CHECKS: Final = (
     *("repair-runs", "repair-unfinished", "no-leader", "member-down", "member-hidden", "member-zombie"),
     *(
+        "members-missing",
         "scaled-down",
         "pod-not-member",
         "alarm-space",

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -50,9 +50,11 @@ class RemovePlan:
     """After the removal."""
 
 
-def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: bool) -> RemovePlan:
-    """Changes nothing. `is_gone`: the member's host is lost and is not contacted. Raises Problem."""
+def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: bool) -> RemovePlan | None:
+    """None if it has left already. `is_gone`: the member's host is lost and is not contacted. Raises Problem."""
     members = gate.probe_after_election(session)
+    if _has_left(session, members, name):
+        return None
     member = select_member(members, name)
     others = [other for other in members if other is not member]
     gate.require_quorum(members, Disruption(name=member.name, member_id=member.member.ID, removes=True))
@@ -69,6 +71,18 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
         endpoints=working_endpoints(others),
         voters=sum(not other.member.isLearner for other in others),
     )
+
+
+def _has_left(session: ClusterSession, members: Sequence[MemberStatus], name: str) -> bool:
+    """A name that was never recorded may be a typo, and a member that has not started yet has no name."""
+    former = [known for record in session.recorded for known in record.members if name in (known.name, known.id)]
+    urls = {url for known in former for url in known.peer_urls}
+    is_listed = any(
+        name in (member.member.name, f"{member.member.ID:x}")
+        or (not member.member.name and urls.intersection(member.member.peerURLs))
+        for member in members
+    )
+    return bool(former) and not is_listed and cluster_health(members).has_quorum
 
 
 def _find_host(
@@ -97,6 +111,8 @@ class RemoveGoal(Goal[RemovePlan]):
     """Its name or its ID."""
 
     def require(self, survey: Survey, plan: RemovePlan | None) -> None:
+        if not survey.members:
+            raise Problem("goal-unobserved")
         if any(self.member in (member.member.name, f"{member.member.ID:x}") for member in survey.members):
             raise Problem("goal-member-remains", member=self.member)
         if plan is not None and plan.host is not None:

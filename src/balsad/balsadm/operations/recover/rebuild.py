@@ -129,7 +129,8 @@ class RebuildPlanner:
         intact = show_logs(self.session, self.output, request.source, survivors, chosen)
         if not request.source and not request.members.members:
             search.refuse_newer_elsewhere(chosen, plan.hosts, [*self.session.recorded, known])
-        has_majority = len(intact) > len(known.members) // 2 and not self._unlisted_majority(plan.hosts)
+        voters = [member.name for member in self._old_voters()]
+        has_majority = 2 * len(set(intact).intersection(voters)) > len(voters)
         if request.needs_outage and has_majority and not plan.relocation.changes:
             commands = dict.fromkeys(supervisor_of(host).start_command() for host in plan.hosts if host.name in intact)
             self.output.say("quorum.startable", members=", ".join(intact), command="; ".join(commands))
@@ -248,13 +249,19 @@ class RebuildPlanner:
         """The member lists at the endpoints that had a quorum during the first plan."""
         return self.cluster.memberships(self.cluster.serving(self.cluster.client.endpoints))
 
+    def _old_voters(self) -> list[KnownMember]:
+        """Empty if they are unknown: --members names the new cluster, which may be smaller."""
+        old: Membership | None = self._found
+        if self.request.members.members:
+            candidates = [*self._serving, *self.session.recorded[-1:]]
+            old = newest(found for found in candidates if self.session.recorded_id in ("", found.cluster_id))
+        return [member for member in (old or Membership()).members if not member.is_learner]
+
     def _unlisted_majority(self, hosts: Sequence[MemberHost]) -> list[KnownMember]:
         """The old voters that are on none of the hosts of --members, if they could form a quorum by themselves."""
         if not self.request.members.members:
             return []
-        candidates = [*self._serving, *self.session.recorded[-1:]]
-        old = newest(found for found in candidates if self.session.recorded_id in ("", found.cluster_id))
-        voters = [member for member in (old or Membership()).members if not member.is_learner]
+        voters = self._old_voters()
         stopped = {url for host in hosts for url in (*host.peer_urls, *host.client_urls)}
         unlisted = [member for member in voters if stopped.isdisjoint((*member.peer_urls, *member.client_urls))]
         return unlisted if 2 * len(unlisted) > len(voters) else []

@@ -7,10 +7,11 @@ import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
+from urllib.parse import quote as quote_url
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem, reason
-from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cluster.member_records import membership_of
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
@@ -32,6 +33,8 @@ from balsad.server.config.versions import level_for
 _OLDEST, _NEWEST = (3, 4), (3, 7)
 _MINIMUM_BEFORE: Final[dict[tuple[int, ...], str]] = {(3, 6): "3.5.32", (3, 7): "3.6.11"}
 """By series: the release that every member needs before the upgrade to it, according to etcd's upgrade guides."""
+_V2_KEYS_MAX: Final = 20
+"""Named in one finding. The next check names the rest."""
 _CLEANS_ZOMBIES: Final = (3, 5, 32)
 """This release is known to remove zombies from its db when it starts."""
 
@@ -225,9 +228,28 @@ class UpgradeCheck:
             count = None if member.settings is None else member.settings.values.get("snapshot-count")
             reset = "--unset snapshot-count" if count is None else f"--set snapshot-count={quote(count)}"
             state = "snapshot" if content.in_snapshot else "wal"
-            commands = ("balsadm restart --set snapshot-count=1", f"balsadm restart {reset}")
-            remedy = " && ".join(map(self.session.for_this_cluster, commands))
-            yield _error("upgrade-v2-content", member.name, remedy, state=state)
+            commands = ["balsadm restart --set snapshot-count=1", f"balsadm restart {reset}"]
+            facts = {"state": state}
+            if names := [*content.keys, *content.accounts]:
+                paths = [*(f"keys{key}" for key in content.keys), *(f"auth{name}" for name in content.accounts)]
+                commands[0] += " --unset enable-v2"
+                commands[:0] = ["balsadm restart --set enable-v2=true", self._v2_deletion(paths[:_V2_KEYS_MAX])]
+                facts |= {"variant": "keys", "keys": ", ".join(names[:_V2_KEYS_MAX]), "count": str(len(names))}
+            remedy = " && ".join(
+                self.session.for_this_cluster(command) if command.startswith("balsadm ") else command
+                for command in commands
+            )
+            yield _error("upgrade-v2-content", member.name, remedy, **facts)
+
+    def _v2_deletion(self, paths: Sequence[str]) -> str:
+        """With curl, because etcdctl has no v2 commands from 3.6 on."""
+        connection, endpoint = self.session.connection, self.cluster.leader().endpoint.rstrip("/")
+        if "://" not in endpoint:
+            endpoint = f"{'https' if connection.cacert or connection.cert else 'http'}://{endpoint}"
+        files = {"--cacert": connection.cacert, "--cert": connection.cert, "--key": connection.key}
+        tls = [word for flag, path in files.items() if path for word in (flag, path)]
+        urls = [f"{endpoint}/v2/{quote_url(os.fsencode(path))}?recursive=true" for path in paths]
+        return command_line("curl", "-fsS", "-X", "DELETE", *tls, *urls)
 
     def _unchecked(self, member: SurveyedMember, state: str, error: Exception) -> Finding:
         if isinstance(error, OSError):

@@ -1,0 +1,85 @@
+"""`status` after members have left the cluster, on purpose or through --force-new-cluster."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from balsad.client.sync import Client
+from balsad.errors import MemberNotFoundError, RequestError
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.hosts.recover_hosts import operated
+from tests.kit.waiting import wait_for_success
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch) as hosts:
+        yield hosts
+
+
+def status():
+    output = balsadm("status", "--command-timeout=60s", "-w", "json").json
+    missing = [finding for finding in output["findings"] if finding["id"] == "members-missing"]
+    return output["result"]["state"], missing
+
+
+def date_record(cluster, time):
+    """The test's members are started within seconds of each record, which is too close for a comparison."""
+    path = cluster.config.with_suffix(".members.json")
+    records = json.loads(path.read_text())
+    records["clusters"]["prod"][0]["at"] = time
+    path.write_text(json.dumps(records))
+    return path
+
+
+def test_members_that_force_new_cluster_has_removed_are_reported(cluster):
+    survivor = cluster[0]
+    assert status() == ("well", [])
+    for host in cluster.hosts:
+        host.kill()
+    survivor.flags = ["--force-new-cluster"]
+    survivor.write_script(cluster.initial)
+    survivor.start()
+    cluster.wait(survivor)
+    record = date_record(cluster, "2020-01-01T00:00:00Z")
+
+    for _ in range(2):  # the first run records the single member
+        state, (finding,) = status()
+        assert (state, finding["severity"], finding["facts"]["members"]) == ("edge", "error", "m2, m3")
+    assert finding["remedy"] == f"balsadm recover member m2 --peer-url {cluster[1].peer_url}"
+
+    date_record(cluster, "2999-01-01T00:00:00Z")  # as if the survivor had not been restarted since
+    assert status() == ("alone", [])
+
+    date_record(cluster, "2020-01-01T00:00:00Z")
+    listing, alias = cluster.config.read_text(), f"http://localhost:{survivor.client.number}"
+    cluster.config.write_text(f"[clusters.prod]\nendpoints = {json.dumps([alias, survivor.client_url])}\n")
+    assert status() == ("alone", [])
+
+    cluster.config.write_text(listing)
+    record.unlink()
+    assert status()[0] == "edge"
+
+
+def test_a_deliberate_removal_is_no_fault_and_can_be_repeated(cluster):
+    assert status() == ("well", [])
+    date_record(cluster, "2020-01-01T00:00:00Z")
+    cluster[2].kill()
+    cluster.wait(cluster[0], cluster[1])
+    with Client([cluster[0].client_url], timeout=60) as client:
+        (member_id,) = (member.ID for member in client.cluster.members().members if member.name == "m3")
+
+        def remove():
+            with pytest.raises(MemberNotFoundError):
+                while True:
+                    client.cluster.remove(member_id)
+
+        wait_for_success(remove, RequestError, "m3 is removed")
+
+    assert status()[1] == []
+    assert balsadm("member", "remove", "m3", "--yes", "--command-timeout=60s").code == 0
+    assert balsadm("member", "remove", "m33", "--yes", "--command-timeout=60s").code == 2
