@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import subprocess
 import sys
@@ -136,6 +137,38 @@ def closed_peer_port(cluster: TlsCluster) -> None:
     assert len(cluster.request(lambda client: client.cluster.members(timeout=30)).members) == 1
     new.run(f"iptables -w -D {rule}")
     follow(cluster, failed["next"][0])
+
+
+def member_does_not_come_back(cluster: TlsCluster) -> None:
+    """A bad setting, then a closed peer port: `restart`, `doctor` and a repair show the state and the log line."""
+    host = cluster.hosts[2]
+    name, unit = cluster.name(host), host.run(f"cat {UNIT}")
+
+    def cause(diagnoses: list[dict]) -> str:
+        (diagnosis,) = diagnoses
+        assert diagnosis["member"] == name and diagnosis["state"] and diagnosis["log_line"], diagnosis
+        return diagnosis["message_id"]
+
+    def cause_of_failure(*words: str, code: int) -> str:
+        return cause(cluster.balsadm(*words, "--yes", code=code)["findings"][-1]["facts"]["diagnoses"])
+
+    def cause_by_doctor() -> str:
+        return cause(cluster.balsadm("doctor", code=1)["result"]["diagnoses"])
+
+    setting = f"--set=listen-metrics-urls=http://{host.address}:2380"
+    assert cause_of_failure("restart", name, setting, "--timeout=15s", code=1) == "address-in-use"
+
+    os.environ["BALSAD_TIMING"] += ",wait_s=20"
+    host.run(f"sed -i '$ s/$/ --snapshot-count=many/' {UNIT}; systemctl daemon-reload; systemctl restart etcd || :")
+    assert cause_by_doctor() == "flag-invalid"
+
+    host.write(UNIT, unit)
+    host.run("systemctl daemon-reload; systemctl stop etcd")
+    host.run("for chain in INPUT OUTPUT; do iptables -w -A $chain -p tcp --dport 2380 -j REJECT; done")
+    assert cause_of_failure("recover", "member", name, code=4)
+    assert cause_by_doctor()
+    host.run("iptables -w -F")
+    cluster.balsadm("recover", "resume", "--yes")
 
 
 def masked_unit(cluster: TlsCluster) -> None:

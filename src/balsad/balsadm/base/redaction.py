@@ -12,6 +12,17 @@ _URL_QUERY: Final = re.compile(r"(https?://[^\s?\"'`]*\?)[^\s\"'`)]+")
 _FLAG_PASSWORD: Final = re.compile(r"(--password=|--user=[^\s:]*:)[^\s\"'`]+")
 _TOKEN: Final = re.compile(r'(simple_token: ?\\*")[^"\\]+')
 """etcd logs it with a slow login."""
+_NAMED_SECRET: Final = re.compile(
+    r"""((?:password|passwd|secret|token|authorization)[\w-]*\\*["']?\s*[=:]\s*)"""
+    r"""(\\*"[^"]*"|'[^']*'|(?:Bearer |Basic )?\S+)""",
+    re.IGNORECASE,
+)
+_SECRET_FLAG_VALUE: Final = re.compile(r'(value )".*"(?= for \S*(?: \S*)?(?:password|secret|token))', re.IGNORECASE)
+
+
+def redact_log(line: str) -> str:
+    """`redact` for a line that another program has logged, which may also repeat its settings."""
+    return _NAMED_SECRET.sub(rf"\1{MASK}", _SECRET_FLAG_VALUE.sub(rf"\1{MASK}", redact(line)))
 
 
 def redact(text: str) -> str:

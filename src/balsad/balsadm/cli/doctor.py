@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import asdict
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, Problem, unknown
@@ -27,6 +28,9 @@ def run(context: Context) -> None:
         {"source": unread.source, "about": unread.about, "reason": unread.reason} for unread in report.facts.unread
     ]
     output.report(*report.findings)
+    output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
+    for diagnosis in report.facts.diagnoses:
+        diagnosis.say(output)
     for unread in report.facts.unread:
         source = context.text(f"source.{unread.source}")
         output.note("doctor.unread", source=source, about=unread.about, reason=unread.reason)

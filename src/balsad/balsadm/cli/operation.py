@@ -8,6 +8,7 @@ from functools import partial
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.doctor.member_log import report_member
 from balsad.balsadm.guard.maintenance import Window
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.operations.engine.journal import refuse_second
@@ -34,6 +35,7 @@ def make_runner(context: Context) -> Runner:
         confirm=context.confirm,
         make_claim=partial(Window, context),
         observe_s=_observe_s(context.flag("observe")),
+        report_member=partial(report_member, context.output),
     )
 
 

@@ -22,6 +22,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden, report_removed_pods
+from balsad.balsadm.doctor.member_log import diagnose_member
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -190,7 +191,11 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
     elif old.status is None:
         context.output.say("member.silent", name=old.name, reason=old.error)
         if host.is_certain and has_data(host) and not supervisor_of(host).pid():
-            context.output.say("member.startable", command=supervisor_of(host).start_command())
+            if (diagnosis := diagnose_member(host, context.text)).is_fatal:
+                context.output.say("member.exited")
+                diagnosis.say(context.output)
+            else:
+                context.output.say("member.startable", command=supervisor_of(host).start_command())
     else:
         context.output.say("member.answers", name=old.name)
     voters = [other.name for other in others if is_in_quorum(other) and not other.member.isLearner]

@@ -219,7 +219,14 @@ RESULTS: Final[dict[str, Any]] = {
         "targets": [TARGET],
         "changes": [CHANGES],
     },
-    "doctor": {"checks": [str], "unread": [{"source": str, "about": str, "reason": str}]},
+    "doctor": {
+        "checks": [str],
+        "unread": [{"source": str, "about": str, "reason": str}],
+        "diagnoses": [
+            dict.fromkeys(("member", "host", "state", "log_line", "message_id", "log_command", "error"), str)
+            | {"running": bool, "is_fatal": bool}
+        ],
+    },
     "du": {
         **POINT,
         "timeline": str,

@@ -13,6 +13,7 @@ from balsad.balsadm.cluster.verdict import ClusterState, Health
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.timelines.health import BackupHealth
+    from balsad.balsadm.doctor.member_log import MemberDiagnosis
     from balsad.balsadm.performance.samples import ClusterSample
 
 __all__ = ["Finding"]
@@ -181,6 +182,8 @@ class Facts:
     """What the backup target shows about continuous backup, verification and timelines."""
     host_findings: tuple[Finding, ...] = ()
     """What would block a repair on the members' hosts."""
+    diagnoses: tuple[MemberDiagnosis, ...] = ()
+    """What the hosts of unhealthy members say about them."""
     replica_findings: tuple[Finding, ...] = ()
     """How the replicas of a StatefulSet differ from the members."""
     missing_members: Finding | None = None

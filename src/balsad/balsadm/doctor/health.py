@@ -87,9 +87,10 @@ def examine(sources: Sources, ids: Sequence[str] = (), *, inspects_hosts: bool =
         )
     facts = gather(sources, facts, needs(ids), ids, root)
     if inspects_hosts and HOSTS in needs(ids):
-        from balsad.balsadm.doctor.hosts import with_host_findings
+        from balsad.balsadm.doctor.hosts import with_diagnoses, with_host_findings
 
         facts = with_host_findings(facts, sources.session.connection, sources.output, is_requested=bool(ids))
+        facts = with_diagnoses(facts, sources.session, sources.output)
     return replace(report, facts=facts, findings=diagnose(facts, ids))
 
 

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.facts import Facts, MemberFacts, Unread
+from balsad.balsadm.doctor.member_log import MemberDiagnosis, diagnose_member
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.inspection import inspect_installation
@@ -21,6 +25,8 @@ from balsad.balsadm.hosts.transport.machine import HostUnreachable, SshMissing, 
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.printer import Output
+
+_NOT_SERVING: Final = (Health.STOPPED, Health.HUNG, Health.DOWN, Health.PARTITIONED, Health.NO_QUORUM, Health.UNSTARTED)
 
 
 def with_host_findings(facts: Facts, connection: Connection, output: Output, *, is_requested: bool) -> Facts:
@@ -55,6 +61,31 @@ def with_host_findings(facts: Facts, connection: Connection, output: Output, *, 
         host_findings=tuple(result for result in results if isinstance(result, Finding)),
         unread=(*facts.unread, *(result for result in results if isinstance(result, Unread))),
     )
+
+
+def with_diagnoses(facts: Facts, session: ClusterSession, output: Output) -> Facts:
+    """Ask the hosts of the members that do not serve, except those that `with_host_findings` could not reach."""
+    connection = session.connection
+    unreached = {unread.about for unread in facts.unread if unread.source == "hosts"}
+    # A member that has never started has no name in the member list.
+    names = {known.peer_urls: known.name for record in session.recorded for known in record.members}
+
+    def diagnose(member: MemberFacts) -> MemberDiagnosis | None:
+        name = names.get(member.peer_urls, "") if member.health is Health.UNSTARTED else member.name
+        settings = connection.host_settings(name)
+        if not name or (connection.cluster is None and configured_host(name, member.peer_urls, settings).ssh):
+            return None
+        installation = inspect_installation(KnownMember(name=name, id=member.id, peer_urls=member.peer_urls), settings)
+        is_found = installation.server is not None or installation.problem is None
+        return diagnose_member(installation.host, output.text) if is_found else None
+
+    failing = [
+        member
+        for member in facts.members
+        if member.health in _NOT_SERVING and not member.is_zombie and member.name not in unreached
+    ]
+    with without_prompts(), output.muted():
+        return replace(facts, diagnoses=tuple(filter(None, on_all(failing, diagnose))))
 
 
 def _is_experiment(installation: Installation) -> bool:

@@ -15,7 +15,7 @@ Of two messages with the same rank, the more recent comes first.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -30,6 +30,11 @@ _LINE_CHARACTERS_MAX: Final = 20_000
 
 _FATAL: Final = re.compile(r'"level": ?"(?:fatal|panic)"|\bpanic: | C \| |\t(?:fatal|panic)\t', re.IGNORECASE)
 """In a JSON log, from the Go runtime, in a log of etcd 3.4, in the console format."""
+_NOT_STARTED: Final = re.compile(
+    r"failed to verify flags|flag provided but not defined|invalid (boolean )?value .* for |Failed at step "
+)
+"""etcd and systemd report these without a fatal level."""
+_STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 _WITHOUT_DIGITS: Final = str.maketrans("", "", "0123456789")
@@ -90,6 +95,29 @@ def rank_messages(text: str) -> list[LoggedMessage]:
     explained = {entry.is_past for entry in exits}
     entries = [entry for entry in logged.values() if entry.message.id not in GENERIC or entry.is_past not in explained]
     return sorted(entries, key=LoggedMessage.sort_key)[:SHOWN_MAX]
+
+
+@dataclass(frozen=True, slots=True)
+class LoggedError:
+    line: str
+    message_id: str
+    """Empty for an unknown message."""
+    is_fatal: bool
+
+
+def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | None:
+    """Why the member has exited since it last served; for one that runs, its most important message since its start."""
+    current: list[str] = []
+    for line, messages in _search_backwards("\n".join(lines)):
+        if _SERVING in line or (is_running and _STARTING.search(line)):
+            break
+        if _FATAL.search(line) or _NOT_STARTED.search(line) or any(message.id in _EXITS for message in messages):
+            return LoggedError(line, messages[-1].id if messages else "", is_fatal=True)
+        current.insert(0, line)
+    for entry in rank_messages("\n".join(current))[:1] if is_running else ():
+        if not entry.is_past and _RANKS.get(entry.message.id, 2) < 5:
+            return LoggedError(current[-1 - entry.position[0]], entry.message.id, is_fatal=False)
+    return None
 
 
 def _search_backwards(text: str) -> Iterator[tuple[str, list[Message]]]:

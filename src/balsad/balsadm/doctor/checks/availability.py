@@ -64,6 +64,7 @@ def _variant(remedy: str) -> dict[str, str]:
 
 def member_down(facts: Facts) -> Iterator[Finding]:
     """One ID covers all verdicts, so that a member that hangs, is stopped and catches up raises a single alert."""
+    diagnoses = {diagnosis.member: diagnosis for diagnosis in facts.diagnoses}
     for member in facts.members:
         is_catching_up = member.is_learner and member.health is Health.LAGGING
         if member.health in _REPORTED_ELSEWHERE or member.is_zombie or is_catching_up:
@@ -73,6 +74,12 @@ def member_down(facts: Facts) -> Iterator[Finding]:
         fields = {"reason": reason, "state": member.health.value, **_variant(remedy)}
         if member.lost_data_dir:
             fields |= {"variant": "data-lost", "path": member.lost_data_dir}
+        elif member.health is Health.STOPPED and (diagnosis := diagnoses.get(member.name)):
+            if diagnosis.is_fatal:
+                fields["variant"] = "exited"
+            elif diagnosis.running:
+                fields["variant"] = "running"
+                remedy, otherwise = diagnosis.log_command or _CHECK_AGAIN, ""
         yield Finding(
             id="member-down", about=member.name, severity="error", remedy=remedy, otherwise=otherwise, facts=fields
         )

@@ -32,6 +32,8 @@ from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.texts import Texts
 from balsad.client.client import Client
 from balsad.client.kv import compare, delete_request
 from balsad.client.loops import SmallLoop, sleep
@@ -57,17 +59,21 @@ class BlockingClient:
         self.client = client
         self._loop = loop
         self.timeout_s = timeout_s
+        self.output: Output | None = None
+        """Where waits are announced."""
         self._errors: dict[str, Problem] = {}
         """Why endpoints did not respond to the last `memberships`."""
 
     def run(self, call: Coroutine[Any, Any, T]) -> T:
         return self._loop.run(call)
 
-    def until(self, what: str, check: Callable[[], T | None], seconds: float | None = None) -> T:
-        """Retry until there is a response, ignoring refusals and timeouts. Raises Problem."""
+    def until(self, what: str, check: Callable[[], T | None], seconds: float | None = None, *, member: str = "") -> T:
+        """Retry until there is a response, ignoring refusals and timeouts. Raises Problem.
+
+        `what` selects the text `wait.WHAT`, which may name the `member`.
+        """
         seconds = TIMING.wait_s if seconds is None else seconds
-        until = self._loop.time() + seconds
-        last = ""
+        began, last, is_announced = self._loop.time(), "", False
         while True:
             try:
                 result = check()
@@ -75,11 +81,37 @@ class BlockingClient:
                     return result
             except RequestError as error:
                 last = error.text
-            if self._loop.time() > until:
-                reasons = (str(problem.facts.get("reason", "timed out")) for problem in self._errors.values())
-                last = last or next(reasons, "-")
-                raise WaitExpired("not-in-time", code=FAILED, what=what, seconds=int(seconds), reason=last)
+            waited_s = self._loop.time() - began
+            if waited_s > seconds:
+                raise self._expired(what, member, seconds, last)
+            if waited_s >= TIMING.quiet_s and not is_announced:
+                self.announce_wait(what, seconds, member=member)
+                is_announced = True
             self.run(sleep(self._loop, TIMING.poll_s))
+
+    def announce_wait(self, what: str, seconds: float, *, member: str = "") -> None:
+        if self.output is not None:
+            awaited = self.output.text(wait_text_id(what), member=member)
+            self.output.note("wait.notice", awaited=awaited, seconds=int(seconds))
+
+    def _expired(self, what: str, member: str, seconds: float, last_error: str) -> WaitExpired:
+        texts = Texts("en") if self.output is None else self.output.text
+        reasons = (str(problem.facts.get("reason", "timed out")) for problem in self._errors.values())
+        reason = last_error or next(reasons, "")
+        return WaitExpired(
+            "not-in-time",
+            code=FAILED,
+            what=what,
+            seconds=int(seconds),
+            reason=reason or "timed out",
+            awaited=texts(wait_text_id(what), member=member),
+            detail=texts("wait.last-error", reason=reason) if reason else "",
+        )
+
+
+def wait_text_id(what: str) -> str:
+    """`wait.storage-version` for "storage version 3.6"."""
+    return "wait." + what.rstrip("0123456789. ").replace(" ", "-")
 
 
 class ClusterClient(BlockingClient):
@@ -105,6 +137,7 @@ class ClusterClient(BlockingClient):
         connection = replace(session.connection, endpoints=tuple(self.client.endpoints), discovery_srv="")
         client = make_client(connection, loop, session.console)
         fresh = ClusterClient(client, loop, session)
+        fresh.output = self.output
         try:
             yield fresh
         finally:
@@ -239,7 +272,7 @@ class ClusterClient(BlockingClient):
         """The member that leads, as soon as one does."""
         return self.until("leader", lambda: next((member for member in self.probe() if member.role == "leader"), None))
 
-    def caught_up(self, member_id: int) -> MemberStatus:
+    def caught_up(self, member_id: int, name: str = "") -> MemberStatus:
         """A member, once it has applied what the leader had when it was asked."""
         goal = self.leader()
         assert goal.status is not None
@@ -251,7 +284,7 @@ class ClusterClient(BlockingClient):
                     return member if member.status.raftAppliedIndex >= index else None
             return None
 
-        return self.until("catch-up", check)
+        return self.until("catch-up", check, member=name or f"{member_id:x}")
 
     def save(self, seen: MemberStatus, path: str) -> None:
         """Write a member's snapshot, synced. Raises OSError, too."""

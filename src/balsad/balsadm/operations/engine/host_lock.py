@@ -15,7 +15,7 @@ import shlex
 import socket
 import time
 import zlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, NamedTuple
@@ -96,7 +96,7 @@ class HostLock:
     predecessor: Owner | None = None
     """An interrupted operation whose lock this one takes over."""
 
-    def await_free(self) -> str:
+    def await_free(self, on_wait: Callable[[], None] | None = None) -> str:
         """Wait for the lock of a dead holder to expire; returns its text. Raises LockedError if it is renewed."""
         first = link = self._read()
         while link.text and not self._is_own(link.text):
@@ -105,6 +105,8 @@ class HostLock:
                 break
             if not is_renewable or link.renewed_at != first.renewed_at:
                 raise self._refusal(link.text)
+            if on_wait is not None and link is first:
+                on_wait()
             time.sleep(TIMING.poll_s)
             link = self._read()
         return link.text

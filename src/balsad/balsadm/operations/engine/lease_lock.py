@@ -77,6 +77,7 @@ class LeaseLock:
             return
         if previous_s > max(_WAIT_S_MAX, TIMING.lock_ttl_s):
             raise LockedError("lock-lease-too-long", lease=f"{LOCK_ID:x}", seconds=previous_s)
+        self._cluster.announce_wait("lock", previous_s)
         expires_at = time.monotonic() + previous_s + _SLACK_S
         while (remaining_s := await self._remaining_s(client, LOCK_ID)) >= 0:
             if remaining_s > previous_s or time.monotonic() + remaining_s > expires_at:

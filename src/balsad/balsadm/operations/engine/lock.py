@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import cache, partial
 from typing import Protocol
 
 from balsad.balsadm.base.problem import Problem
@@ -45,6 +46,7 @@ class ClusterLock:
     """`predecessor` is an interrupted operation whose locks are taken over."""
 
     def __init__(self, cluster: ClusterClient, owner: Owner, predecessor: Owner | None = None) -> None:
+        self._cluster = cluster
         self._owner = owner
         self._predecessor = predecessor
         self._lease = LeaseLock(cluster, owner, predecessor)
@@ -63,7 +65,8 @@ class ClusterLock:
 
     def await_free_hosts(self, hosts: Sequence[MemberHost]) -> None:
         """Changes nothing. Raises LockedError, Problem."""
-        on_all(hosts, lambda host: HostLock(host, self._owner, self._predecessor).await_free())
+        announce = cache(partial(self._cluster.announce_wait, "lock", TIMING.lock_ttl_s))
+        on_all(hosts, lambda host: HostLock(host, self._owner, self._predecessor).await_free(announce))
 
     def take_lease(self) -> None:
         self._has_lease = self._lease.take()

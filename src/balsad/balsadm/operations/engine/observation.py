@@ -57,7 +57,7 @@ def await_healthy(cluster: ClusterClient, change: MemberChange, old_revision: in
         return member if member.status.raftAppliedIndex >= committed else None
 
     try:
-        member = cluster.until("catch-up", check, change.timeout_s)
+        member = cluster.until("catch-up", check, change.timeout_s, member=change.host.name)
     except Problem as problem:
         raise Problem("roll-timeout", member=change.host.name, seconds=int(change.timeout_s)) from problem
     # A sole member is its own leader, so only its past shows that it has started with other data.
@@ -106,10 +106,13 @@ def require_applied(change: MemberChange, member: MemberStatus) -> None:
             raise Problem("settings-not-applied", member=member.name, names=", ".join(dict.fromkeys(names)))
 
 
-def await_dependents(host: MemberHost) -> None:
+def await_dependents(cluster: ClusterClient, host: MemberHost) -> None:
     """Wait until the services that ran before the member was stopped run again."""
-    deadline = time.monotonic() + TIMING.wait_s
+    deadline, is_announced = time.monotonic() + TIMING.wait_s, False
     while stopped := supervisor_of(host).stopped_dependents():
+        if not is_announced:
+            cluster.announce_wait("dependents", TIMING.wait_s, member=host.name)
+            is_announced = True
         if time.monotonic() > deadline:
             command = host.command_from_here(shlex.join(["systemctl", "start", *stopped]))
             raise Problem("dependents-stopped", host=host.place, units=", ".join(stopped), command=command)

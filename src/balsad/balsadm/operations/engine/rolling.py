@@ -236,9 +236,10 @@ class RollingOperation(Operation[P]):
         except Problem as problem:
             if isinstance(problem, HostUnreachable):
                 raise
+            self.explain_failure(problem, [change.host])  # before the undo restarts it
             self._recover_from(change)
             raise self.fail(problem) from None
-        observation.await_dependents(change.host)  # before the next host's are stopped too
+        observation.await_dependents(self.cluster, change.host)  # before the next host's are stopped too
 
     def _require_restartable(self, change: MemberChange, members: Sequence[MemberStatus]) -> None:
         """The plan has checked this too, but may be days old. A refusal ends the operation."""

@@ -17,7 +17,7 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pkgutil import resolve_name
@@ -30,6 +30,7 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
@@ -46,7 +47,9 @@ from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.steps import (
     COMMAND_LINE,
     GOAL,
+    NOT_BACK,
     Action,
+    Facts,
     Operation,
     Runtime,
     Step,
@@ -93,6 +96,8 @@ class Runner:
     """Receives the kind of operation, and the owners whose claims count as its own."""
     observe_s: float | None
     """None without --observe: a resumed operation then keeps its own period."""
+    report_member: Callable[[MemberHost], Facts] | None = None
+    """See `Runtime`."""
 
     @property
     def interrupted(self) -> Journal | None:
@@ -124,6 +129,7 @@ class Runner:
     ) -> bool:
         """Returns False if there is nothing to do, and the goal holds. `make_plan` changes nothing, and runs twice."""
         assert isinstance(goal, kind.GOAL)
+        cluster.output = self.output
         earlier = journal.supersedes
         cluster_lock = lock.ClusterLock(cluster, Owner.of(journal), Owner.of(earlier) if earlier else None)
 
@@ -175,6 +181,7 @@ class Runner:
                 set_timeout(journal, timeout_s)
             self.output.retry_command = "balsadm recover resume"
             operation = kind(connect(self.session, may_be_down=True), journal)
+            operation.cluster.output = self.output
             intent, claim = operation.intent(), self._claim(journal)
             cluster_lock = lock.ClusterLock(operation.cluster, Owner.of(journal))
             data_gate = DataGate(operation.cluster, journal, self.output)
@@ -303,8 +310,9 @@ class Runner:
             refuse_overtaken=cluster_lock.refuse_overtaken,
             observe_s=self.observation_s(journal),
             data_gate=data_gate,
+            report_member=self.report_member,
         )
-        with _releasing_members(cluster_lock, journal), operation.running():
+        with _releasing_members(cluster_lock, journal), operation.running(), _explaining_failure(operation):
             steps = operation.steps()
             perform(journal, steps, on_step)
             output.result["done"] = [step.id for step in steps]
@@ -459,6 +467,20 @@ def _signals_as_interrupts() -> Iterator[None]:
     finally:
         for number in numbers:
             signal.signal(number, signal.SIG_DFL)
+
+
+@contextmanager
+def _explaining_failure(operation: Operation[Any]) -> Iterator[None]:
+    """Explain each member that the operation starts and that is not healthy."""
+    try:
+        yield
+    except Problem as problem:
+        if problem.id in NOT_BACK and "diagnoses" not in problem.facts:
+            healthy, intent = set(), operation.intent()
+            with suppress(Problem):
+                healthy = {member.name for member in operation.cluster.probe_if_up() if member.is_healthy}
+            operation.explain_failure(problem, [host for host in intent.hosts if host.name in intent.started - healthy])
+        raise
 
 
 @contextmanager

@@ -41,6 +41,13 @@ P = TypeVar("P")
 Facts = Mapping[str, Any]
 COMMAND_LINE: Final = "command_line"
 GOAL: Final = "goal"
+NOT_BACK: Final = frozenset(
+    {
+        *("not-in-time", "roll-timeout", "learner-timeout", "peer-url-unreachable"),
+        *("member-crashed", "member-unhealthy-after", "host-failed"),
+    }
+)
+"""The problems that a member causes if it does not start, or does not join the others."""
 
 
 class StepState(StrEnum):
@@ -102,6 +109,8 @@ class Runtime:
     """For a step that changes a host after a long wait. Raises Problem if another operation has run meanwhile."""
     observe_s: float
     data_gate: DataGate
+    report_member: Callable[[MemberHost], Facts] | None = None
+    """Prints the state and the last error of a member, and returns them."""
 
 
 class UnreadablePlanError(Problem):
@@ -183,6 +192,12 @@ class Operation(ABC, Generic[P]):
     def way_forward(self) -> list[str]:
         """The commands that lead to a healthy cluster once it is abandoned; alternatives, best first."""
         return [self.command_line]
+
+    def explain_failure(self, problem: Problem, hosts: Sequence[MemberHost]) -> None:
+        """If the problem is that members did not come back, show what their supervisors and logs say. Only once."""
+        report = self.runtime.report_member
+        if report is not None and problem.id in NOT_BACK and "diagnoses" not in problem.facts:
+            problem.facts["diagnoses"] = [report(host) for host in hosts]
 
     def fail(self, problem: Problem) -> Problem:
         """End the operation, because resuming would not help, and return the problem to raise."""

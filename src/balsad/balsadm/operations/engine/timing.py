@@ -17,6 +17,8 @@ class Timing:
     lock_ttl_s: float = 30.0
     """How long a lock outlives its holder."""
     poll_s: float = 0.25
+    quiet_s: float = 3.0
+    """How long a wait lasts before it is announced."""
     settle_s: float = 15.0
     """How long a check waits for an election or a reconnect to finish."""
     wait_s: float = 120.0

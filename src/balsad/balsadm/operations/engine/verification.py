@@ -79,7 +79,7 @@ def _require_service(survey: Survey, intent: Intent) -> None:
     _require_space(cluster, output, healthy, hosts, is_goal=intent.clears_alarm == "NOSPACE")
     for change in intent.restarted:
         survey.require_restarted(survey.healthy(change.host.name))
-    on_all([host for host in intent.hosts if host.name in intent.started], await_dependents)
+    on_all([host for host in intent.hosts if host.name in intent.started], lambda host: await_dependents(cluster, host))
     urls = {member.name: tuple(member.member.peerURLs) for member in healthy}
     peer_ports.require_peer_ports(output, hosts, urls, intent.started)
 

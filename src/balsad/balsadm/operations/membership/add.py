@@ -190,7 +190,7 @@ class AddGoal(Goal[AddPlan]):
         if self.address not in map(host_of, member.member.peerURLs):
             raise Problem("goal-other-address", member=self.name, address=self.address)
         survey.require_established_release(member)
-        check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID))
+        check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID, member.name))
 
 
 class AddMember(MembershipChange[AddPlan]):
@@ -302,7 +302,7 @@ class AddMember(MembershipChange[AddPlan]):
             return has_caught_up or None
 
         try:
-            self.cluster.until("catch-up", check, plan.timeout_s)
+            self.cluster.until("catch-up", check, plan.timeout_s, member=plan.installation.host.name)
         except Problem as problem:
             host = plan.installation.host
             facts = {"member": host.name, "host": host.place, "service": host.service}
@@ -321,7 +321,7 @@ class AddMember(MembershipChange[AddPlan]):
             self._await_caught_up()  # it may have failed since an interrupted run
             self._require_peer_ports()
             self._require_release()
-            cluster.until("promote", attempt)
+            cluster.until("promote", attempt, member=self.plan.installation.host.name)
         record_progress(self.runtime.session, cluster)
 
     def _require_release(self) -> None:
@@ -350,6 +350,7 @@ class AddMember(MembershipChange[AddPlan]):
         try:
             yield
         except Problem as problem:
+            self.explain_failure(problem, [self.plan.installation.host])  # before the member is stopped
             member = next(iter(self.cluster.until("members", lambda: [self._find()])))
             if member is not None and not member.isLearner:
                 raise  # the promotion succeeded after all; resuming verifies it
@@ -378,7 +379,7 @@ class AddMember(MembershipChange[AddPlan]):
     def _free_replayed_history(self) -> None:
         """The log has no defragmentations, so a member that replays it can exceed a quota that the others are below."""
         cluster, member_id = self.cluster, self.plan.member_id
-        member = cluster.caught_up(member_id)
+        member = cluster.caught_up(member_id, self.plan.installation.host.name)
         assert member.status is not None
         if 0 < (cluster.quota_bytes(member) or 0) <= member.status.dbSize or (member_id, "NOSPACE") in cluster.alarms():
             self.runtime.pass_gate(Disruption(name=member.name, member_id=member_id, may_pause=True))

@@ -266,9 +266,11 @@ class MoveMember(MembershipChange[MovePlan]):
             return (machine_of(source).can_connect(url) and supervisor_of(plan.change.host).pid() == pid) or None
 
         try:
-            self.cluster.until("members", stays_reachable, plan.change.timeout_s)
+            self.cluster.until("peer url", stays_reachable, plan.change.timeout_s, member=plan.change.host.name)
         except WaitExpired as problem:
-            raise Problem("peer-url-unreachable", url=url, host=source.place, member=plan.change.host.name) from problem
+            failure = Problem("peer-url-unreachable", url=url, host=source.place, member=plan.change.host.name)
+            self.explain_failure(failure, [plan.change.host])
+            raise failure from problem
 
     def _require_own_address(self) -> None:
         """An address that the host does not have may be translated to it, or be a typo for another server."""

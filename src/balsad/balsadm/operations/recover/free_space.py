@@ -205,7 +205,7 @@ class FreeSpace(Operation[SpacePlan]):
                 raise self.fail(Problem("member-unhealthy-after", member=voter.name, state=Health.DOWN.value))
             transfer_leadership(self.cluster, voter.name)
             self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
-            self.cluster.caught_up(voter.member.ID)
+            self.cluster.caught_up(voter.member.ID, voter.name)
             self.journal.write(part, StepState.DONE)
         sizes = [
             max((voter.status.dbSize for voter in statuses if voter.status is not None), default=0)

@@ -41,7 +41,7 @@ class RebuildGoal(Goal["ClusterPlan"]):
         _require_source(survey, leader, plan)
         for member in members:
             if member.name != leader.name:
-                check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID))
+                check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID, member.name))
         for host in plan.hosts:
             if all(host.name != member.name for member in members):
                 survey.require_retired(host)

@@ -151,7 +151,7 @@ class MemberGoal(Goal[MemberPlan]):
         if not (plan.host.pod or plan.host.manifest):  # their image is the operator's choice
             survey.require_established_release(member, plan.upgraded_to)
         if member.role != "learner":  # etcd does not let a learner be asked for its hash
-            check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID))
+            check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID, name))
 
 
 class ReplaceMember(Operation[MemberPlan]):
@@ -324,11 +324,11 @@ class ReplaceMember(Operation[MemberPlan]):
                 cluster.run(cluster.client.cluster.promote(new_id, timeout=cluster.timeout_s))
             return True
 
-        cluster.until("promote", promote)
+        cluster.until("promote", promote, member=self.plan.member)
 
     def _compare(self) -> None:
         """Wait until the new member has caught up. The goal then compares its keys."""
-        self.cluster.caught_up(self.plan.new_id)
+        self.cluster.caught_up(self.plan.new_id, self.plan.member)
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
         self.cluster.clear_alarm("CORRUPT", 0, self.plan.old_id)

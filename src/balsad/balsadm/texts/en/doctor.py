@@ -79,6 +79,8 @@ TEXTS: Final[dict[str, str]] = {
     "finding.no-leader.unknown": "No leader is visible from here: a majority of the {count} voting members is unreachable from this machine. They may still be serving. Repair nothing until you have checked from another machine:",
     "finding.member-down": "{about} does not respond: {reason}",
     "finding.member-down.stopped": "{about} does not answer because it is stopped: {reason}. Start it, but only if it still has its data; otherwise use the second command:",
+    "finding.member-down.stopped.running": "{about} has a running process, but its client URL does not accept connections: {reason}. It may still be starting, or listen on another address:",
+    "finding.member-down.stopped.exited": "{about} does not answer because it has exited with an error, which is shown below. Correct the cause, then start it; if its data is damaged, use the second command:",
     "finding.member-down.stopped.data-lost": "{about} does not answer because it is stopped, and its data dir {path} is missing or empty. Do not start it without its data. If the disk is only unmounted, mount it first; otherwise run:",
     "finding.member-down.stopped.dry-run": "{about} does not answer because it is stopped: {reason}. Start it if it still has its data; this dry run changes nothing and inspects its host:",
     "finding.member-down.down": "{about} does not respond at its client URL: {reason}. Check its host, the network and what listens on that port before you repair anything:",

@@ -93,7 +93,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.other-architecture": "{host} has another CPU architecture ({found}) than {model}, so the server program cannot be copied. Nothing was changed. Install the same version at the same path there first.",
     "problem.not-a-release": "{path} is not an etcd release or a balsad archive. Pass the .tar.gz file, its unpacked directory, or the etcd executable.",
     "problem.settings-overridden": "Other files on {host} override these settings of {service}: {names}. Find them with `systemctl cat {service}` and remove them.",
-    "problem.learner-timeout": "{member} did not start and catch up within {seconds} s. See its log on {host} (`journalctl -u {service}`), check the firewall, or raise --timeout for a large database.",
+    "problem.learner-timeout": "{member} on {host} did not start and catch up within {seconds} s. Check its log and the firewall, or raise --timeout for a large database.",
     "problem.learner-gone": "The learner {member} was removed before it could be promoted.",
     "problem.address-in-use": "Another program on {host} listens on {address}, so etcd could not start. Nothing was changed. Find it with `ss -ltnp`.",
     "problem.peer-port-is-client-port": "The peer URL {url} has the port on which the member on {host} serves clients. Nothing was changed. Use the peer port, usually 2380.",

@@ -29,7 +29,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.roll-learner": "{member} is a learner. Promote or remove it first.",
     "problem.roll-unhealthy": "{member} is not healthy ({state}), so it is not safe to restart members. Run `balsadm doctor`.",
     "problem.roll-alarm": "An alarm is active (members: {members}). Resolve it first; `balsadm doctor` shows how.",
-    "problem.roll-timeout": "{member} did not become healthy and catch up within {seconds} s. Check its log on its host, and run `balsadm doctor`.",
+    "problem.roll-timeout": "{member} did not become healthy and catch up within {seconds} s. See balsadm doctor",
     "problem.roll-other-data": "{member} is at revision {found} after its restart, but was at {expected} before: it has started with other data. Stop it, correct the data directory in its settings, and start it again. Then run `balsadm doctor`.",
     "problem.forces-new-cluster": "The settings of {member} enable force-new-cluster, so its next start would remove all other members. Nothing was changed. Remove it from the settings, or run `balsadm restart --unset force-new-cluster`.",
     "problem.roll-version": "{member} reports version {found} after its restart, but {expected} was expected. Check which binary its service starts.",

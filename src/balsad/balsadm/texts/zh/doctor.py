@@ -79,6 +79,8 @@ TEXTS: Final[dict[str, str]] = {
     "finding.no-leader.unknown": "从本机看不到 leader：{count} 个投票成员中的多数从本机无法访问。它们可能仍在提供服务。进行任何修复之前，请先在另一台机器上检查：",
     "finding.member-down": "{about} 无响应：{reason}",
     "finding.member-down.stopped": "{about} 已停止：{reason}。仅当它的数据仍然完好时才启动它，否则请使用第二条命令：",
+    "finding.member-down.stopped.running": "{about} 的进程在运行，但其客户端 URL 不接受连接：{reason}。它可能仍在启动，或监听在其他地址：",
+    "finding.member-down.stopped.exited": "{about} 因错误退出而没有响应，错误见下文。请排除原因后再启动；如果数据已损坏，请使用第二条命令：",
     "finding.member-down.stopped.data-lost": "{about} 已停止，且其数据目录 {path} 不存在或为空。请勿在没有数据的情况下启动它。如果只是磁盘未挂载，请先挂载；否则请运行：",
     "finding.member-down.stopped.dry-run": "{about} 已停止：{reason}。如果它的数据仍然完好，请启动它；以下试运行不做任何更改，只检查其主机：",
     "finding.member-down.down": "{about} 的客户端 URL 无响应：{reason}。进行任何修复之前，请先检查其主机、网络，以及该端口上监听的程序：",

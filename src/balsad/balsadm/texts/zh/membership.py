@@ -93,7 +93,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.other-architecture": "{host} 的 CPU 架构（{found}）与 {model} 不同，无法复制服务端程序。未做任何更改。请先在该主机的相同路径安装相同版本。",
     "problem.not-a-release": "{path} 不是 etcd 发行包或 balsad 归档。请指定 .tar.gz 文件、解压后的目录或 etcd 可执行文件。",
     "problem.settings-overridden": "{host} 上的其他文件覆盖了 {service} 的以下配置：{names}。请用 `systemctl cat {service}` 找到并删除它们。",
-    "problem.learner-timeout": "{member} 未在 {seconds} 秒内启动并追上进度。请查看 {host} 上的日志（`journalctl -u {service}`）、检查防火墙；数据库较大时请增大 --timeout。",
+    "problem.learner-timeout": "{host} 上的 {member} 未能在 {seconds} 秒内启动并追上进度。请检查其日志和防火墙；如果数据库很大，请调高 --timeout。",
     "problem.learner-gone": "learner {member} 在提升之前已被移除。",
     "problem.address-in-use": "{host} 上已有其他程序监听 {address}，etcd 将无法启动。未做任何更改。可用 `ss -ltnp` 查找该程序。",
     "problem.peer-port-is-client-port": "peer URL {url} 使用了 {host} 上该成员的客户端端口。未做任何更改。请使用 peer 端口（通常为 2380）。",

@@ -1,0 +1,79 @@
+"""The log line that explains why a member does not come back. The lines are etcd's and systemd's."""
+
+import json
+from dataclasses import replace
+
+import pytest
+
+from balsad.balsadm.doctor.checks import diagnose
+from balsad.balsadm.doctor.member_log import MemberDiagnosis, with_log
+from balsad.balsadm.texts import LANGUAGES, Texts
+from tests.unit.balsadm.doctor.test_doctor_checks import SILENT, with_member
+
+
+def entry(level, message, **fields):
+    return json.dumps({"level": level, "ts": "2026-12-18T15:00:04Z", "msg": message, **fields}, separators=(",", ":"))
+
+
+STARTING = entry("info", "Running: ", args=["etcd"])
+SERVING = entry("info", "ready to serve client requests")
+IN_USE = entry("fatal", "discovery failed", error="listen tcp 10.0.0.33:2380: bind: address already in use")
+NO_PEER = entry("warn", "prober detected unhealthy status", error="dial tcp 10.0.0.31:2380: i/o timeout")
+EXITED = "etcd.service: Main process exited, code=exited, status=1/FAILURE"
+BAD_VALUE = 'invalid value "many" for flag -snapshot-count: parse error'
+
+
+def diagnosis(*lines, running=False):
+    return with_log(MemberDiagnosis(member="etcd03", host="10.0.0.33", state="failed", running=running), lines)
+
+
+@pytest.mark.parametrize(
+    ("lines", "running", "message_id", "is_fatal"),
+    [
+        ([SERVING, STARTING, IN_USE, EXITED], False, "address-in-use", True),
+        ([STARTING, IN_USE, EXITED, BAD_VALUE, "Usage:", EXITED], False, "flag-invalid", True),
+        ([SERVING, "panic: something new", "goroutine 1 [running]:", EXITED], False, "", True),
+        ([STARTING, IN_USE, EXITED, STARTING, NO_PEER], True, "peer-lost", False),
+    ],
+)
+def test_the_line_with_the_cause_is_selected(lines, running, message_id, is_fatal):
+    found = diagnosis(*lines, running=running)
+
+    assert (bool(found.log_line), found.message_id, found.is_fatal) == (True, message_id, is_fatal)
+    for texts in map(Texts, LANGUAGES):
+        assert any(found.log_line in note.written(texts) for note in found.notes(texts))
+
+
+@pytest.mark.parametrize("lines", [[], [IN_USE, STARTING, SERVING], [SERVING, NO_PEER, "Stopped etcd.service."]])
+def test_a_member_that_was_only_stopped_has_no_cause(lines):
+    assert diagnosis(*lines).log_line == ""
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        entry("fatal", "failed", args=["--discovery-password", "hunter2"]),
+        entry("fatal", "failed", error="Get https://user:hunter2@10.0.0.31/: EOF"),
+        entry("fatal", "failed", error='request header:<ID:1 > authenticate:<name:"a" password:"x hunter2" >'),
+        "panic: ETCD_ROOT_PASSWORD=hunter2 is unusable",
+        'invalid value "hunter2" for flag -auth-token: parse error',
+        "panic: " + "x" * 480 + " https://user:hunter2" + "y" * 100 + "@host",
+    ],
+)
+def test_secrets_are_masked(line):
+    shown = diagnosis(line).log_line
+
+    assert shown and "hunter2" not in shown
+
+
+def test_control_characters_are_escaped():
+    line = "\x1b[31m" + entry("fatal", "a\x1b]0;title\x07\nNext: rm") + "\x1b[0m"
+
+    assert diagnosis(line).log_line == r"2026-12-18T15:00:04Z a\x1b]0;title\x07\x0aNext: rm"
+
+
+@pytest.mark.parametrize(("found", "variant"), [(diagnosis(IN_USE), "exited"), (diagnosis(running=True), "running")])
+def test_a_member_that_fails_or_runs_is_not_called_stopped(found, variant):
+    (finding,) = diagnose(replace(with_member(3, **SILENT), diagnoses=(found,)), ["member-down"])
+
+    assert finding.facts["variant"] == variant
