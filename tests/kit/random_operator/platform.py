@@ -11,6 +11,7 @@ from balsad.balsadm.hosts.model.servers import HostSurvey, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.programs import release_of_program
 from balsad.balsadm.hosts.supervisors.interface import Supervisor
+from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
 from balsad.balsadm.hosts.transport import machine
 from balsad.balsadm.hosts.transport.interface import Transport
@@ -94,6 +95,12 @@ class _Supervisor(Supervisor):
 
     def start_command(self):
         return self.host.command_from_here(f"systemctl start {self.host.service.removesuffix('.service')}")
+
+    def stop_command(self):
+        return self.host.command_from_here(f"systemctl stop {self.host.service}")
+
+    def installer(self):
+        return UnitInstaller(self.host)
 
     def restart_command(self):
         return self.start_command().replace("systemctl start", "systemctl restart")

@@ -16,6 +16,7 @@ from balsad.balsadm.history.contents import shares
 from balsad.balsadm.history.descent import Subtree, descend
 from balsad.balsadm.history.objects import ROOT, kind_name
 from balsad.balsadm.history.usage import describe_responsible, label
+from balsad.balsadm.hosts.files import file_size
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.cluster_client import connect
@@ -120,4 +121,4 @@ def _stopped_sole_member(session: ClusterSession) -> tuple[MemberHost, int] | No
     if installation.running is not None or installation.problem is not None:
         return None
     host = installation.host
-    return host, int(machine_of(host).run(f"wc -c < {quote(host.data_dir)}/member/snap/db"))
+    return host, file_size(machine_of(host), f"{host.data_dir}/member/snap/db")

@@ -101,11 +101,12 @@ def _check_repairable(
     output: Output,
 ) -> None:
     host = installation.require_control(Task.REPLACE_MEMBER)
-    if not host.pod and member.responds:
+    is_reachable = supervisor_of(host).is_data_reachable_while_running
+    if is_reachable and member.responds:
         require_intact_files(installation)
     supervisor_of(host).require_startable()
     supervisor_of(host).require_movable_data()
-    if not host.pod:  # a check must not start helper pods
+    if is_reachable:
         HostWork(host, "").require_space(max(other.size for other in members))
     if installation.stored is not None:
         check_next_start(output, {}, installation, member.version)

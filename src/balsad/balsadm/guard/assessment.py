@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from contextlib import closing
 from typing import Final
@@ -21,6 +20,8 @@ from balsad.balsadm.guard.history import Facts, Member
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.guard.rules import CERTIFICATES, COMPACTION, MEMBER, Decision
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import free_bytes
+from balsad.balsadm.hosts.files import exists
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
@@ -40,9 +41,6 @@ _DRY_RUN_TIMEOUT_S: Final = 300.0
 _HASH_TIMEOUT_S: Final = 3600.0
 _WAL_BYTES: Final = 128 << 20
 """Two WAL segments."""
-_FREE_KIB: Final = """d={path}
-until [ -e "$d" ]; do d=$(dirname "$d"); done
-df -Pk "$d" | awk 'NR == 2 {{ print $4 }}'"""
 _DEGRADED: Final = (Health.LAGGING, Health.PARTITIONED, Health.NO_QUORUM)
 _REPLACEABLE: Final = (Health.STOPPED, Health.HUNG, Health.DOWN)
 
@@ -157,17 +155,16 @@ def _may_have_been_stopped(host: MemberHost) -> bool:
 
     Such a member counts as stopped if it has no process and still has its database.
     """
-    if not (host.stop and host.start):
+    if supervisor_of(host).reports_deliberate_stop:
         return False
     if supervisor_of(host).running() is not None:
         return False  # it hangs
-    database = shlex.quote(f"{host.data_dir}/member/snap/db")
-    return bool(machine_of(host).run(f"if [ -e {database} ]; then echo yes; fi").strip())
+    return exists(machine_of(host), f"{host.data_dir}/member/snap/db")
 
 
 def _lacks_disk_space(context: Context, host: MemberHost, db_bytes: int) -> str:
     """A repair would stop halfway on a full disk. The new data and its archive are stored next to the old data."""
-    free = int(machine_of(host).run(_FREE_KIB.format(path=shlex.quote(host.data_dir))) or 0) << 10
+    free = free_bytes(machine_of(host), host.data_dir) or 0
     needed = 2 * db_bytes + _WAL_BYTES
     if free >= needed:
         return ""

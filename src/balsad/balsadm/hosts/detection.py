@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.hosts.model.host import POD_PREFIX, MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
@@ -54,7 +56,7 @@ def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = 
         stored[:0] = [(kind, server) for server in kind.detect(scan)]
         scan = replace(scan, found=[server for _, server in stored])
     return HostSurvey(
-        servers=(*(_describe_process(probe, process, stored) for process in processes), *scan.found),
+        servers=(*(_describe_process(probe, process, stored) for process in processes), *_with_readers(scan.found)),
         distribution=Installer(probe.text("distribution") or "none"),
         has_systemd="" in probe.sections["systemd"],
         masked_units=masked_units(probe),
@@ -63,6 +65,24 @@ def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = 
         sudo_user=sudo_user,
         denied=tuple(probe.sections["denied"]),
     )
+
+
+def with_defined_members(known: Membership) -> Membership:
+    """The members of a new cluster. One that a supervisor starts but is left out would run on the old data."""
+    for kind in SUPERVISORS:
+        known = kind.with_defined_members(known)
+    return known
+
+
+def defined_peer_url(name: str) -> str:
+    """The peer URL of a member that a supervisor starts although no member list has it; empty if there is none."""
+    return next(filter(None, (kind.defined_peer_url(name) for kind in SUPERVISORS)), "")
+
+
+def require_lasting(serving: Mapping[str, Sequence[str]], *, is_planned: bool) -> None:
+    """Raises Problem if a supervisor is about to stop one of these members, which are given as peer URLs by name."""
+    for kind in SUPERVISORS:
+        kind.require_lasting(serving, is_planned=is_planned)
 
 
 def find_local(root: str = "/") -> list[EtcdServer]:
@@ -109,3 +129,22 @@ def _describe_process(
     if origin is None:
         return server
     return replace(server, unit=origin.unit, manifest=origin.manifest, container=origin.container)
+
+
+def _with_readers(servers: Sequence[EtcdServer]) -> Iterator[EtcdServer]:
+    """Servers of any supervisor that have different data directories may share a settings file."""
+    for server in servers:
+        shared = {
+            path: other.source
+            for other in servers
+            if other.settings is not None and server.data_dir and other.data_dir not in ("", server.data_dir)
+            for path in other.settings.files
+        }
+        if server.settings is not None and shared:
+            readers = partial(_readers, shared, server.settings.other_readers)
+            server = replace(server, settings=replace(server.settings, other_readers=readers))
+        yield server
+
+
+def _readers(shared: Mapping[str, str], own_kind: Callable[[str], Sequence[str]], path: str) -> Sequence[str]:
+    return [shared[path]] if path in shared else own_kind(path)

@@ -7,7 +7,7 @@ All functions raise Problem.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -54,6 +54,29 @@ def exists(machine: Machine, path: str) -> bool:
     return bool(machine.run(_SCRIPT.call("check", "-e", path)))
 
 
+def existing_files(machine: Machine, paths: Sequence[str]) -> list[str]:
+    return machine.run(_SCRIPT.call("existing_files", *paths)).splitlines()
+
+
+def are_missing(machine: Machine, paths: Sequence[str]) -> bool:
+    """False also if a path cannot be examined."""
+    return machine.run(_SCRIPT.call("count_missing", *paths)) == str(len(paths))
+
+
+def file_size(machine: Machine, path: str) -> int:
+    return int(machine.run(_SCRIPT.call("stat", "-L", "-c", "%s", path)))
+
+
+def file_access(machine: Machine, path: str) -> tuple[int, int, int]:
+    """The mode, user ID and group ID."""
+    mode, user, group = machine.run(_SCRIPT.call("stat", "-L", "-c", "%a %u %g", path)).split()
+    return int(mode, 8), int(user), int(group)
+
+
+def set_owner(machine: Machine, path: str, user: str, *, group_of: str) -> None:
+    machine.run(_SCRIPT.call("set_owner", path, user, group_of))
+
+
 def is_directory(machine: Machine, path: str) -> bool:
     return bool(machine.run(_SCRIPT.call("check", "-d", path)))
 
@@ -64,6 +87,12 @@ def has_content(machine: Machine, path: str) -> bool:
 
 def is_same_file(machine: Machine, path: str, other: str) -> bool:
     return path == other or bool(machine.run(_SCRIPT.call("check", path, "-ef", other)))
+
+
+def put_file(machine: Machine, path: str, text: str, stamp: str, *, mode: int = 0o644) -> None:
+    """Write a file unless it has this text already."""
+    if read_file(machine, path) != text:
+        write_file(machine, path, text, stamp, mode=mode)
 
 
 def write_file(

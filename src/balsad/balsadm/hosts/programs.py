@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
 from typing import Final
 
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.settings import SERVER_NAME
-from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
 _SCRIPT: Final = load_script(__name__, "programs.sh")
@@ -45,3 +46,37 @@ def release_of_process(machine: Machine, pid: str, program: str) -> Release | No
     """The release of a running etcd that was started as `program`, even if that file has been replaced."""
     path = machine.run(_SCRIPT.call("running_program", pid, program))
     return release_of_program(machine, path) if path else None
+
+
+def flag_error(machine: Machine, program: str, flags: Sequence[str]) -> str:
+    """What etcd says against these flags; empty if it accepts them."""
+    return machine.run(_SCRIPT.call("flag_error", program, *flags))
+
+
+def config_keys(machine: Machine, program: str) -> list[str]:
+    """The keys that an etcd reads from its config file, among other words."""
+    return machine.run(_SCRIPT.call("config_keys", program)).split()
+
+
+def architecture(machine: Machine) -> str:
+    return machine.run(_SCRIPT.call("uname", "-m"))
+
+
+def fetch_program(machine: Machine, program: str, directory: str) -> None:
+    """Copy a single executable or the balsad archive to this machine. Raises HostFailed for anything else."""
+    machine.fetch(_SCRIPT.call("pack_program", program), directory)
+
+
+def fetch_archive(machine: Machine, path: str, directory: str) -> None:
+    """Unpack a host's .tar.gz into a directory on this machine."""
+    machine.fetch(_SCRIPT.call("gzip", "-dc", path), directory)
+
+
+def unpack_archive(machine: Machine, archive: str, directory: str) -> None:
+    """Unpack a local .tar into a directory of the host."""
+    machine.run(_SCRIPT.call("tar", "-xf", "-", "-C", directory), send=archive)
+
+
+def install_archive(machine: Machine, archive: str, directory: str) -> None:
+    """The same for a new directory, which appears only if the `etcd` in it runs on the host."""
+    machine.run(_SCRIPT.call("install_program", directory), send=archive, timeout_s=DISK_WORK_S)

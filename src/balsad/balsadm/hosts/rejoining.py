@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.settings import Changes
@@ -28,7 +29,12 @@ def require_rejoins(
 ) -> None:
     """Checks the stored settings, with `changes`. `may_move`: the operation sets its addresses. Raises Problem."""
     stored = member.next_start
-    if stored is None or stored.settings is None or not stored.flags or member.host.start:
+    if (
+        stored is None
+        or stored.settings is None
+        or not stored.flags
+        or not supervisor_of(member.host).starts_stored_settings
+    ):
         return
     values = {name: value for name, value in {**stored.flags, **changes}.items() if value}
     if values.get("force-new-cluster", "").lower() in ("1", "t", "true"):

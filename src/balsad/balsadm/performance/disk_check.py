@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import math
 import os
-import re
 import shlex
 import shutil
 import tempfile
@@ -19,8 +18,10 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.hosts.diagnostics import file_system_type, has_gnu_dd, time_syncs
+from balsad.balsadm.hosts.directories import free_bytes
+from balsad.balsadm.hosts.files import is_directory
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.server.env.portable import reserve, sync_data
 
 BLOCK_BYTES: Final = 2300
@@ -31,22 +32,6 @@ DURATION_S_MIN: Final = 100 * P99_S_MAX
 _BLOCKS: Final = FILE_BYTES // BLOCK_BYTES
 _FREE_BYTES_MIN: Final = FILE_BYTES + (64 << 20)
 """A running member must still be able to allocate its next WAL segment."""
-# Hosts need neither Python nor fio. The time that GNU dd reports includes its fdatasync, but not its own start.
-_DD: Final = """set -e
-export LC_ALL=C
-file=$(mktemp {directory}/.check-disk.XXXXXX)
-exec 3> "$file"
-rm "$file"
-fallocate -l {file_bytes} /proc/self/fd/3 || truncate -s {file_bytes} /proc/self/fd/3
-dd if=/dev/null conv=fsync >&3
-IFS=. read -r started _ < /proc/uptime
-now=$started count=0
-while [ $count -lt {blocks} ] && [ $((now - started)) -le {seconds} ]; do
-    dd if=/dev/urandom bs={block_bytes} count=1 conv=fdatasync 2>&1 >&3 || {{ echo 'dd failed' >&2; exit 1; }}
-    count=$((count + 1))
-    IFS=. read -r now _ < /proc/uptime
-done
-"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,16 +50,12 @@ class SyncTimes:
 def wal_directory(machine: Machine, data_dir: str) -> str:
     """It may be a link or a mount point to another disk. `data_dir` if it does not exist yet. Raises Problem."""
     path = f"{data_dir}/member/wal"
-    exists = Probe(machine).ask(f"section wal; [ -d {shlex.quote(path)} ] && echo yes").text("wal")
-    return path if exists else data_dir
+    return path if is_directory(machine, path) else data_dir
 
 
 def is_in_memory(machine: Machine, directory: str) -> bool:
     """Raises Problem."""
-    return Probe(machine).ask(f"section type; stat -f -c %T {shlex.quote(directory)}").text("type") in (
-        "tmpfs",
-        "ramfs",
-    )
+    return file_system_type(machine, directory) in ("tmpfs", "ramfs")
 
 
 def measure(machine: Machine, directory: str, duration_s: float) -> SyncTimes:
@@ -98,18 +79,13 @@ def measure(machine: Machine, directory: str, duration_s: float) -> SyncTimes:
 
 def measure_with_dd(machine: Machine, directory: str, duration_s: float) -> SyncTimes:
     """Raises Problem."""
-    quoted = shlex.quote(directory)
-    probe = Probe(machine).ask(
-        f"section dd; dd --version; section free; df -Pk {quoted} | awk 'NR == 2 {{ print $4 }}'"
-    )
-    unsupported = Problem("check-disk-dd", code=REFUSED, host=machine.place, quoted=quoted)
-    if "coreutils" not in probe.text("dd"):
+    unsupported = Problem("check-disk-dd", code=REFUSED, host=machine.place, quoted=shlex.quote(directory))
+    if not has_gnu_dd(machine):
         raise unsupported
-    if probe.text("free").isdigit():  # otherwise the directory is missing, which the script reports
-        _require_space(machine, directory, int(probe.text("free")) << 10)
-    sizes = {"file_bytes": FILE_BYTES, "block_bytes": BLOCK_BYTES, "blocks": _BLOCKS}
-    output = machine.run(_DD.format(directory=quoted, seconds=int(duration_s), **sizes))
-    seconds = sorted(map(float, re.findall(r"copied, ([0-9.e-]+) s", output)))
+    if (free := free_bytes(machine, directory)) is not None:
+        _require_space(machine, directory, free)
+    sizes = {"file_bytes": FILE_BYTES, "block_bytes": BLOCK_BYTES}
+    seconds = sorted(time_syncs(machine, directory, seconds=int(duration_s), **sizes))
     if not seconds:
         raise unsupported
     return SyncTimes(seconds)

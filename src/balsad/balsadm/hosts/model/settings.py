@@ -66,6 +66,8 @@ class MemberSettings:
     from_wrapper: frozenset[str] = frozenset()
     """The settings that the running process has in addition, because the start script sets them."""
     is_packaged: Callable[[str], bool] = field(default=lambda path: False, compare=False)
+    other_readers: Callable[[str], Sequence[str]] = field(default=lambda path: (), compare=False)
+    """The other services that read a file. Such a file is never edited."""
 
     @property
     def command(self) -> list[str]:
@@ -194,15 +196,21 @@ class MemberSettings:
         present = [path for path in self.environment_files if path in self.files]
         holders = [path for path in present if name in unit.variables(self.files[path])]
         if value is not None:
-            editable = [path for path in present if not self.is_packaged(path)]
+            editable = [path for path in present if _PREFIX in self.files[path] and self._is_own(path)]
             # Other units may share a file that has no settings of etcd, such as /etc/environment.
-            holders = holders[-1:] or [path for path in editable if _PREFIX in self.files[path]][-1:]
+            holders = holders[-1:] or editable[-1:]
         edited = self
         for path in holders:
             edited = edited._with_file(path, unit.set_variable(self.files[path], name, value))
         return edited if edited.environ.get(name) == value else edited._with_inline_variable(name, value)
 
+    def _is_own(self, path: str) -> bool:
+        return not self.is_packaged(path) and not self.other_readers(path)
+
     def _with_file(self, path: str, text: str) -> Self:
+        if readers := self.other_readers(path):
+            services = ", ".join(readers)
+            raise Problem("settings-shared", code=REFUSED, member=self.member, path=path, services=services)
         if self.is_packaged(path):
             raise KeyError(path)
         return replace(self, files={**self.files, path: text})

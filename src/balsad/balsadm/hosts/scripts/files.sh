@@ -4,6 +4,18 @@
 # Takes the arguments of `test`.
 check() { if test "$@"; then echo yes; fi; }
 
+existing_files() {
+    for path; do
+        if [ -e "$path" ]; then echo "$path"; fi
+    done
+}
+
+# shellcheck disable=SC2010
+count_missing() { LC_ALL=C ls -dL -- "$@" 2>&1 | grep -c 'No such file' || :; }
+
+# PATH USER USER-WITH-THE-GROUP
+set_owner() { chown "$2:$(id -g "$3")" "$1"; }
+
 # The marks protect leading and trailing whitespace. The file may hold secrets, so a failure prints none of it.
 read_file() {
     if [ ! -e "$1" ]; then return; fi

@@ -13,3 +13,48 @@ running_program() {
     case "${name##*/}" in etcd*) ;; *) return 0 ;; esac
     case "$(stat -L -c %u "$exe")" in 0 | "$(stat -L -c %u "$2")") echo "$exe" ;; esac
 }
+
+# PROGRAM FLAG... With --version, etcd parses all flags and exits before it opens a file or a port.
+flag_error() {
+    program=$1; shift
+    pattern='^(flag provided but not defined|invalid .*value|flag needs an argument|bad flag syntax)'
+    output=$("$program" --version "$@" 2>&1) || printf '%s\n' "$output" | grep -m 1 -E "$pattern" || :
+}
+
+# The program file contains a Go struct tag for each key.
+config_keys() { LC_ALL=C grep -a -o 'json:"[a-z0-9-]*' "$1" | cut -c 7-; }
+
+# Prints a tar archive with the file `etcd`, or fails: a script depends on files that are installed elsewhere.
+pack_program() {
+    set -e
+    program=$(readlink -f "$(command -v "$1")")
+    cd "${program%/*}"
+    if [ -d lib ] && [ -d licenses ] && [ -f balsadm ]; then tar -cf - .; return; fi
+    head -c 4 "$program" | grep -q ELF
+    links=$(mktemp -d)
+    trap 'rm -rf "$links"' EXIT
+    ln -s "$program" "$links/etcd"
+    for tool in etcdctl etcdutl; do
+        if [ -f $tool ]; then ln -s "$PWD/$tool" "$links"; fi
+    done
+    # The program of balsad's packages is a launcher for the Python in /usr/lib/balsad.
+    if [ -d ../lib/balsad ] && grep -q /lib/balsad "$program"; then
+        mkdir "$links/lib" "$links/licenses"
+        ln -s "$PWD/../lib/balsad" "$links/lib"
+        ln -s "$PWD/balsadm" "$links"
+    fi
+    tar -C "$links" -chf - .
+}
+
+install_program() {
+    set -e
+    if [ -d "$1" ]; then return; fi
+    new="$1.new.$$"
+    trap 'rm -rf "$new"' EXIT
+    mkdir -p "$new"
+    tar -xf - -C "$new"
+    chmod -R go=rX "$new"
+    "$new/etcd" --version > /dev/null
+    sync
+    mv "$new" "$1"
+}

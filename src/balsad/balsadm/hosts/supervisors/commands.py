@@ -9,12 +9,14 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import Final
 
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
-from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, Scan, Surveyor
+from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, Scan, ServiceInstaller, Surveyor
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
-from balsad.balsadm.hosts.supervisors.static_pod.supervisor import StaticPodSupervisor
+from balsad.balsadm.hosts.supervisors.static_pod.supervisor import KUBEADM_MANIFEST, StaticPodSupervisor
 from balsad.balsadm.hosts.supervisors.systemd.supervisor import SystemdSupervisor
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
@@ -62,6 +64,10 @@ class CommandSupervisor(ShellSupervisor):
         super().__init__(host, survey)
         self._detected = (StaticPodSupervisor if host.manifest else SystemdSupervisor)(host, survey)
         """Supplies the other command if the cluster file has only one."""
+        self.runs_image = self._detected.runs_image
+        self.retries_forever = self._detected.retries_forever
+        self.starts_stored_settings = not host.start
+        self.reports_deliberate_stop = not (host.stop and host.start)
 
     @classmethod
     def controls(cls, host: MemberHost) -> bool:
@@ -94,6 +100,28 @@ class CommandSupervisor(ShellSupervisor):
         if not host.start:
             return self._detected.restart_command()
         return host.over_ssh(f"{host.stop} && {host.start}" if host.stop else host.start, is_quoted=True)
+
+    def stop_command(self) -> str:
+        host = self.host
+        return host.over_ssh(host.stop, is_quoted=True) if host.stop else self._detected.stop_command()
+
+    def installer(self) -> ServiceInstaller | None:
+        return None if self.host.start else self._detected.installer()
+
+    def require_upgradable(self, member: Installation) -> None:
+        super().require_upgradable(member)
+        if self.host.start and not self.runs_image:  # nothing shows that it starts the unit that would be edited
+            raise Problem("upgrade-no-unit", code=REFUSED, member=member.name, command=self.host.start)
+
+    def pull_command(self, image: str) -> str:
+        return self._detected.pull_command(image)
+
+    def runs_control_plane(self) -> bool:
+        host = replace(self.host, manifest=self.host.manifest or KUBEADM_MANIFEST)
+        return StaticPodSupervisor(host, self._survey).runs_control_plane()
+
+    def read_start_command(self) -> EtcdServer | None:
+        return read_start_command(self.host)
 
     @property
     def _machine(self) -> Machine:

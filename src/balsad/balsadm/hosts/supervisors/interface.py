@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.files import apply_change, kept_path, undo_change
 from balsad.balsadm.hosts.model.file_change import FileChange
@@ -19,6 +21,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
+from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.processes import Process, has_connections
 from balsad.balsadm.hosts.programs import release_of_service
 from balsad.balsadm.hosts.transport.machine import machine_of
@@ -56,13 +59,53 @@ class MemberState:
     """In the supervisor's own words, such as `failed (exit-code)`."""
 
 
+class ServiceInstaller(ABC):
+    """Sets up the service of a new member. Nothing is started."""
+
+    @abstractmethod
+    def require_usable(self, survey: HostSurvey) -> None:
+        """Refuse a host on which it cannot be set up."""
+
+    @abstractmethod
+    def is_service_of(self, server: EtcdServer) -> bool:
+        """Whether a server on the host has the service that the new member would take."""
+
+    @abstractmethod
+    def definition(self, program: str, environment_file: str) -> tuple[str, str]:
+        """The path and text of the file that defines a new service."""
+
+    @abstractmethod
+    def overriding_files(self, root: str = "") -> list[str]:
+        """The files below `root` that would override such a definition."""
+
+    @abstractmethod
+    def target_path(self, settings: MemberSettings, path: str) -> str:
+        """Where the host gets its copy of another member's settings file."""
+
+    @abstractmethod
+    def prepare_copy(self, settings: MemberSettings, path: str, text: str) -> None:
+        """Create what such a copy requires."""
+
+    @abstractmethod
+    def other_readers(self, path: str) -> Sequence[str]:
+        """The other services on the host that read a file."""
+
+
 class Supervisor(ABC):
     needs_release: ClassVar[bool] = False
     """Whether `stop` leaves the member in a state that only `start` or `release` ends."""
     stale_address_s: ClassVar[float] = 0.0
     """How long the member's name may resolve to its previous address after a start."""
-    runs_image: ClassVar[bool] = False
-    """Whether the member's program is an image, and not a file on the host."""
+    runs_image: bool = False
+    """Whether its settings name an image instead of a program file on the host."""
+    is_data_reachable_while_running: bool = True
+    """Whether scripts may use the files of a member that runs."""
+    retries_forever: bool = False
+    """Whether it keeps starting a member that has failed."""
+    starts_stored_settings: bool = True
+    """Whether `start` is known to run the settings and the process that detection finds."""
+    reports_deliberate_stop: bool = True
+    """Whether `MemberHost.is_stopped` tells a stop by the operator from a crash."""
 
     def __init__(self, host: MemberHost, survey: Surveyor) -> None:
         """Does not contact the host."""
@@ -99,6 +142,27 @@ class Supervisor(ABC):
         """The installation of a member on such a host. None if it has to be selected from a survey."""
         return None
 
+    # ---- members that the supervisor itself defines
+
+    @classmethod
+    def with_defined_members(cls, known: Membership) -> Membership:
+        """The members of a new cluster, with those that it would start although no member list has them."""
+        return known
+
+    @classmethod
+    def defined_peer_url(cls, name: str) -> str:
+        """The peer URL of such a member; empty if there is none."""
+        return ""
+
+    @classmethod
+    def require_lasting(cls, serving: Mapping[str, Sequence[str]], *, is_planned: bool) -> None:
+        """Refuse if it is about to stop one of these members by itself. They are given as peer URLs by name."""
+        return
+
+    def resolve_name(self, name: str) -> str:
+        """The member's name, if its settings have one that only the supervisor resolves."""
+        return "" if "$" in name else name
+
     # ---- state
 
     def state(self) -> MemberState:
@@ -108,6 +172,14 @@ class Supervisor(ABC):
     def log(self, lines: int = LOG_LINES) -> list[str]:
         """The last lines of the member's log, oldest first; empty if the supervisor keeps none."""
         return []
+
+    def recent_log(self, period_s: float) -> str | None:
+        """The member's log of the last seconds. None if it has to be read beside the member's process."""
+        return None
+
+    def require_visible_process(self) -> None:
+        """Refuse if scripts on the host cannot examine the member's process."""
+        return
 
     def log_command(self) -> str:
         """What the operator types on this machine to read the log; empty if that is unknown."""
@@ -120,6 +192,45 @@ class Supervisor(ABC):
     def restart_command(self) -> str:
         """The same for a member that runs."""
         return ""
+
+    def stop_command(self) -> str:
+        """The same for a stop."""
+        return ""
+
+    def dependents_command(self, names: Sequence[str]) -> str:
+        """What starts these of `host.dependents`."""
+        return ""
+
+    # ---- installation
+
+    def installer(self) -> ServiceInstaller | None:
+        """What sets up a new member of this kind; None if balsadm cannot."""
+        return None
+
+    def require_upgradable(self, member: Installation) -> None:
+        """Refuse a member whose program or image balsadm cannot change."""
+        if member.server is not None and member.server.container:
+            raise Problem("upgrade-container", code=REFUSED, member=member.name).suggest("balsadm status")
+
+    def pull_command(self, image: str) -> str:
+        """What the operator types on this machine to download an image to the host."""
+        return ""
+
+    def runs_control_plane(self) -> bool:
+        """Whether it also runs a Kubernetes API server on the host."""
+        return False
+
+    def read_start_command(self) -> EtcdServer | None:
+        """The server that an operator's start command would run, where that is unambiguous."""
+        return None
+
+    def runs_on_host(self, server: EtcdServer) -> bool:
+        """Whether a server has the files and the network of the host itself."""
+        return not server.container
+
+    def is_next_start(self, server: EtcdServer) -> bool:
+        """Whether `start` certainly uses the settings of this server."""
+        return server.start == self.host.start if server.container else not server.pid
 
     # ---- control
 

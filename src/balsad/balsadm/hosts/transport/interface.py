@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from contextlib import closing
-from typing import Final
+from typing import ClassVar, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import place_of
@@ -50,6 +50,9 @@ class HostFailed(Problem):
 
 class Transport(ABC):
     """All methods may raise Problem, and may be called from several threads."""
+
+    can_read_keys: ClassVar[bool] = True
+    """Whether its shell is expected to have `openssl`."""
 
     def __init__(self, address: str, member: str) -> None:
         self.address = address

@@ -52,6 +52,14 @@ class Machine:
         """Its name in messages."""
         return place_of(self.ssh)
 
+    @property
+    def can_read_keys(self) -> bool:
+        return self._transport.can_read_keys
+
+    @property
+    def _transport(self) -> Transport:
+        return next(kind for kind in TRANSPORTS if kind.reaches(self.ssh))(self.ssh, self.member)
+
     def run(
         self,
         command: str,
@@ -70,7 +78,7 @@ class Machine:
             with open(send, "rb", buffering=0) as file:
                 blocks = iter(lambda: file.read(BLOCK_BYTES), b"")
                 return self.run(command, send=blocks, consume=consume, timeout_s=timeout_s)
-        transport = next(kind for kind in TRANSPORTS if kind.reaches(self.ssh))(self.ssh, self.member)
+        transport = self._transport
         script = transport.prepare(command, as_root=self.as_root)
         try:
             completed = transport.call(Request(script, timeout_s, [send] if isinstance(send, bytes) else send, consume))

@@ -25,6 +25,9 @@ from balsad.balsadm.hosts.transport.interface import LOGIN, LoginFailed, Transpo
 _SSH: Final = ("ssh", "-T", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15")
 _SSH_FAILED: Final = 255
 _CONFIG_S: Final = 30
+_DEFAULT_CIPHER: Final = "chacha20-poly1305@openssh.com"
+_FAST_CIPHER: Final = "aes128-gcm@openssh.com"
+"""Processors implement it, so that a transfer of data takes less time."""
 _SOCKET_PARENT: Final = re.compile(r"/[\w./-]{0,27}", re.ASCII)
 """A socket's path has at most 103 bytes on macOS. balsadm's directory takes 17 of them, and ssh's name 58."""
 _batch_options: list[str] = []
@@ -46,7 +49,7 @@ class SshTransport(Transport):
         return bool(address)
 
     def command(self) -> list[str]:
-        return [*_SSH, *_batch_options, *_shared(self.address), "--", self.address, "sh"]
+        return [*_SSH, *_batch_options, *_tuning(self.address), "--", self.address, "sh"]
 
     def prepare(self, script: str, *, as_root: bool) -> str:
         return LOGIN.call("run_as_root", script) if as_root else script
@@ -59,17 +62,20 @@ class SshTransport(Transport):
 
 
 @cache
-def _shared(address: str) -> tuple[str, ...]:
-    """Options by which all commands of a host use one connection; none where the operator's own config has some."""
+def _tuning(address: str) -> tuple[str, ...]:
+    """Options for one shared connection and a fast cipher, where the operator's own config leaves the choice."""
     try:
         config = subprocess.run(
             ["ssh", "-G", "--", address], stdin=subprocess.DEVNULL, capture_output=True, timeout=_CONFIG_S, check=True
         )
     except subprocess.SubprocessError:  # before OpenSSH 6.8; the call itself reports any other cause
         return ()
-    if re.search(rb"(?m)^controlpath (?!none$)", config.stdout) or not (directory := _sockets()):
-        return ()
-    options = ("ControlMaster=auto", f"ControlPath={directory}/%C", "ControlPersist=15")
+    options = []
+    if not re.search(rb"(?m)^controlpath (?!none$)", config.stdout) and (directory := _sockets()):
+        options += ["ControlMaster=auto", f"ControlPath={directory}/%C", "ControlPersist=15"]
+    ciphers = "".join(re.findall(r"(?m)^ciphers (\S+)", config.stdout.decode(errors="replace"))).split(",")
+    if ciphers[0] == _DEFAULT_CIPHER and _FAST_CIPHER in ciphers:
+        options.append(f"Ciphers={','.join(dict.fromkeys([_FAST_CIPHER, *ciphers]))}")
     return tuple(word for option in options for word in ("-o", option))
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -13,7 +12,7 @@ from cryptography import x509
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.model.host import POD_PREFIX
+from balsad.balsadm.hosts import pki
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -27,8 +26,6 @@ _REQUIRED_USAGES: Final = {
     Role.PEER_CLIENT: pem.CLIENT_AUTH,
     Role.CLIENT: pem.CLIENT_AUTH,
 }
-_PEM_LABELS: Final = r"sed -n 's/^-----BEGIN \([A-Z0-9 ]*\)-----.*/\1/p' {path}"
-_UNWRITABLE: Final = """for f in {path} "$(readlink -f {path})"; do test -w "${{f%/*}}/" || echo "${{f%/*}}/"; done"""
 
 
 def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> list[Finding]:
@@ -43,8 +40,8 @@ def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> 
         return [*defects, *ca_file_defects(inventory, file, now)]
     defects += leaf_defects(inventory, file, file.certificates, now)
     defects += bundle_defects(about, file.certificates[1:], now)
-    if file.ssh.startswith(POD_PREFIX):
-        return defects  # a helper pod has no openssl
+    if not file.machine.can_read_keys:
+        return defects
     try:
         if not KeyFile(file.ssh, file.key_path).matches(file.certificates[0].public_key()):
             defects.append(
@@ -59,7 +56,7 @@ def _foreign_block(file: CertificateFile) -> str:
     """The label of a PEM block in a member's CA file that is no certificate. etcd does not start with such a file."""
     if not file.certificates or not any(use.member and use.role is Role.CA for use in file.uses):
         return ""
-    labels = file.machine.run(_PEM_LABELS.format(path=shlex.quote(file.path))).splitlines()
+    labels = pki.pem_labels(file.machine, file.path)
     return next((label for label in labels if not label.endswith("CERTIFICATE")), "")
 
 
@@ -72,8 +69,8 @@ def require_startable(inventory: Inventory, members: Collection[str]) -> None:
 
 def require_replaceable(file: CertificateFile) -> None:
     """Raises Problem unless the directories of a file and of its symlink target are writable."""
-    if directories := file.machine.run(_UNWRITABLE.format(path=shlex.quote(file.path))):
-        raise Problem("cert-read-only", code=REFUSED, file=str(file), path=directories.splitlines()[0])
+    if directories := pki.unwritable_directories(file.machine, file.path):
+        raise Problem("cert-read-only", code=REFUSED, file=str(file), path=directories[0])
 
 
 def ca_file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> Iterator[Finding]:

@@ -8,7 +8,6 @@ clients    on the members' hosts: those of kubeadm, kubespray and kube-apiserver
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -19,6 +18,7 @@ from cryptography import x509
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
+from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import HostFailed, Machine, machine_of, on_all
 from balsad.balsadm.operations.certs import pem
@@ -47,18 +47,6 @@ _VERIFIED_BY: Final = {
     Role.CLIENT: Trust.CLIENTS,
 }
 # Prints each certificate and its key, on a line each.
-_CLIENT_FILES: Final = """d={directory}
-for f in "$d/healthcheck-client.crt" "${{d%/*}}/apiserver-etcd-client.crt"; do
-    if [ -f "$f" ]; then printf '%s\\n' "$f" "${{f%.crt}}.key"; fi
-done
-for f in "$d"/admin-*-key.pem "$d"/node-*-key.pem; do
-    if [ -f "$f" ] && [ "$d" = /etc/ssl/etcd/ssl ]; then printf '%s\\n' "${{f%-key.pem}}.pem" "$f"; fi
-done
-for p in $(grep -ls -e '--etcd-certfil[e]=' /proc/[0-9]*/cmdline); do
-    for flag in certfile keyfile; do
-        echo "$(tr '\\0' '\\n' < "$p" | sed -n "s/^--etcd-$flag=//p" | tail -n 1)"
-    done
-done 2> /dev/null"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -160,7 +148,7 @@ def take_inventory(members: Sequence[Installation], connection: Connection) -> I
 
 def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ...]:
     """Transfers only the certificates of the file. Raises Problem, ValueError."""
-    return pem.parse(machine.run(f"sed -n '{pem.SED_RANGE}p' {shlex.quote(path)}"))
+    return pem.parse(pki.read_pem(machine, path))
 
 
 def _member_files(member: Installation) -> list[CertificateFile]:
@@ -171,11 +159,10 @@ def _member_files(member: Installation) -> list[CertificateFile]:
     bundle = next((file for file in files if any(use.trust is Trust.CLIENTS for use in file.uses)), None)
     if bundle is None:
         return files
-    lines = machine.run(_CLIENT_FILES.format(directory=shlex.quote(os.path.dirname(bundle.path)))).splitlines()
     urls = _https(member.server.endpoints)
     clients = [
         (path, Use(role=Role.CLIENT, member=member.name, key_path=key_path, urls=urls))
-        for path, key_path in zip(lines[::2], lines[1::2], strict=False)
+        for path, key_path in pki.client_pairs(machine, os.path.dirname(bundle.path))
         if path.startswith("/") and key_path.startswith("/")
     ]
     # The host may also have clients of another cluster.

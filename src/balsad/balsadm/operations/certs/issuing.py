@@ -22,6 +22,7 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPri
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import Inventory, Role
@@ -143,7 +144,7 @@ def _require_keys_of_other_cas(inventory: Inventory, given: Sequence[KeyFile]) -
 
 def require_same_clock(machine: Machine) -> None:
     """Raises Problem if a host might reject a certificate that is dated by this machine's clock."""
-    difference_s = abs(int(machine.run("date +%s")) - time.time())
+    difference_s = abs(pki.host_time_s(machine) - time.time())
     if difference_s > _BACKDATE.total_seconds() / 2:
         raise Problem("clocks-differ", code=REFUSED, host=machine.place, minutes=round(difference_s / 60))
 

@@ -2,28 +2,18 @@
 
 from __future__ import annotations
 
-import shlex
 from contextlib import suppress
 from typing import Final
 
 from cryptography import x509
 
+from balsad.balsadm.hosts import pki
 from balsad.balsadm.operations.certs.handshake import connect
 from balsad.balsadm.operations.certs.inventory import Inventory, Role, read_certificates
 from balsad.balsadm.operations.certs.keys import KeyFile
 
 _RELOAD_METRIC: Final = "balsad_certificate_expiry_timestamp_seconds"
 """A server that exports this metric also reloads its CA files."""
-# Prints the kept version of a file that balsadm replaced after the process started. Field 22 of `stat` is that start,
-# in hundredths of a second since boot.
-_REPLACED_SINCE_START: Final = """path={path}
-ticks=$(sed 's/.*) //' /proc/{pid}/stat 2> /dev/null | cut -d ' ' -f 20)
-test -n "$ticks" || exit 0
-started=$(($(date +%s) - $(cut -d . -f 1 /proc/uptime) + ticks / 100 + 2))
-test "$(stat -L -c %Y "$path")" -gt "$started" || exit 0
-for kept in "$path".before-*; do
-    if [ -f "$kept" ] && [ "$(stat -c %Z "$kept")" -gt "$started" ]; then echo "$kept"; break; fi
-done"""
 
 
 def reloads_ca(inventory: Inventory, member: str) -> bool:
@@ -44,8 +34,7 @@ def outdated_cas(inventory: Inventory) -> dict[str, list[x509.Certificate]]:
         cas: list[x509.Certificate] = []
         for file in inventory.files:
             if Role.CA in file.roles and member.name in file.members and file.certificates:
-                script = _REPLACED_SINCE_START.format(path=shlex.quote(file.path), pid=shlex.quote(member.running.pid))
-                if kept := file.machine.run(script):
+                if kept := pki.replaced_since_start(file.machine, file.path, member.running.pid):
                     with suppress(ValueError):  # not a file that a renewal has kept
                         cas += [ca for ca in read_certificates(file.machine, kept) if ca not in file.certificates]
         if cas and not reloads_ca(inventory, member.name):

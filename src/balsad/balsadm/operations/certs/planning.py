@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Final
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.hosts import pki
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.files import exists
 from balsad.balsadm.hosts.host_script import file_stem
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
@@ -38,10 +39,6 @@ from balsad.balsadm.operations.engine.installed_program import check_installed_p
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
 from balsad.balsadm.output.printer import Output
-
-_CLIENT_CA_FILES: Final = """for p in $(grep -ls -e '--etcd-cafil[e]=' /proc/[0-9]*/cmdline); do
-    tr '\\0' '\\n' < "$p" | sed -n 's/^--etcd-cafile=//p'
-done 2> /dev/null"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -352,9 +349,11 @@ def _has_expired(inventory: Inventory, item: Replacement, now: datetime) -> bool
 def _has_crashed(inventory: Inventory, member: Installation) -> bool:
     """Whether its service has failed. A member that was stopped on purpose, or has lost its data, is left alone."""
     host = member.host
-    if member.problem or inventory.is_running(member.name) or host.is_stopped or host.is_lost or host.manifest:
+    if member.problem or inventory.is_running(member.name) or host.is_stopped or host.is_lost:
         return False
-    return bool(machine_of(host).run(f"ls {shlex.quote(host.data_dir)}/member/snap/db 2> /dev/null || true"))
+    if supervisor_of(host).retries_forever:
+        return False
+    return exists(machine_of(host), f"{host.data_dir}/member/snap/db")
 
 
 def _plan_roll(
@@ -390,7 +389,7 @@ def _target(inventory: Inventory, file: CertificateFile, alive: Sequence[Install
 def _client_ca_files(members: Sequence[Installation], olds: set[x509.Certificate]) -> Iterator[str]:
     """The CA files of kube-apiservers on the members' hosts, which they read only at start."""
     for machine in {member.host.ssh: machine_of(member.host) for member in members}.values():
-        for path in dict.fromkeys(machine.run(_CLIENT_CA_FILES).splitlines()):
+        for path in pki.api_server_ca_files(machine):
             try:
                 if olds & set(read_certificates(machine, path)):
                     yield f"{machine.place}:{path}"

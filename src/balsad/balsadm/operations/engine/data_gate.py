@@ -170,7 +170,7 @@ class DataGate:
     def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
         """The members of clusters of which a majority runs. They may serve clients that this machine does not see."""
         pids = on_all(hosts, lambda host: supervisor_of(host).pid())
-        if not any(pids) and not any(host.start for host in hosts):  # only a `start` command can hide a process
+        if not any(pids) and all(supervisor_of(host).starts_stored_settings for host in hosts):
             return []
         urls = [*self._cluster.client.endpoints, *(url for host in hosts for url in host.client_urls)]
         running = {(response.cluster_id, response.told_by) for response in self._cluster.memberships(urls)}

@@ -11,11 +11,10 @@ from dataclasses import dataclass
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health, quorum_of
-from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.detection import require_lasting, supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
@@ -89,7 +88,7 @@ def await_quorum(cluster: ClusterClient, disruption: Disruption) -> list[MemberS
         members = cluster.probe()
         require_quorum(members, disruption)
         if any(disruption.affects(member) and is_in_quorum(member) for member in members):
-            _require_lasting_pods(members, is_planned=disruption.is_planned)
+            _require_lasting(members, is_planned=disruption.is_planned)
         return members
 
     return cluster.settled(attempt)
@@ -100,20 +99,14 @@ def check_ready(cluster: ClusterClient, *, cures: str = "") -> list[MemberStatus
     members = cluster.probe()
     require_healthy(members)
     _require_no_alarm(members, cures)
-    _require_lasting_pods(members, is_planned=True)
+    _require_lasting(members, is_planned=True)
     return sorted(members, key=lambda member: member.role == "leader")
 
 
-def _require_lasting_pods(members: Sequence[MemberStatus], *, is_planned: bool) -> None:
-    """Kubernetes may be about to stop a healthy member. A repair ignores a rollout, which its fault may stall."""
-    if (statefulset := routes.selected()) is None:
-        return
-    serving = {
-        statefulset.pod_of_member(member.name, member.member.peerURLs) for member in filter(is_in_quorum, members)
-    }
-    leaving = [*statefulset.terminating_pods(), *(statefulset.outdated_pods() if is_planned else ())]
-    if names := sorted(serving.intersection(leaving)):
-        raise Problem("pods-being-replaced", code=REFUSED, pods=", ".join(names))
+def _require_lasting(members: Sequence[MemberStatus], *, is_planned: bool) -> None:
+    """A supervisor may be about to stop a healthy member."""
+    serving = {member.name: member.member.peerURLs for member in filter(is_in_quorum, members)}
+    require_lasting(serving, is_planned=is_planned)
 
 
 def require_healthy(members: Sequence[MemberStatus], problem_id: str = "roll-unhealthy") -> None:

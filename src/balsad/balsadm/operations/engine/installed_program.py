@@ -7,12 +7,13 @@ nobody has checked, and that the cluster cannot undo once all members have resta
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.files import has_content
 from balsad.balsadm.hosts.inspection import installed_release, reinspect, running_release
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
@@ -85,8 +86,10 @@ def check_same_series(member: Installation, data_version: str, former_version: s
 def _installed_release(installation: Installation) -> Release | None:
     """Raises Problem if the member's program is missing."""
     release, stored, host = installed_release(installation), installation.stored, installation.host
-    if release is None and stored is not None and not (stored.image or host.manifest) and os.path.isabs(stored.program):
+    if stored is None or stored.image or supervisor_of(host).runs_image:
+        return release
+    if release is None and os.path.isabs(stored.program):
         path = stored.host_path(stored.program)
-        if machine_of(host).run(f"test -s {shlex.quote(path)} || echo missing"):
+        if not has_content(machine_of(host), path):
             raise Problem("restart-program-missing", code=REFUSED, member=host.name, path=path)
     return release

@@ -11,13 +11,13 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.hosts.directories import remove_tree, sizes_beside
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.journal import END, FILE, STAMP, Journal, time_of
 
@@ -25,10 +25,6 @@ if TYPE_CHECKING:
     from balsad.balsadm.hosts.model.host import MemberHost
 
 _OF_REPAIR: Final = re.compile(rf"\.({STAMP})$")
-_LIST: Final = """for live in {paths}; do
-    if [ -L "$live" ]; then live=$(readlink -f "$live") || continue; fi
-    for path in "$live".*; do if [ -d "$path" ]; then du -sk "$path"; fi; done
-done"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,7 +48,7 @@ class Leftover:
     def remove(self) -> None:
         """Raises Problem, OSError."""
         if self.host is not None:
-            machine_of(self.host).run(f"rm -rf {shlex.quote(self.path)}")
+            remove_tree(machine_of(self.host), self.path)
             return
         import shutil
 
@@ -77,14 +73,12 @@ def on_host(host: MemberHost, journaled: Collection[str] = ()) -> list[Leftover]
         f"{member}/snap",
         host.wal_dir or f"{member}/wal",
     ]
-    output = machine_of(host).run(_LIST.format(paths=shlex.join(paths)))
     leftovers = []
-    for line in output.splitlines():
-        size, _, path = line.partition("\t")
+    for path, size in sizes_beside(machine_of(host), paths).items():
         if (match := _OF_REPAIR.search(path)) and ("_" in match[1] or match[1] in journaled):
             with suppress(ValueError):  # no time of a repair
                 at = time_of(match[1])
-                leftovers.append(Leftover(host=host, path=path, size=1024 * int(size), stamp=match[1], at=at))
+                leftovers.append(Leftover(host=host, path=path, size=size, stamp=match[1], at=at))
     return leftovers
 
 

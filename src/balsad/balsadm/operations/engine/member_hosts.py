@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from urllib.parse import urlsplit
@@ -12,6 +11,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import configured_host, survey_host
+from balsad.balsadm.hosts.files import is_directory
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
@@ -100,4 +100,4 @@ def report_data_dir(output: Output, host: MemberHost) -> None:
 
 def has_data(host: MemberHost) -> bool:
     """Raises Problem."""
-    return bool(machine_of(host).run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present"))
+    return is_directory(machine_of(host), f"{host.data_dir}/member")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -114,6 +113,6 @@ def await_dependents(cluster: ClusterClient, host: MemberHost) -> None:
             cluster.announce_wait("dependents", TIMING.wait_s, member=host.name)
             is_announced = True
         if time.monotonic() > deadline:
-            command = host.command_from_here(shlex.join(["systemctl", "start", *stopped]))
+            command = supervisor_of(host).dependents_command(stopped)
             raise Problem("dependents-stopped", host=host.place, units=", ".join(stopped), command=command)
         time.sleep(4 * TIMING.poll_s)

@@ -22,6 +22,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, newes
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.salvage import salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
@@ -185,8 +186,7 @@ class _Search:
             return []
         server = installation.server
         name = lead.name if lead.name in self.host_names or server is None else server.name
-        if "$" in name:  # only the kubelet resolves it
-            name = installation.host.pod
+        name = supervisor_of(installation.host).resolve_name(name)
         if is_exact and name not in ("", *self.endpoints) and positions[0].member_id:
             self.names[f"{positions[0].member_id:x}"] = name
         return [_Data(lead, host, position, is_exact) for host, position in zip(hosts, positions, strict=True)]

@@ -23,7 +23,6 @@ from balsad.balsadm.hosts.inspection import NoSupervisor, installed_release
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Installer, Task
 from balsad.balsadm.hosts.model.release import numbers
-from balsad.balsadm.hosts.supervisors.static_pod.supervisor import is_stacked
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -55,6 +54,7 @@ from balsad.balsadm.operations.membership.installation import (
     can_be_model,
     install,
     installation_step,
+    installer_of,
     plan_installation,
     report_installation,
 )
@@ -129,13 +129,13 @@ def plan_add(
 def _cleanup_command(occupied: HostOccupied, members: Sequence[MemberStatus], stamp: str) -> str:
     """Clears what remains of a member that was removed while its host was unreachable. Empty for any other server."""
     host, server = occupied.host, occupied.server
-    if server is None or (server.name, server.unit) != (host.name, host.service):
+    if server is None or server.name != host.name or not installer_of(host).is_service_of(server):
         return ""
     peers = {item.partition("=")[2] for item in server.flags.get("initial-cluster", "").split(",")}
     if not any(peers.intersection(member.member.peerURLs) for member in members):
         return ""
     if server.pid:
-        return host.command_from_here(command_line("systemctl", "stop", host.service))
+        return supervisor_of(host).stop_command()
     path = str(occupied.facts["path"])
     return host.command_from_here(command_line("mv", path, f"{path}.{stamp}"))
 
@@ -164,7 +164,8 @@ def _novelty(member: Installation) -> tuple[bool, tuple[int, ...]]:
 
 def _print_kubeadm_steps(output: Output, member: Installation, request: AddRequest) -> None:
     hosts = {"existing": member.host.place, "new": request.ssh or "localhost"}
-    names = ("certs", "token", "join") if is_stacked(member.host) else ("config", "copy", "add", "manifest", "promote")
+    is_stacked = supervisor_of(member.host).runs_control_plane()
+    names = ("certs", "token", "join") if is_stacked else ("config", "copy", "add", "manifest", "promote")
     facts = {
         "address": request.address,
         "name": request.name,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import ipaddress
 import re
-import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.hosts import network
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.ssh import ssh_to
 
@@ -18,11 +18,6 @@ CLIENT_URLS: Final = "advertise-client-urls"
 _LISTEN_URLS: Final = ("listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls")
 _HOST_NAME: Final = re.compile(r"(?![\d.]+$)[A-Za-z0-9]([\w.-]*[A-Za-z0-9])?", re.ASCII)
 _MEMBER_NAME: Final = re.compile(r"\w[\w.-]*")
-_ASSIGNED: Final = """{ ip -o address | sed 's|.* inet6* \\([^ /]*\\).*|\\1|'; hostname -I; } 2> /dev/null || true"""
-_INTERFACES: Final = "ip -o address 2> /dev/null || true"
-_RESOLVE: Final = "getent ahosts {name} | cut -d ' ' -f 1"
-_SOURCE: Final = """ip route get "$(getent ahosts {peer} | sed -n '1s/ .*//p' | grep . || echo {peer})" 2> /dev/null |
-    sed -n 's/.* src \\([^ ]*\\).*/\\1/p'"""
 
 
 def parse_address(text: str) -> str:
@@ -134,7 +129,7 @@ def readdressed(
 def _address_in_network_of(machine: Machine, other: str, peer_address: str) -> str:
     """The host's only address in the subnet of another host; empty if there is none, or if the peers use it."""
     targets = [ipaddress.ip_address(ip) for ip in _resolve(machine, other)]
-    interfaces = map(ipaddress.ip_interface, re.findall(r"inet6? (\S+/\d+)", machine.run(_INTERFACES)))
+    interfaces = map(ipaddress.ip_interface, network.interface_addresses(machine))
     own = [str(interface.ip) for interface in interfaces if any(target in interface.network for target in targets)]
     return own[0] if len(own) == 1 and own != [peer_address] else ""
 
@@ -164,7 +159,7 @@ def require_free(machine: Machine, urls: Iterable[str], own: Iterable[str] = ())
 
 def require_assigned(machine: Machine, address: str) -> None:
     """Raises Problem unless a network interface of the host has this IP address."""
-    assigned = list(dict.fromkeys(machine.run(_ASSIGNED).split()))
+    assigned = network.assigned_addresses(machine)
     if address not in assigned:
         raise Problem(
             "address-not-assigned", code=REFUSED, host=machine.place, address=address, found=", ".join(assigned) or "-"
@@ -173,7 +168,7 @@ def require_assigned(machine: Machine, address: str) -> None:
 
 def is_assigned(machine: Machine, address: str) -> bool:
     """Whether an IP address or a name belongs to a network interface of the host."""
-    return not set(machine.run(_ASSIGNED).split()).isdisjoint(_resolve(machine, address))
+    return not set(network.assigned_addresses(machine)).isdisjoint(_resolve(machine, address))
 
 
 def listen_address_for(machine: Machine, address: str) -> str:
@@ -187,11 +182,10 @@ def _resolve(machine: Machine, host: str) -> list[str]:
     """The IP addresses of a name as the machine sees them. Debian maps a host's own name to a loopback address."""
     if _parse_ip(host) is not None:
         return [host]
-    resolved = dict.fromkeys(machine.run(_RESOLVE.format(name=shlex.quote(host))).split())
+    resolved = network.resolve_name(machine, host)
     return [ip for ip in resolved if is_host_specific(format_url("http", ip, None))]
 
 
 def source_addresses(machine: Machine, peer_urls: Iterable[str]) -> list[str]:
     """The addresses from which the host connects to these peers. They check them against its certificate."""
-    script = "\n".join(_SOURCE.format(peer=shlex.quote(host)) for host in dict.fromkeys(map(host_of, peer_urls)))
-    return [ip for ip in dict.fromkeys(machine.run(script).split()) if _parse_ip(ip)] if script else []
+    return [ip for ip in network.route_sources(machine, list(dict.fromkeys(map(host_of, peer_urls)))) if _parse_ip(ip)]

@@ -10,7 +10,6 @@ created on its host.
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -25,6 +24,8 @@ from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import create_directories
+from balsad.balsadm.hosts.files import existing_files, put_file
 from balsad.balsadm.hosts.model.host import DEFAULT_PROGRAM_DIR, MemberHost
 from balsad.balsadm.hosts.model.settings import variable_name
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
@@ -47,31 +48,6 @@ _PEER_PORT: Final = 2380
 _HOST_PKI: Final = "/etc/etcd/pki"
 _ENVIRONMENT_FILE: Final = "/etc/default/etcd"
 _LOCAL_NAMES: Final = ("localhost", "127.0.0.1", "::1")
-_OVERRIDING_DROP_INS: Final = (
-    "grep -lsE '^ *(ExecStart|EnvironmentFile|User) *=|^ *Environment *=.*ETCD_' {unit}.d/*.conf || true"
-)
-_UNIT: Final = """[Unit]
-Description=etcd, the distributed key-value store
-After=network-online.target
-Wants=network-online.target
-
-[Service]
-Type=notify
-User=etcd
-EnvironmentFile={environment_file}
-ExecStart={program}
-Restart=on-failure
-RestartSec=2
-# A member reports that it is ready only when a majority has started.
-TimeoutStartSec=infinity
-LimitNOFILE=65536
-OOMScoreAdjust=-500
-NoNewPrivileges=true
-UMask=0077
-
-[Install]
-WantedBy=multi-user.target
-"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,13 +131,16 @@ def check_files(host: MemberHost, root: str = "") -> list[str]:
     Raises Problem for certificates and keys, which other programs may use, and for drop-ins that would override the
     new settings.
     """
-    machine, unit_path = machine_of(host), f"{root}{installation.UNIT_DIRECTORY}/{host.service}"
+    machine, installer = machine_of(host), installation.installer_of(host)
     pki = [f"{root}{_HOST_PKI}/{name}.pem" for name in ("ca", "member", "member-key")]
-    if certificates := installation.existing_files(machine, pki):
+    if certificates := existing_files(machine, pki):
         raise Problem("host-has-certificates", code=REFUSED, host=host.place, paths=", ".join(certificates))
-    if drop_ins := machine.run(_OVERRIDING_DROP_INS.format(unit=shlex.quote(unit_path))).splitlines():
+    if drop_ins := installer.overriding_files(root):
         raise Problem("host-has-drop-ins", code=REFUSED, host=host.place, paths=", ".join(drop_ins))
-    return installation.existing_files(machine, [f"{root}{_ENVIRONMENT_FILE}", unit_path])
+    paths = (_ENVIRONMENT_FILE, installer.definition("", "")[0])
+    replaced = existing_files(machine, [root + path for path in paths])
+    installation.require_unshared(host, replaced)
+    return replaced
 
 
 def _listen_settings(address: str) -> dict[str, str]:
@@ -258,8 +237,8 @@ class CreateCluster(Operation[CreatePlan]):
         plan, stamp, machine = self.plan, self.journal.stamp, machine_of(host)
         ca_pem, address = Path(plan.pki_path("ca")).read_text(), addresses.host_of(host.peer_urls[0])
         program.install_program(host, self.journal)
-        installation.create_directories(host)
-        installation.put_file(machine, f"{_HOST_PKI}/ca.pem", ca_pem, stamp)
+        create_directories(host)
+        put_file(machine, f"{_HOST_PKI}/ca.pem", ca_pem, stamp)
         peers = [other.peer_urls[0] for other in plan.hosts if other != host]
         # Only the subject, names and usages of the template are used.
         template = generate.issue(generate.create_ca("template", days=1), host.name[:64], _LOCAL_NAMES, days=1)
@@ -275,9 +254,9 @@ class CreateCluster(Operation[CreatePlan]):
         issue(order, stamp)
         settings = self._settings(host, addresses.listen_address_for(machine, address), order)
         lines = "".join(f"{variable_name(name)}={value}\n" for name, value in settings.items())
-        installation.put_file(machine, _ENVIRONMENT_FILE, lines, stamp)
-        unit = _UNIT.format(environment_file=_ENVIRONMENT_FILE, program=program.installed_path(host, stamp))
-        installation.put_file(machine, f"{installation.UNIT_DIRECTORY}/{host.service}", unit, stamp)
+        put_file(machine, _ENVIRONMENT_FILE, lines, stamp)
+        path, text = installation.installer_of(host).definition(program.installed_path(host, stamp), _ENVIRONMENT_FILE)
+        put_file(machine, path, text, stamp)
         supervisor_of(host).enable()
 
     def _settings(self, host: MemberHost, listen_address: str, order: CertificateOrder) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Installs a member on a systemd host, modelled on an existing member. Nothing is started.
+"""Installs a member, modelled on an existing member. Nothing is started.
 
     program        the host's own if it has the model's version, else a copy of the model's
     certificates   new keys and certificates like the model's, and its CA files
@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -20,15 +19,15 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.detection import supervisor_of, survey_host
-from balsad.balsadm.hosts.evidence import PermissionMissing
-from balsad.balsadm.hosts.files import read_file, write_file
+from balsad.balsadm.hosts.directories import create_directories, locate, nonempty_directories
+from balsad.balsadm.hosts.files import existing_files, exists, file_access, put_file, read_file, set_owner
 from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.model.settings import MemberSettings
-from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
+from balsad.balsadm.hosts.network import host_name
+from balsad.balsadm.hosts.supervisors.interface import ServiceInstaller
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import Inventory, Role
@@ -39,20 +38,9 @@ from balsad.balsadm.operations.membership import addresses, certificates, progra
 from balsad.balsadm.operations.membership.certificates import CertificateOrder, NewUrls
 from balsad.balsadm.output.printer import Output
 
-UNIT_DIRECTORY: Final = "/etc/systemd/system"
 _BOOTSTRAP_ONLY: Final = ("force-new-cluster", "discovery", "discovery-srv", "discovery-token", "discovery-endpoints")
 _OWN_FILES: Final = ("cert-file", "key-file", "peer-cert-file", "peer-key-file")
 _OWN_PATHS: Final = (*_OWN_FILES, "peer-client-cert-file", "peer-client-key-file", "data-dir", "wal-dir")
-# The running kernel, and the nearest directory that exists. Cloned machines share their /etc/machine-id.
-_LOCATE: Final = """d={path}; while [ ! -e "$d" ]; do d=$(dirname "$d"); done
-{{ cat /proc/sys/kernel/random/boot_id && stat -L -c %d:%i "$d"; }} 2> /dev/null || true"""
-_CREATE_USER: Final = """id {user} > /dev/null 2>&1 ||
-    useradd --system --user-group --no-create-home --home-dir /nonexistent --shell /usr/sbin/nologin {user}"""
-# `member` is a file where `member remove` has moved the data aside.
-_CREATE_DIRECTORY: Final = """set -e; mkdir -m 700 -p {path}; chown {owner} {path}
-if [ -f {path}/member ]; then rm {path}/member; fi"""
-_EXISTING: Final = 'for path in {paths}; do if [ -e "$path" ]; then echo "$path"; fi; done'
-_HAS_DATA: Final = 'for path in {paths}; do if [ -d "$path" ] && ls -A "$path" | grep -q .; then echo "$path"; fi; done'
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,10 +73,25 @@ class NewMember:
 
 
 def can_be_model(member: Installation) -> bool:
-    """Whether a systemd unit runs the member directly."""
-    host, server = member.host, member.server
-    is_unit = server is not None and bool(server.unit and server.peer_urls) and not server.container
-    return member.problem is None and member.stored is not None and is_unit and not host.manifest and not host.start
+    """Whether the member's settings are known, and its supervisor can set up another member like it."""
+    server = member.server
+    if member.problem is not None or member.stored is None or server is None or not server.peer_urls:
+        return False
+    supervisor = supervisor_of(member.host)
+    return supervisor.installer() is not None and supervisor.runs_on_host(server)
+
+
+def installer_of(host: MemberHost) -> ServiceInstaller:
+    installer = supervisor_of(host).installer()
+    assert installer is not None
+    return installer
+
+
+def require_unshared(host: MemberHost, paths: Sequence[str]) -> None:
+    """Refuse to write files that another service of the host reads."""
+    for path in paths:
+        if readers := installer_of(host).other_readers(path):
+            raise Problem("file-shared", code=REFUSED, host=host.place, path=path, services=", ".join(readers))
 
 
 def plan_installation(
@@ -133,13 +136,11 @@ def plan_installation(
         orders=tuple(_plan_certificates(inventory, model, host, new, names, values, ca_keys)),
     )
     _require_other_files(settings, installation)
-    paths = [_target_path(settings, path) for path in _edited_files(settings, installation, journal.stamp)]
-    paths += [order.path for order in installation.orders]
+    files = _edited_files(settings, installation, journal.stamp)
+    copies = {installer_of(host).target_path(settings, path): text for path, text in files.items()}
+    require_unshared(host, [path for path, text in copies.items() if read_file(machine, path) not in (None, text)])
+    paths = [*copies, *(order.path for order in installation.orders)]
     return replace(installation, replaced=tuple(existing_files(machine, paths)))
-
-
-def existing_files(machine: Machine, paths: Sequence[str]) -> list[str]:
-    return machine.run(_EXISTING.format(paths=shlex.join(paths))).splitlines()
 
 
 def report_replaced(output: Output, host: MemberHost, paths: Sequence[str]) -> None:
@@ -163,7 +164,7 @@ class _Names:
     """Replaces the model's member name and host name with the new member's."""
 
     def __init__(self, model: MemberHost, new: NewMember) -> None:
-        old_hostname, hostname = (machine.run("uname -n") for machine in (machine_of(model), new.machine))
+        old_hostname, hostname = (host_name(machine) for machine in (machine_of(model), new.machine))
         self._new = {old_hostname: hostname, model.name: new.name}
         self._new |= {addresses.host_of(url): addresses.host_of(new.peer_urls[0]) for url in model.peer_urls}
 
@@ -191,27 +192,25 @@ class HostOccupied(Problem):
 def require_vacant(host: MemberHost) -> None:
     """Refuse a host without systemd, and one where the new member would displace another server or its data."""
     machine, survey = machine_of(host), survey_host(host)
-    if not survey.is_root:
-        raise PermissionMissing(host, UNIT_DIRECTORY)
-    if not survey.has_systemd:
-        raise Problem("host-without-systemd", code=REFUSED, host=host.place)
+    installer = installer_of(host)
+    installer.require_usable(survey)
     ports = {urlsplit(url).port for url in (*host.peer_urls, *host.client_urls)}
     paths = [f"{host.data_dir}/member", *filter(None, [host.wal_dir])]
     for server in survey.servers:
-        is_replaced = server.unit == host.service or server.data_dir.rstrip("/") == host.data_dir
+        is_replaced = installer.is_service_of(server) or server.data_dir.rstrip("/") == host.data_dir
         has_port = any(urlsplit(url).port in ports for url in (*server.peer_urls, *server.endpoints))
         if server.pid and (is_replaced or has_port):
             raise HostOccupied("host-has-server", host, server, name=server.name, source=server.source)
         if is_replaced and server.data_dir:
             paths.append(f"{server.data_dir}/member")
-    if output := machine.run(_HAS_DATA.format(paths=shlex.join(paths))):
+    if occupied := nonempty_directories(machine, paths):
         owner = next((server for server in survey.servers if server.data_dir.rstrip("/") == host.data_dir), None)
-        raise HostOccupied("host-has-data", host, owner, path=output.splitlines()[0])
+        raise HostOccupied("host-has-data", host, owner, path=occupied[0])
 
 
 def require_separate(hosts: Sequence[MemberHost]) -> None:
     """Refuse two members with one data directory, as when two addresses belong to the same machine."""
-    locations = on_all(hosts, lambda host: machine_of(host).run(_LOCATE.format(path=shlex.quote(host.data_dir))))
+    locations = on_all(hosts, lambda host: locate(machine_of(host), host.data_dir))
     seen: dict[tuple[str, str], MemberHost] = {}
     for host, location in zip(hosts, locations, strict=True):
         first = seen.setdefault((location or host.ssh, host.data_dir), host)
@@ -221,8 +220,8 @@ def require_separate(hosts: Sequence[MemberHost]) -> None:
 
 
 def _model_settings(model: MemberHost) -> MemberSettings:
-    # The copies belong to no package, so they are edited in place.
-    return replace(reinspect(model).require_stored(), is_packaged=lambda path: False)
+    # The copies belong to no package and no other service, so they are edited in place.
+    return replace(reinspect(model).require_stored(), is_packaged=lambda path: False, other_readers=lambda path: ())
 
 
 def _plan_program(settings: MemberSettings, model: MemberHost, host: MemberHost, journal: Journal) -> bool:
@@ -309,7 +308,7 @@ def _require_other_files(settings: MemberSettings, installation: InstallPlan) ->
     }
     host = installation.host
     for path in dict.fromkeys(map(settings.host_path, paths)):
-        if path not in created and not machine_of(host).run(f"test ! -e {shlex.quote(path)} || echo present"):
+        if path not in created and not exists(machine_of(host), path):
             raise Problem("host-lacks-file", code=REFUSED, host=host.place, path=path, model=installation.model.name)
 
 
@@ -344,45 +343,15 @@ def install(installation: InstallPlan, journal: Journal) -> None:
         raise Problem("settings-overridden", host=host.place, service=host.service, names=", ".join(differing))
 
 
-def _is_unit_file(settings: MemberSettings, path: str) -> bool:
-    return isinstance(settings, UnitSettings) and path in settings.unit_paths
-
-
-def _target_path(settings: MemberSettings, path: str) -> str:
-    """Where the new host gets one of the model's settings files."""
-    return f"{UNIT_DIRECTORY}/{path.rpartition('/systemd/system/')[2]}" if _is_unit_file(settings, path) else path
-
-
 def _copy_settings_file(installation: InstallPlan, settings: MemberSettings, path: str, text: str, stamp: str) -> None:
-    host = installation.host
-    mode, user, group = machine_of(installation.model).run(f"stat -L -c '%a %u %g' {shlex.quote(path)}").split()
-    if _is_unit_file(settings, path):
-        for directory in unit.directives(text, "WorkingDirectory"):
-            if directory.value.startswith("/"):
-                machine_of(host).run(f"mkdir -p {shlex.quote(directory.value.strip())}")
-    path = _target_path(settings, path)
-    put_file(machine_of(host), path, text, stamp, mode=int(mode, 8))
-    if host.user and (user, group) != ("0", "0"):
-        owner = f"{'0' if user == '0' else shlex.quote(host.user)}:$(id -g {shlex.quote(host.user)})"
-        machine_of(host).run(f"chown {owner} {shlex.quote(path)}")
-
-
-def put_file(machine: Machine, path: str, text: str, stamp: str, *, mode: int = 0o644) -> None:
-    """Write a file unless it has this text already."""
-    if read_file(machine, path) != text:
-        write_file(machine, path, text, stamp, mode=mode)
-
-
-def create_directories(host: MemberHost) -> None:
-    """Create the member's user and the directories for its data."""
-    if host.user:
-        machine_of(host).run(_CREATE_USER.format(user=shlex.quote(host.user)))
-    owner = shlex.quote(f"{host.user or 'root'}:")
-    machine_of(host).run(_CREATE_DIRECTORY.format(path=shlex.quote(host.data_dir), owner=owner))
-    if host.wal_dir and not host.wal_dir.startswith(f"{host.data_dir}/"):
-        # etcd creates the WAL directory by renaming a temporary one beside it.
-        parent = shlex.quote(os.path.dirname(host.wal_dir))
-        machine_of(host).run(f"test -d {parent} || {{ mkdir -m 700 -p {parent} && chown {owner} {parent}; }}")
+    host, installer = installation.host, installer_of(installation.host)
+    # The edit may have added a file that the model lacks.
+    mode, user, group = file_access(machine_of(installation.model), path) if path in settings.files else (0o644, 0, 0)
+    installer.prepare_copy(settings, path, text)
+    path = installer.target_path(settings, path)
+    put_file(machine_of(host), path, text, stamp, mode=mode)
+    if host.user and (user or group):
+        set_owner(machine_of(host), path, host.user if user else "0", group_of=host.user)
 
 
 def installation_step(installation: InstallPlan, journal: Journal) -> Step:

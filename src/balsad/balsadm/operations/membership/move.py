@@ -8,7 +8,6 @@ old settings are restored. The member may be down at the start, because its host
 
 from __future__ import annotations
 
-import shlex
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -34,6 +33,7 @@ from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.member_hosts import (
+    has_data,
     inspect_member,
     refuse_host_of_another,
     select_member,
@@ -153,8 +153,7 @@ def _inspect_moved(session: ClusterSession, member: MemberStatus, address: str) 
     ssh = new_ssh or settings.get("ssh", ssh_to(address))
     moved = inspect_member(session, _known(member), ssh=ssh)
     host = moved.require_control(Task.MOVE_MEMBER)
-    has_data = machine_of(host).run(f"test ! -d {shlex.quote(host.data_dir)}/member || echo present")
-    if not has_data or (member.is_alive and not supervisor_of(host).pid()):
+    if not has_data(host) or (member.is_alive and not supervisor_of(host).pid()):
         raise Problem("move-other-host", code=REFUSED, name=member.name, host=host.place)
     return moved, new_ssh
 

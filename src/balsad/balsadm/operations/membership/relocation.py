@@ -24,7 +24,6 @@ from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.supervisors.commands import read_start_command
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, machine_of, on_all
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
@@ -95,7 +94,7 @@ def _check_running(host: MemberHost, hosts: Sequence[MemberHost]) -> Finding | N
         if process is not None and process.peer_urls and set(process.peer_urls) != set(host.peer_urls):
             return finding
         # The names of containers may be known only inside their network.
-        if not url.startswith("http") or (process is not None and process.container):
+        if not url.startswith("http") or (process is not None and not supervisor_of(host).runs_on_host(process)):
             return None
         # Behind address translation, a host may not reach itself at its public address.
         return None if any(machine_of(other).can_connect(url) for other in hosts) else finding
@@ -170,12 +169,12 @@ def _inspect(
         host = find_host(member)
     except NotInstalled as problem:
         host = configured_host(member.name, member.peer_urls, settings)
-        if host.start:
+        if not supervisor_of(host).starts_stored_settings:
             raise
         return Installation(host=host, problem=problem)
     installation = reinspect(host)
     # What starts the member next counts, not the process that may still run with its old settings.
-    servers = (read_start_command(host), installation.next_start, installation.running)
+    servers = (supervisor_of(host).read_start_command(), installation.next_start, installation.running)
     server = next((server for server in servers if server is not None and server.peer_urls), None)
     return Installation(host=host, next_start=server, installer=installation.installer)
 
@@ -186,7 +185,7 @@ def _plan_settings(
     host, server = member.host, member.server
     if server is not None and server.name != host.name and server.name in cluster:
         raise Problem("url-of-another", code=REFUSED, member=host.name, url=host.peer_urls[0], other=server.name)
-    is_editable = not host.start and not member.installer.owns_files
+    is_editable = supervisor_of(host).starts_stored_settings and not member.installer.owns_files
     is_renamed = server is not None and server.name != host.name
     if server is not None and is_renamed and not is_editable and not server.pid:
         raise Problem("name-outdated", code=REFUSED, member=host.name, source=server.source, old=server.name)
@@ -209,8 +208,7 @@ def _plan_settings(
             output.find("installer-reverts", about=host.name, installer=member.installer.value)
         return MemberChange(host=host, files=settings.edit(changes)), NewUrls(peer=host.peer_urls, client=client_urls)
     urls = {"url": host.peer_urls[0], "old": server.peer_urls[0]}
-    starts_next = server.start == host.start if server.container else not server.pid
-    if starts_next and not member.installer.owns_files:
+    if supervisor_of(host).is_next_start(server) and not member.installer.owns_files:
         raise Problem("address-outdated", code=REFUSED, member=host.name, source=server.source, **urls)
     # The start command or the installer may pass other flags than those of the process that runs now.
     output.find("address-not-editable", about=host.name, **urls)

@@ -16,9 +16,9 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Installer, Task
-from balsad.balsadm.hosts.supervisors.static_pod.supervisor import is_stacked
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.cluster_client import connect
@@ -96,7 +96,7 @@ def _find_host(
         raise Problem("remove-unreachable", code=REFUSED, **inspected.problem.facts)
     host = inspected.require_control(Task.REMOVE_MEMBER)
     refuse_host_of_another(host, member, others)
-    if inspected.installer is Installer.KUBEADM and is_stacked(host):
+    if inspected.installer is Installer.KUBEADM and supervisor_of(host).runs_control_plane():
         output.find("kubeadm-node-remains", about=member.name, host=host.place)
     elif inspected.installer.reverts_settings:
         output.find("installer-reverts", about=member.name, installer=inspected.installer.value)

@@ -20,7 +20,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, newes
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.detection import supervisor_of, with_defined_members
 from balsad.balsadm.hosts.inspection import inspect_installation, reinspect
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
@@ -176,20 +176,13 @@ class RebuildPlanner:
             raise self._host_silent(roster.unexamined[0][1], names)
         others = [member for member in (*roster.strays, *roster.declared_gone) if member.name not in known.names]
         members = sorted((*known.members, *others), key=lambda member: member.name)
-        return self._with_replicas(replace(known, members=tuple(members)))
+        return with_defined_members(replace(known, members=tuple(members)))
 
     def _host_silent(self, unreachable: Problem, names: str) -> Problem:
         """Its member may have the newest data, or run anyway and serve old data beside the new cluster."""
         problem = Problem("host-silent", code=REFUSED, **unreachable.facts | {"member": names})
         retry = self.output.retry_command
         return problem.suggest(retry, f"{retry} {command_line(f'--gone={names}')}")
-
-    def _with_replicas(self, known: Membership) -> Membership:
-        if (statefulset := self.session.connection.statefulset) is None:
-            return known
-        from balsad.balsadm.hosts.supervisors.statefulset.replicas import with_all_replicas
-
-        return with_all_replicas(statefulset, known)
 
     def _salvaged(self, plan: ClusterPlan) -> ClusterPlan:
         wanted, names = self.request.source, ", ".join(host.name for host in plan.hosts)

@@ -75,7 +75,7 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
 def reinstall_commands(plan: MemberPlan) -> list[str]:
     """Replace the member together with its program: `member add` installs that of the other members."""
     host = plan.host
-    if host.pod or host.manifest or host.start:
+    if supervisor_of(host).installer() is None:
         return []
     address = hostname_of(plan.peer_urls[0])
     add = command_line("balsadm", "member", "add", plan.member, f"--host={host.ssh or address}", f"--address={address}")
@@ -148,7 +148,7 @@ class MemberGoal(Goal[MemberPlan]):
         member = survey.healthy(name)
         if self.peer_url and self.peer_url not in member.member.peerURLs:
             raise Problem("goal-other-address", member=name, address=self.peer_url)
-        if not (plan.host.pod or plan.host.manifest):  # their image is the operator's choice
+        if not supervisor_of(plan.host).runs_image:  # their image is the operator's choice
             survey.require_established_release(member, plan.upgraded_to)
         if member.role != "learner":  # etcd does not let a learner be asked for its hash
             check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID, name))

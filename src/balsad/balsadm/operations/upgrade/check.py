@@ -141,15 +141,15 @@ class UpgradeCheck:
     def _destination(self, member: SurveyedMember) -> Iterator[Finding]:
         """Whether the member's host can run the target."""
         host, running, image = member.inspected.host, member.inspected.running, self.target.image
-        if member.settings is None or host.start:
+        if member.settings is None or not supervisor_of(host).starts_stored_settings:
             return
-        if not host.manifest:
+        if not supervisor_of(host).runs_image:
             try:
                 program.require_installable(host, os.path.join(self.scratch, program.ARCHIVE))
             except Problem as problem:
                 yield _error(problem.id, member.name, "", **problem.facts)
         elif image and (running is None or running.container_id) and not supervisor_of(host).has_image(image):
-            remedy = host.command_from_here(f"crictl pull {quote(image)}")
+            remedy = supervisor_of(host).pull_command(image)
             yield _error("upgrade-image-missing", member.name, remedy, image=image, host=host.place)
 
     def _settings(self, member: SurveyedMember, settings: MemberSettings, will_translate: bool) -> Iterator[Finding]:

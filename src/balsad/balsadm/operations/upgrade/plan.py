@@ -12,7 +12,6 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.settings import Changes, MemberSettings
 from balsad.balsadm.hosts.programs import release_of_program
-from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.intent import MemberChange
 
@@ -38,7 +37,7 @@ class Setup:
     """Only those that the switch changes; None for one that is not set."""
 
     def is_configured_in(self, settings: MemberSettings) -> bool:
-        if isinstance(settings, PodSettings):
+        if not self.program:
             return settings.image == self.release.image
         return settings.command[0] == self.program
 
@@ -99,7 +98,7 @@ def plan_switch(
     return Switch(
         change=MemberChange(host=host, files=files, version=new.release.version, timeout_s=timeout_s),
         old=Setup(
-            release=old, program="" if isinstance(settings, PodSettings) else settings.command[0], settings=previous
+            release=old, program="" if supervisor_of(host).runs_image else settings.command[0], settings=previous
         ),
         new=new,
         is_down=is_down,

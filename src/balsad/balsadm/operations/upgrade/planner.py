@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready
@@ -122,8 +123,9 @@ def _require_passed(check: UpgradeCheck, selected: Sequence[SurveyedMember]) -> 
 
 def _switch(check: UpgradeCheck, member: SurveyedMember, path: str, timeout_s: float) -> Switch:
     settings, target = member.require_settings(), check.target
-    if bool(member.inspected.host.manifest) != bool(target.image):
-        problem_id = "upgrade-needs-image" if member.inspected.host.manifest else "upgrade-needs-program"
+    runs_image = supervisor_of(member.inspected.host).runs_image
+    if runs_image != bool(target.image):
+        problem_id = "upgrade-needs-image" if runs_image else "upgrade-needs-program"
         raise Problem(problem_id, code=USAGE, member=member.name)
     if member.installed is None or not settings.is_direct:
         raise Problem("upgrade-wrapped", code=REFUSED, member=member.name, program=settings.command[0])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -13,7 +12,7 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts.model.release import Release, release_of_image, series_name, series_of
-from balsad.balsadm.hosts.programs import release_of_program
+from balsad.balsadm.hosts.programs import release_of_program, unpack_archive
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.membership import program
@@ -61,5 +60,5 @@ def with_level(release: Release, level: str, current_series: tuple[int, ...]) ->
 def unpacked_program(journal: Journal) -> Iterator[str]:
     """The path of the packed program on this machine, for the duration of the block."""
     with tempfile.TemporaryDirectory(prefix="program-", dir=journal.directory) as directory:
-        Machine("", "-").run(f"tar -xf - -C {shlex.quote(directory)}", send=journal.path(program.ARCHIVE))
+        unpack_archive(Machine("", "-"), journal.path(program.ARCHIVE), directory)
         yield os.path.join(os.path.abspath(directory), "etcd")

@@ -8,16 +8,15 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import tempfile
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.directories import fetch_by_suffix
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
@@ -25,11 +24,6 @@ from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import V2Content, find_v2_content
 from balsad.server.storage import schema
-
-# Without the db and the preallocated WAL segment. tar's exit code 1 only says that a file changed meanwhile.
-_PACK: Final = """cd {directory} || exit 1
-set -- *.{suffix}
-if [ -e "$1" ]; then tar -chf - "$@" || test $? = 1; else tar -cf - -T /dev/null; fi"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +74,7 @@ def read_v2_content(host: MemberHost, scratch: str) -> V2Content:
         for suffix, source in sources.items():  # the WAL comes first: the .snap file that it names exists by then
             copy = Path(directory, "member", suffix)
             copy.mkdir(parents=True)
-            machine_of(host).fetch(_PACK.format(directory=shlex.quote(source), suffix=suffix), str(copy))
+            fetch_by_suffix(machine_of(host), source, suffix, str(copy))
         try:
             if not any(Path(directory).glob("member/wal/*.wal")):
                 raise OpsError(f"no WAL files in {sources['wal']}")

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.files import are_missing
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.config_file import key_of
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -28,6 +29,7 @@ from balsad.balsadm.hosts.model.settings import (
     server_arguments,
     variable_name,
 )
+from balsad.balsadm.hosts.programs import config_keys, flag_error
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.upgrade.translation import find_unsupported
 from balsad.server.config.checks import check
@@ -47,17 +49,14 @@ _VALIDATED: Final = (
 )
 """Settings to which every etcd release applies the same rules as balsad."""
 _TLS_FILES: Final = ("cert-file", "key-file", "trusted-ca-file")
-_MISSING: Final = "LC_ALL=C ls -dL -- {paths} 2>&1 | grep -c 'No such file' || :"
-# With --version, etcd parses all flags and exits before it opens a file or a port.
-_PARSE_FLAGS: Final = "out=$({command} 2>&1) || printf '%s\\n' \"$out\" | grep -m 1 -E {pattern} || :"
-_CONFIG_KEYS: Final = """LC_ALL=C grep -a -o 'json:"[a-z0-9-]*' {program} | cut -c 7-"""
-_FLAG_ERROR: Final = "^(flag provided but not defined|invalid .*value|flag needs an argument|bad flag syntax)"
 
 
 def check_stored_settings(member: Installation, changes: Changes, release: Release) -> None:
     """Raises Problem if the member's settings are invalid, unless `changes` correct them."""
     settings = member.stored
-    if member.server is None or settings is None or not settings.is_direct or member.host.start:
+    if member.server is None or settings is None or not settings.is_direct:
+        return
+    if not supervisor_of(member.host).starts_stored_settings:
         return
     stored = _StartCheck(member.host, member.server, settings, release)
     stored.check_config_syntax()
@@ -92,8 +91,8 @@ class _StartCheck:
         path, names = self.settings.config_path, [name for name, value in changes.items() if value is not None]
         if not path or not names or self.release.balsad:
             return
-        program = f"/proc/{self.running.pid}/exe" if self.host.manifest else self.settings.program
-        keys = machine_of(self.host).run(_CONFIG_KEYS.format(program=shlex.quote(program))).split()
+        program = f"/proc/{self.running.pid}/exe" if supervisor_of(self.host).runs_image else self.settings.program
+        keys = config_keys(machine_of(self.host), program)
         for name in names:
             if "data-dir" in keys and key_of(name)[1] not in keys:
                 raise Problem("setting-without-key", code=REFUSED, member=self.host.name, name=name, path=path)
@@ -141,15 +140,14 @@ class _StartCheck:
         for word in unit.positional(command)[1:]:
             if word and not _UNRESOLVED.search(word):
                 raise self._invalid(f"'{word}' is not a valid flag")
-        if self.host.manifest or self.release.balsad:
+        if supervisor_of(self.host).runs_image or self.release.balsad:
             for name, value, _ in known:
                 if name not in FLAGS and name not in self.running.flags:
                     raise self._invalid(f"flag provided but not defined: -{name}")
                 self._check_value(name, value, f"flag -{name}")
             return
         words = [word for name, _, words in known if name != "version" for word in words]
-        parse = shlex.join([command[0], "--version", *words])
-        if error := machine_of(self.host).run(_PARSE_FLAGS.format(command=parse, pattern=shlex.quote(_FLAG_ERROR))):
+        if error := flag_error(machine_of(self.host), command[0], words):
             raise self._invalid(error)
 
     def _check_variables(self) -> None:
@@ -200,7 +198,7 @@ class _StartCheck:
         if not os.path.isabs(path) or _UNRESOLVED.search(path) or self._prepares_start or not self.running.pid:
             return
         paths = [self.settings.host_path(path), f"/proc/{self.running.pid}/root{path}"]
-        if machine_of(self.host).run(_MISSING.format(paths=shlex.join(paths))) == str(len(paths)):
+        if are_missing(machine_of(self.host), paths):
             raise Problem("restart-path-missing", code=REFUSED, name=name, path=path, **self._location())
 
     @property

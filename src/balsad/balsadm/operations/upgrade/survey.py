@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import installed_release
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
@@ -76,10 +77,7 @@ class SurveyedMember:
     def require_settings(self) -> MemberSettings:
         """Its settings, if balsadm may change what it runs. Raises Problem."""
         host = self.inspected.require_control(Task.UPGRADE)
-        if self.inspected.server is not None and self.inspected.server.container:
-            raise Problem("upgrade-container", code=REFUSED, member=self.name).suggest("balsadm status")
-        if host.start and not host.manifest:  # nothing shows that this command starts the unit that would be edited
-            raise Problem("upgrade-no-unit", code=REFUSED, member=self.name, command=host.start)
+        supervisor_of(host).require_upgradable(self.inspected)
         if self.settings is None:
             assert self.problem is not None
             self.problem.code = REFUSED
@@ -105,7 +103,7 @@ def _survey(inspected: Installation, status: MemberStatus | None) -> SurveyedMem
         return member
     try:
         settings, installed = inspected.require_stored(), installed_release(inspected)
-        if installed is None and inspected.host.manifest:
+        if installed is None and supervisor_of(inspected.host).runs_image:
             installed = Release(version="", image=settings.image)
         return replace(member, settings=settings, installed=installed)
     except Problem as problem:

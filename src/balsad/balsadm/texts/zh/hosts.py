@@ -17,6 +17,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.kubelet-stopped": "{host} 上的 kubelet 未运行，无法停止或启动 {member}。未做任何更改。请先运行：{command}",
     "problem.setting-without-key": "{member} 从 {path} 读取配置，而其版本的配置文件没有与 {name} 对应的键。未做任何更改。如需使用此配置，请改用参数或环境变量启动该成员，而不是 --config-file。",
     "problem.settings-without-file": "无法修改 {member} 的 {names}，因为这些配置属于其容器。未做任何更改。请在定义容器的位置（例如 compose 文件）修改，然后逐个重建容器。",
+    "problem.settings-shared": "无法更改 {member} 的配置，因为 {services} 也读取 {path}。未做任何更改。请为该成员提供单独的配置文件。",
+    "problem.file-shared": "{host} 上的 {path} 将被替换，但 {services} 读取该文件。未做任何更改。请为该服务提供单独的文件，或改用其他主机。",
     "problem.distribution-unknown": "集群文件 [clusters.NAME.hosts] 下的 distribution“{name}”无效。可选值：{known}。",
     "problem.rancher-replace-member": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 在 {host} 上运行 `systemctl stop {unit}`。(2) 运行 `kubectl delete node {node}`。(3) 在 {host} 上移走 /var/lib/rancher/{installer}/server/db，把配置中的 `server` 设为 {url}，再运行 `systemctl start {unit}`。",
     "problem.rancher-recover-quorum": "{member} 由 {installer} 管理，请使用其自带的流程。未做任何更改。(1) 在每个 server 节点（{nodes}）上运行 `systemctl stop {unit}`。(2) 在数据最新的节点（{survivor}）上去掉配置中的 `server`，运行 `{installer} server --cluster-reset`，再运行 `systemctl start {unit}`。(3) 在其余节点（{others}）上移走 /var/lib/rancher/{installer}/server/db，把 `server` 设为 {url}，再启动 {unit}。",

@@ -9,12 +9,14 @@ ordinals, and Helm would revert it. An eviction or a rollout ends a hold, so it 
 from __future__ import annotations
 
 import time
+from collections.abc import Mapping, Sequence
 from functools import cached_property
 from itertools import takewhile
 from typing import Final
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
@@ -22,10 +24,13 @@ from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.supervisors.interface import STOP_WAIT_S, Supervisor, Surveyor
 from balsad.balsadm.hosts.supervisors.statefulset import bitnami
 from balsad.balsadm.hosts.supervisors.statefulset.installation import describe_pod, survey_pod
-from balsad.balsadm.hosts.transport.machine import HostFailed
+from balsad.balsadm.hosts.supervisors.statefulset.replicas import with_all_replicas
+from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
 from balsad.balsadm.hosts.transport.pods.exec import locate_pod
 from balsad.balsadm.hosts.transport.pods.held import hold_patch, is_held, release_patch
 from balsad.balsadm.hosts.transport.pods.helper import PULL_ERRORS, helpers_for
+from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
+from balsad.balsadm.hosts.transport.script import Script
 from balsad.balsadm.kubectl.api import Resource
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 
@@ -35,6 +40,7 @@ _POLL_S: Final = 1.0
 class PodSupervisor(Supervisor):
     needs_release = True
     runs_image = True
+    is_data_reachable_while_running = False
     stale_address_s = 60.0  # CoreDNS and a cache on the node each keep a record for up to 30 s
 
     def __init__(self, host: MemberHost, survey: Surveyor) -> None:
@@ -54,6 +60,40 @@ class PodSupervisor(Supervisor):
 
     def describe(self) -> Installation:
         return describe_pod(self.host)
+
+    @classmethod
+    def with_defined_members(cls, known: Membership) -> Membership:
+        statefulset = routes.selected()
+        return known if statefulset is None else with_all_replicas(statefulset, known)
+
+    @classmethod
+    def defined_peer_url(cls, name: str) -> str:
+        """Bitnami's pre-stop hook removes a member whenever its pod is deleted."""
+        statefulset = routes.selected()
+        if statefulset is None or name not in statefulset.pod_names:
+            return ""
+        return next(iter(MemberPod(statefulset, name).peer_urls), "")
+
+    @classmethod
+    def require_lasting(cls, serving: Mapping[str, Sequence[str]], *, is_planned: bool) -> None:
+        """A repair ignores a rollout, which its fault may stall."""
+        if (statefulset := routes.selected()) is None:
+            return
+        pods = {statefulset.pod_of_member(name, peer_urls) for name, peer_urls in serving.items()}
+        leaving = [*statefulset.terminating_pods(), *(statefulset.outdated_pods() if is_planned else ())]
+        if names := sorted(pods.intersection(leaving)):
+            raise Problem("pods-being-replaced", code=REFUSED, pods=", ".join(names))
+
+    def resolve_name(self, name: str) -> str:
+        return self._pod_name if "$" in name else name
+
+    def recent_log(self, period_s: float) -> str:
+        options = ("--all-containers", f"--since={period_s:.0f}s", "--tail=3000")
+        command = self._statefulset.kubectl.command("logs", self._pod_name, *options)
+        return Machine("", self.host.name).run(Script().call(*command))
+
+    def require_visible_process(self) -> None:
+        raise Problem("top-pod", pod=self._pod_name)
 
     def start_command(self) -> str:
         statefulset = routes.selected()

@@ -17,6 +17,7 @@ from typing import Final
 import yaml
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.hosts.files import START_MARK, exists, kept_path, read_file, without_start_mark
 from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -44,6 +45,7 @@ def _outside(manifest: str) -> str:
 
 class StaticPodSupervisor(ShellSupervisor):
     runs_image = True
+    retries_forever = True
 
     @classmethod
     def controls(cls, host: MemberHost) -> bool:
@@ -119,14 +121,14 @@ class StaticPodSupervisor(ShellSupervisor):
     def kept_path(self, path: str, stamp: str) -> str:
         return kept_path(_outside(path) if path == self.host.manifest else path, stamp)
 
+    def runs_control_plane(self) -> bool:
+        return exists(self._machine, os.path.join(os.path.dirname(self.host.manifest), "kube-apiserver.yaml"))
+
+    def pull_command(self, image: str) -> str:
+        return self.host.command_from_here(f"crictl pull {quote(image)}")
+
     def has_image(self, image: str) -> bool:
         return bool(machine_of(self.host).run(_KUBELET.call("has_image", image)))
-
-
-def is_stacked(host: MemberHost) -> bool:
-    """Whether kubeadm runs the member on a control plane node, rather than as an external etcd. Raises Problem."""
-    path = os.path.join(os.path.dirname(host.manifest or KUBEADM_MANIFEST), "kube-apiserver.yaml")
-    return exists(machine_of(host), path)
 
 
 def read_pods(probe: Probe) -> list[EtcdServer]:

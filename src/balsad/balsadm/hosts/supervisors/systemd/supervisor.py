@@ -26,6 +26,8 @@ from balsad.balsadm.hosts.processes import Process
 from balsad.balsadm.hosts.programs import is_program_file
 from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, MemberState, Scan
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
+from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
+from balsad.balsadm.hosts.supervisors.systemd.readers import other_readers
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
 from balsad.balsadm.hosts.supervisors.systemd.unit_start import require_startable
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
@@ -77,6 +79,15 @@ class SystemdSupervisor(ShellSupervisor):
 
     def restart_command(self) -> str:
         return self._typed("systemctl", "restart")
+
+    def stop_command(self) -> str:
+        return self.host.command_from_here(shlex.join(["systemctl", "stop", self.host.service]))
+
+    def dependents_command(self, names: Sequence[str]) -> str:
+        return self.host.command_from_here(shlex.join(["systemctl", "start", *names]))
+
+    def installer(self) -> UnitInstaller:
+        return UnitInstaller(self.host)
 
     def require_startable(self) -> None:
         require_startable(self.host)
@@ -191,6 +202,7 @@ def _read_settings(probe: Probe, name: str, report: unit.Report) -> UnitSettings
         has_start_script=script.startswith("#!") and not is_program_file(report.command.split()[0], script),
         script=script,
         is_packaged=cache(partial(is_packaged, probe.machine)),
+        other_readers=cache(partial(other_readers, probe.machine, report["Id"])),
     )
     with suppress(*PARSE_ERRORS):
         specifiers = unit.learn_specifiers(settings.exec_start[1].value, report.command)

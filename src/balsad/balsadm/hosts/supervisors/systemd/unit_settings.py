@@ -2,7 +2,7 @@
 
 Variables, environment files and the working directory come from systemd. It does not report how arguments are quoted,
 so they are split from the text of `ExecStart=`, which `systemd.py` has compared with systemd's report.
-A unit that a package owns is overridden by a drop-in.
+A file that a package owns or another unit reads is not edited, but overridden by a drop-in.
 """
 
 from __future__ import annotations
@@ -16,8 +16,11 @@ from typing import Final, Self
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.settings import Changes, MemberSettings, server_arguments
+from balsad.balsadm.hosts.supervisors.systemd.readers import is_template_file
 
-_DROP_IN: Final = "/etc/systemd/system/{service}.d/zz-balsadm.conf"
+UNIT_DIRECTORY: Final = "/etc/systemd/system"
+_DROP_IN: Final = UNIT_DIRECTORY + "/{service}.d/zz-balsadm.conf"
+_OWN_VARIABLES: Final = UNIT_DIRECTORY + "/{service}.d/zz-balsadm.env"
 _SHELLS: Final = ("sh", "bash", "dash")
 _LAUNCHERS: Final = ("env", "nice", "ionice", "chrt", "taskset", "numactl")
 """Programs that run the rest of their command line unchanged."""
@@ -68,7 +71,24 @@ class UnitSettings(MemberSettings):
     def _with_variable(self, name: str, value: str | None) -> Self:
         if self.has_start_script and re.search(rf"(?m)^[^#\n]*\b{name}=(?!.*\$\{{?{name}\b)", self.script):
             raise KeyError(name)
+        holders = [path for path in self.environment_files if name in unit.variables(self.files.get(path, ""))]
+        # A script or a container runtime may read the shared file itself.
+        if self.is_direct and any(map(self.other_readers, holders if value is None else holders[-1:])):
+            return self._with_own_variable(name, value or "")  # etcd ignores an empty variable
         return MemberSettings._with_variable(self, name, value)
+
+    def _with_own_variable(self, name: str, value: str) -> Self:
+        """Only a later environment file overrides an environment file."""
+        path = _OWN_VARIABLES.format(service=self.service)
+        edited = self._with_file(path, unit.set_variable(self.files.get(path, ""), name, value))
+        if path in self.environment_files:
+            return edited
+        edited = edited._with_override(f"EnvironmentFile={path.replace('%', '%%')}\n")
+        return replace(edited, environment_files=(*self.environment_files, path))
+
+    def _is_own(self, path: str) -> bool:
+        is_template = path in self.unit_paths and is_template_file(self.service, path)
+        return not is_template and MemberSettings._is_own(self, path)
 
     def _with_flag(self, name: str, value: str | None) -> Self:
         if self.has_start_script and not _PASSES_ARGUMENTS.search(self.script):
@@ -92,7 +112,7 @@ class UnitSettings(MemberSettings):
 
     def _with_command(self, edit: Callable[[str], str]) -> Self:
         path, span = self.exec_start
-        if self.is_packaged(path):
+        if not self._is_own(path):
             return self._with_override(f"ExecStart=\nExecStart={edit(span.value)}\n")
         text = self.files[path]
         return self._with_file(path, text[: span.start] + edit(span.value) + text[span.end :])
@@ -103,7 +123,7 @@ class UnitSettings(MemberSettings):
         holders = [path for path in self.unit_paths if unit.has_inline_variable(self.files[path], name)]
         if value is not None:
             holders = holders[-1:] if name in self.environment else []
-        if holders and not any(map(self.is_packaged, holders)):
+        if holders and all(map(self._is_own, holders)):
             for path in holders:
                 edited = edited._with_file(path, unit.set_inline_variable(self.files[path], name, value))
             return edited

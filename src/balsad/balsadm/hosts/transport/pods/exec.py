@@ -23,6 +23,8 @@ class PodUnreachable(HostUnreachable):
 
 
 class PodTransport(Transport):
+    can_read_keys = False
+
     @staticmethod
     def reaches(address: str) -> bool:
         return address.startswith(POD_PREFIX)

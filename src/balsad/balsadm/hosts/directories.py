@@ -1,0 +1,60 @@
+"""Directories and disks of a host. All functions raise Problem."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from typing import Final
+
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine, machine_of
+from balsad.balsadm.hosts.transport.script import load_script
+
+PATHS: Final = load_script(__name__, "paths.sh")
+_SCRIPT: Final = PATHS + load_script(__name__, "directories.sh")
+
+
+def nonempty_directories(machine: Machine, paths: Sequence[str]) -> list[str]:
+    return machine.run(_SCRIPT.call("nonempty_directories", *paths)).splitlines()
+
+
+def free_bytes(machine: Machine, path: str) -> int | None:
+    """On the disk where a path is or would be; None if the host has no `df`."""
+    free_kib = machine.run(_SCRIPT.call("free_kib", path))
+    return 1024 * int(free_kib) if free_kib.isdecimal() else None
+
+
+def mount_options(machine: Machine, path: str) -> list[str]:
+    return machine.run(_SCRIPT.call("mount_options", path)).split(",")
+
+
+def locate(machine: Machine, path: str) -> str:
+    """A text that is the same only for the same directory of the same machine; empty if that is unknown."""
+    return machine.run(_SCRIPT.call("locate_directory", path))
+
+
+def sizes_beside(machine: Machine, paths: Sequence[str]) -> dict[str, int]:
+    """The bytes in each directory whose name is one of these paths with a suffix."""
+    rows = machine.run(_SCRIPT.call("sizes_beside", *paths), timeout_s=DISK_WORK_S).splitlines()
+    return {path: 1024 * int(size) for size, _, path in (row.partition("\t") for row in rows) if size.isdecimal()}
+
+
+def remove_tree(machine: Machine, path: str) -> None:
+    machine.run(_SCRIPT.call("rm", "-rf", path), timeout_s=DISK_WORK_S)
+
+
+def make_directory(machine: Machine, path: str) -> None:
+    machine.run(_SCRIPT.call("mkdir", "-p", path))
+
+
+def fetch_by_suffix(machine: Machine, source: str, suffix: str, directory: str) -> None:
+    """Copy the files `*.SUFFIX` of a directory into one on this machine. Raises OSError too."""
+    machine.fetch(_SCRIPT.call("pack_by_suffix", source, suffix), directory)
+
+
+def create_directories(host: MemberHost) -> None:
+    """Create a new member's user and the directories for its data."""
+    # etcd creates the WAL directory by renaming a temporary one beside it.
+    is_separate = host.wal_dir and not host.wal_dir.startswith(f"{host.data_dir}/")
+    wal_parent = os.path.dirname(host.wal_dir) if is_separate else ""
+    machine_of(host).run(_SCRIPT.call("create_directories", host.user, host.data_dir, wal_parent))

@@ -1,0 +1,58 @@
+# shellcheck shell=sh disable=SC2154
+# Directories and disks. Needs paths.sh.
+
+nonempty_directories() {
+    for path; do
+        if [ -d "$path" ] && [ -n "$(ls -A "$path")" ]; then echo "$path"; fi
+    done
+}
+
+free_kib() {
+    resolve_path "$1"
+    df -Pk "$nearest" 2> /dev/null | awk 'NR == 2 { print $4 }'
+}
+
+mount_options() {
+    resolve_path "$1"
+    point=$(df -Pk "$nearest" 2> /dev/null | awk 'NR == 2 { print $6 }')
+    awk -v point="$point" '$2 == point { options = $4 } END { print options }' /proc/mounts
+}
+
+# The running kernel, and the nearest directory that exists. Cloned machines share their /etc/machine-id.
+locate_directory() {
+    resolve_path "$1"
+    { cat /proc/sys/kernel/random/boot_id && stat -L -c %d:%i "$nearest"; } 2> /dev/null || :
+}
+
+sizes_beside() {
+    for live; do
+        if [ -L "$live" ]; then live=$(readlink -f "$live") || continue; fi
+        for path in "$live".*; do
+            if [ -d "$path" ]; then du -sk "$path"; fi
+        done
+    done
+}
+
+# DIRECTORY SUFFIX. tar's exit code 1 only says that a file changed meanwhile.
+pack_by_suffix() {
+    cd "$1" || exit 1
+    set -- *."$2"
+    if [ -e "$1" ]; then tar -chf - "$@" || test $? = 1; else head -c 1024 /dev/zero; fi
+}
+
+# USER DATA-DIR WAL-PARENT
+create_directories() {
+    set -e
+    if [ -n "$1" ] && ! id "$1" > /dev/null 2>&1; then
+        PATH=$PATH:/usr/sbin useradd --system --user-group --no-create-home --home-dir /nonexistent \
+            --shell /usr/sbin/nologin "$1"
+    fi
+    make_private "$2"
+    chown "${1:-root}:" "$2/"
+    # `member` is a file where `member remove` has moved the data aside.
+    if [ -f "$2/member" ]; then rm "$2/member"; fi
+    if [ -n "$3" ] && [ ! -d "$3" ]; then
+        make_private "$3"
+        chown "${1:-root}:" "$3/"
+    fi
+}

@@ -1,0 +1,25 @@
+# shellcheck shell=sh disable=SC2174
+# Paths that may not exist yet.
+
+# Sets $resolved to the place of a path, also behind a link whose target is missing, and $nearest to the part of it
+# that exists. Fails for a loop of links.
+resolve_path() {
+    nearest=$1 missing='' links=0
+    while [ ! -e "$nearest" ]; do
+        if [ -L "$nearest" ]; then
+            links=$((links + 1))
+            if [ "$links" -gt 40 ]; then return 1; fi
+            link=$(readlink "$nearest")
+            case $link in /*) nearest=${link%/} ;; *) nearest=$(dirname "$nearest")/${link%/} ;; esac
+        else
+            missing=/${nearest##*/}$missing nearest=$(dirname "$nearest")
+        fi
+    done
+    resolved=${nearest%/}$missing
+}
+
+# Creates a private directory. Its missing parents can be entered by all.
+make_private() {
+    resolve_path "$1" || { echo "$1 is a loop of links" >&2; exit 1; }
+    if [ ! -d "$1" ]; then (umask 022; mkdir -m 700 -p "$resolved"); fi
+}
