@@ -27,8 +27,10 @@ class Samples:
         self.ring: deque[Point] = deque(maxlen=SAMPLES)
 
     def start(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self.start)
-        sample = self._series.add(Reading(ParsedMetrics(self._metrics.render()), time.monotonic()), {})
+        try:
+            sample = self._series.add(Reading(ParsedMetrics(self._metrics.render()), time.monotonic()), {})
+        finally:  # counted from the end, so that requests get the interval however long a sample takes
+            self._timer = asyncio.get_running_loop().call_later(INTERVAL_S, self.start)
         if sample.seconds:
             self.ring.append(point_of(sample, time.time()))
 

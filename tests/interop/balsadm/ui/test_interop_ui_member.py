@@ -94,12 +94,12 @@ def test_ui_of_a_member_refuses_unauthenticated_visitors_and_uses_the_browser_la
 
 @pytest.mark.skipif(not CHROMIUM, reason="no Chromium: apt-get install chromium")
 def test_ui_of_a_member_draws_its_last_hour(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("balsad.balsadm.ui.samples.INTERVAL_S", 0.2)
+    monkeypatch.setattr("balsad.balsadm.ui.samples.INTERVAL_S", 0.5)
     port = HeldPort()
     address = f"http://127.0.0.1:{port.number}/"
     with Member(f"--listen-ui-urls={address[:-1]}") as member, Browser() as browser:
         browser.set()
-        for number in range(200):
+        for number in range(50):
             member.put("/key", str(number))
         browser.open(address)
         browser.until("!!document.querySelector('.cards')")

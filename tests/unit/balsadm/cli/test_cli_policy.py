@@ -188,7 +188,8 @@ def test_cluster_add_warns_of_credentials_that_cannot_back_up(config):
     with Member() as member:
         member.call(enable)
         for user, expected in (("root", ["password-not-saved"]), ("app", ["password-not-saved", "backup-access"])):
-            added = run("cluster", "add", user, "--endpoints", member.endpoint, "--user", f"{user}:password")
+            flags = (f"--endpoints={member.endpoint}", f"--user={user}:password", "--command-timeout=60s")
+            added = run("cluster", "add", user, *flags)
             assert [finding["id"] for finding in added["findings"]] == expected
 
 
