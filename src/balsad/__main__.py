@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from balsad.base.go.signals import end_by_interrupt, take_signals_as_go, write_stacks_at_once
+from balsad.base.sandbox import with_sandbox_hint
 from balsad.base.typed_text import tidy_variables
 from balsad.server import config as configuration
 from balsad.server.config import ClusterFullError, Loaded, LogSettings, Note, ServerConfig, StartError, build_info
@@ -87,7 +88,7 @@ def _start(arguments: list[str], loaded: Loaded, problem: str) -> int:
         except ClusterFullError:
             return _serve(config, is_proxy=True)
     except (StartError, OSError) as problem_found:
-        reason = _in_words(problem_found)
+        reason = with_sandbox_hint(_in_words(problem_found))
         if isinstance(problem_found, StartError) and problem_found.headline:
             _log.critical(problem_found.headline, extra={"error": reason})
             return 1
@@ -130,7 +131,7 @@ def _set_up_logs(settings: LogSettings) -> str:
     try:
         logs.set_up(level=settings.level, form=settings.format, outputs=settings.outputs, rotation=settings.rotation)
     except OSError as reason:
-        return str(reason)
+        return with_sandbox_hint(str(reason))
     return ""
 
 

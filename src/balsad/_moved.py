@@ -208,6 +208,9 @@ NAMES: dict[str, str] = {
     "balsad.balsadm.base.times:seconds_of": "parse_duration",
     "balsad.balsadm.base.times:time_of": "parse_past_time",
     "balsad.balsadm.base.times:time_words": "format_local_time",
+    "balsad.balsadm.cli.k8s_delete:without_foreign_finalizers": (
+        "balsad.balsadm.operations.k8s_objects:without_foreign_finalizers"
+    ),
     # balsadm: backup
     # balsadm: changes
     "balsad.balsadm.backup.changes.archiver:Follower": "Archiver",

@@ -17,6 +17,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import TYPE_CHECKING, Final
 
 from balsad.base.go.errors import reason as reason_of
+from balsad.base.sandbox import with_sandbox_hint
 from balsad.server.api import open_recorder
 from balsad.server.api.mount import mount
 from balsad.server.api.tracing import open_tracing
@@ -529,6 +530,7 @@ async def _serve(config: ServerConfig) -> int:
         signal.signal(caught[0], signal.SIG_DFL)
         os.kill(os.getpid(), caught[0])
     except (StorageError, RaftPanic, AssertionError, IncompatibleVersionError) as error:
-        log.critical("the member cannot continue", extra={"error": error})
+        reason = with_sandbox_hint(str(error)) if isinstance(error, StorageError) else error
+        log.critical("the member cannot continue", extra={"error": reason})
         return 1
     return 0

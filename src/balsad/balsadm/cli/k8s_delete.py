@@ -6,11 +6,9 @@ Deleting a namespace deletes its contents; deleting a CustomResourceDefinition d
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
-from itertools import islice
-from typing import Any, Final
+from typing import Final
 
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
 from balsad.balsadm.cli.k8s import (
@@ -25,7 +23,6 @@ from balsad.balsadm.cli.k8s import (
     root_of,
 )
 from balsad.balsadm.cli.names import refuse_empty, shown
-from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, PrefixScan, next_page_keys
 from balsad.balsadm.history import LiveState, State
 from balsad.balsadm.history.copies import extend_copy, keep_copy
 from balsad.balsadm.history.kinds import KindSamples, custom_kinds, is_own
@@ -34,63 +31,30 @@ from balsad.balsadm.history.objects import (
     below,
     directory_of,
     in_directory,
-    is_kind,
     kind_name,
     likely_directory,
 )
-from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly
+from balsad.balsadm.history.rollback import CALL_S
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.k8s import (
-    How,
-    UnreadableValueError,
-    decode,
-    decode_metadata,
-    finalizers_of,
-    find_stored,
-    read_stored,
-    without_finalizers,
+from balsad.balsadm.operations.k8s_objects import (
+    NAMESPACE,
+    NAMESPACES,
+    Chosen,
+    Survey,
+    deletion_obstacles,
+    free_request,
+    holder_of,
+    kind_to_read,
+    load_pages,
+    read_metadata,
+    scan_pages,
+    survey_objects,
+    write_objects,
 )
-from balsad.client import delete_request, put_request
-from balsad.client.messages import DeleteRangeRequest, KeyValue, PutRequest
+from balsad.client import delete_request
+from balsad.client.messages import DeleteRangeRequest, KeyValue
 
 _SHOWN: Final = 20
-_TRIES: Final = 20
-"""Number of tries for objects whose status is written at the same time."""
-_NAMESPACE: Final = "Namespace"
-_NAMESPACES: Final = "namespaces"
-_HOLDERS: Final = {
-    _NAMESPACES: _NAMESPACE,
-    "apiextensions.k8s.io/customresourcedefinitions": "CustomResourceDefinition",
-}
-"""Kinds whose objects have others below them, by their directory."""
-_CLEANUP: Final = "customresourcecleanup.apiextensions.k8s.io"
-"""Kubernetes itself removes this finalizer from a definition that has no objects left."""
-
-
-@dataclass(frozen=True, slots=True)
-class Chosen:
-    """The named object and everything that is deleted with it; a namespace comes after its contents."""
-
-    about: Object
-    directory: str
-    """A directory of `_HOLDERS`, or "" for an object with nothing below it."""
-    inside: Sequence[Object]
-    state: State
-
-    @property
-    def all(self) -> list[Object]:
-        return [*self.inside, self.about]
-
-
-@dataclass(slots=True)
-class Survey:
-    """What the plan needs to know of the chosen objects' values."""
-
-    finalizers: dict[bytes, list[str]] = field(default_factory=dict)
-    """Of each object that exists."""
-    touched: list[bytes] = field(default_factory=list)
-    deleted_count: int = 0
-    unreadable_count: int = 0
 
 
 def delete(context: Context) -> None:
@@ -112,7 +76,7 @@ def _delete_named(context: Context) -> None:
         state = context.session.call(LiveState.at(context.session.client, about))
     chosen, finalizers_only = choose(context, state), context.flags.on("finalizers-only")
     own = context.session.call(state.load([chosen.about.key])).get(chosen.about.key)
-    survey = _survey(context, chosen, finalizers_only)
+    survey = survey_objects(context.session, chosen, finalizers_only)
     _show(context, chosen, own, survey)
     if finalizers_only and survey.unreadable_count:
         context.output.find("closed-values", severity="info", count=survey.unreadable_count)
@@ -123,7 +87,7 @@ def _delete_named(context: Context) -> None:
     _confirm(context, len(survey.touched), survey.deleted_count)
     itself, inside = split_contents(survey.touched, shown(chosen.about.key))
     with needs(common_directory(survey.touched), writes=True):
-        _copy_and_write(context, load_pages(context, state, inside, itself), state.revision, chosen.about.key)
+        _copy_and_write(context, load_pages(context.session, state, inside, itself), state.revision, chosen.about.key)
     if not finalizers_only and chosen.directory:
         _report_new_objects(context, chosen)
 
@@ -134,7 +98,7 @@ def _delete_kind(context: Context, kind: str) -> None:
     refuse_empty(context, "namespace")
     if not kind.strip():
         raise Problem("k8s-empty", code=USAGE)
-    if _holder(kind) or context.flags.on("finalizers-only"):
+    if holder_of(kind) or context.flags.on("finalizers-only"):
         raise Problem("k8s-all-unsupported", code=USAGE)
     with needs_kind(context, kind) as about:
         revision = session.call(LiveState.at(session.client, about)).revision
@@ -150,7 +114,7 @@ def _delete_kind(context: Context, kind: str) -> None:
     output.say("k8s.all-warning")
     _confirm(context, count, count)
     with needs(prefix, writes=True):
-        _copy_and_write(context, _scan(context, prefix, count), revision, prefix)
+        _copy_and_write(context, scan_pages(context.session, prefix, count), revision, prefix)
     output.result["remaining"] = remaining = _count(context, prefix)
     if remaining:
         output.find("objects-remain", about=name, count=remaining)
@@ -180,41 +144,9 @@ def _count(context: Context, prefix: bytes) -> int:
         return context.session.call(request).count
 
 
-def _scan(context: Context, prefix: bytes, count: int) -> Iterator[list[KeyValue]]:
-    """At most the confirmed number of objects: a client may create them faster than they are deleted."""
-    scan = PrefixScan(context.session.client, prefix, CALL_S)
-    while scan.has_more and count:
-        page = context.session.call(scan.next_page())[:count]
-        count -= len(page)
-        yield page
-
-
-def load_pages(context: Context, state: State, *groups: Sequence[bytes]) -> Iterator[list[KeyValue]]:
-    """The values of the keys that exist. No page spans two groups."""
-    for group in groups:
-        keys, limit = iter(group), FIRST_PAGE_KEYS
-        while part := list(islice(keys, limit)):
-            page = list(context.session.call(state.load(part)).values())
-            limit = next_page_keys(limit, page, PAGE_KEYS_MAX)
-            if page:
-                yield page
-
-
 def split_contents(keys: Sequence[bytes], about: str) -> tuple[list[bytes], list[bytes]]:
     """The named object, and its contents."""
     return [key for key in keys if shown(key) == about], [key for key in keys if shown(key) != about]
-
-
-def _survey(context: Context, chosen: Chosen, finalizers_only: bool) -> Survey:
-    survey = Survey()
-    for page in load_pages(context, chosen.state, [obj.key for obj in chosen.all]):
-        for kv in page:
-            survey.finalizers[kv.key] = _finalizers(kv)
-            survey.unreadable_count += not _is_readable(kv)
-            if not finalizers_only or _has_foreign_finalizers(kv):
-                survey.touched.append(kv.key)
-                survey.deleted_count += not finalizers_only or _waits_only_for_finalizers(kv)
-    return survey
 
 
 def _confirm(context: Context, count: int, deleted_count: int) -> None:
@@ -230,7 +162,7 @@ def _confirm(context: Context, count: int, deleted_count: int) -> None:
 def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revision: int, about: bytes) -> None:
     """Each page is synced to the copy before any of its objects changes."""
     output, finalizers_only = context.output, context.flags.on("finalizers-only")
-    change = _free if finalizers_only else lambda kv: delete_request(kv.key)
+    change = free_request if finalizers_only else lambda kv: delete_request(kv.key)
     facts = {"cluster": context.session.connection.title, "revision": revision, "about": shown(about)}
     copy, path = keep_copy(os.environ, datetime.now(UTC), facts)
     output.result.update(copy=copy, path=path)
@@ -241,7 +173,7 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
         with output.progress("k8s.progress") as meter:
             for page in pages:
                 extend_copy(path, page)
-                conflicts |= _write(context, page, change)
+                conflicts |= write_objects(context.session, page, change)
                 changed = [kv for kv in page if kv.key not in conflicts]
                 changed_count += len(changed)
                 deleted_count += sum(isinstance(change(kv), DeleteRangeRequest) for kv in changed)
@@ -261,34 +193,24 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
         output.say("rollback.undo", command=context.session.for_this_cluster(f"balsadm k8s undo {copy}"))
 
 
-def _holder(kind: str) -> str:
-    """The directory of a kind whose objects have others below them, else ""."""
-    return next((directory for directory, holder in _HOLDERS.items() if is_kind(kind, holder, directory)), "")
-
-
-def kind_to_read(kind: str) -> str:
-    """The kind that has to be read to find an object with what is below it: "" means all, as for a namespace."""
-    return "" if _holder(kind) == _NAMESPACES else kind
-
-
 def choose(context: Context, state: State) -> Chosen:
     kind, name = named(context)
-    directory = _holder(kind)
+    directory = holder_of(kind)
     inside = _inside(context, state, directory, name)
     try:
         about = find(context, state, kind, name)[0]
     except Problem as problem:
-        if problem.id != "k8s-no-object" or not inside or directory != _NAMESPACES:
+        if problem.id != "k8s-no-object" or not inside or directory != NAMESPACES:
             raise
         # Objects may outlive their namespace if a controller created them during its deletion.
-        about = Object(f"{root_of(context)}/{directory}/{name}".encode(), _NAMESPACE, "", name)
+        about = Object(f"{root_of(context)}/{directory}/{name}".encode(), NAMESPACE, "", name)
     return Chosen(about, directory, inside, state)
 
 
 def _inside(context: Context, state: State, directory: str, name: str) -> list[Object]:
     """The objects in a namespace, or those of a definition, PLURAL.GROUP."""
     root = root_of(context)
-    if directory == _NAMESPACES:
+    if directory == NAMESPACES:
         return everything(context, state, name)
     plural, _, group = name.partition(".")
     if not directory or not group:
@@ -305,87 +227,17 @@ def _report_new_objects(context: Context, chosen: Chosen) -> None:
     report_conflicts(context, "made-meanwhile", [obj.key for obj in remaining if obj.key not in known])
 
 
-def _write(
-    context: Context, kvs: Sequence[KeyValue], change: Callable[[KeyValue], PutRequest | DeleteRangeRequest]
-) -> set[bytes]:
-    """Change the objects; returns the keys that another user changed meanwhile, and that were left alone.
-
-    A status update does not count: Kubernetes keeps rewriting the status of a stuck namespace.
-    """
-    seen = {kv.key: kv for kv in kvs}
-    left, changed = list(kvs), set[bytes]()
-    for _ in range(_TRIES):
-        conflicts = context.session.call(
-            write_singly(context.session.client, [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in left])
-        )
-        if not conflicts:
-            return changed
-        state = context.session.call(LiveState.at(context.session.client, conflicts[0]))
-        now = context.session.call(state.load(conflicts))
-        left = [kv for kv in now.values() if _is_same_but_status(seen[kv.key], kv)]
-        # A missing object was deleted by Kubernetes.
-        changed |= now.keys() - {kv.key for kv in left}
-    return changed | {kv.key for kv in left}
-
-
-def _is_same_but_status(old: KeyValue, new: KeyValue) -> bool:
-    try:
-        return {**decode(old.value), "status": None} == {**decode(new.value), "status": None}
-    except UnreadableValueError:
-        return False
-
-
-def _free(kv: KeyValue) -> PutRequest | DeleteRangeRequest:
-    """Like the API server, delete an object that was only waiting for its last finalizer."""
-    return (
-        delete_request(kv.key)
-        if _waits_only_for_finalizers(kv)
-        else put_request(kv.key, without_foreign_finalizers(kv.value), lease=kv.lease)
-    )
-
-
-def without_foreign_finalizers(value: bytes) -> bytes:
-    """An object without the finalizers that only its own controllers remove."""
-    return without_finalizers(value, and_spec=False)
-
-
-def _waits_only_for_finalizers(kv: KeyValue) -> bool:
-    """Whether an object is being deleted and only its finalizers keep it: no kubelet, no contents."""
-    metadata = read_metadata(kv)
-    is_over = bool(metadata.get("deletionTimestamp")) and not metadata.get("deletionGracePeriodSeconds")
-    stored = read_stored(kv.value)
-    return is_over and (stored.api_version, stored.kind) != ("v1", _NAMESPACE)
-
-
-def _finalizers(kv: KeyValue, *, and_spec: bool = True) -> list[str]:
-    """The finalizers of an object; none for one that cannot be read."""
-    try:
-        return finalizers_of(kv.value, and_spec=and_spec)
-    except UnreadableValueError:
-        return []
-
-
-def _has_foreign_finalizers(kv: KeyValue) -> bool:
-    """Whether finalizers hold an object that Kubernetes does not remove by itself."""
-    return any(name != _CLEANUP for name in _finalizers(kv, and_spec=False))
-
-
-def _is_readable(kv: KeyValue) -> bool:
-    stored = find_stored(kv.value)
-    return stored is not None and stored.how in (How.PROTOBUF, How.JSON)
-
-
 def _show(context: Context, chosen: Chosen, own: KeyValue | None, survey: Survey) -> None:
     about = chosen.about
     context.output.result.update(kind=about.kind, namespace=about.namespace, name=about.name, inside=len(chosen.inside))
     since = read_metadata(own).get("deletionTimestamp")
     if own is not None and since:
         context.output.say("k8s.terminating", kind=about.kind, name=about.name, since=since)
-        context.output.result["waits_for"] = obstacles = _obstacles(own)
+        context.output.result["waits_for"] = obstacles = deletion_obstacles(own)
         for message in obstacles:
             context.output.say("k8s.obstacle", message=message)
     if chosen.directory:
-        text_id = "k8s.inside" if chosen.directory == _NAMESPACES else "k8s.defined"
+        text_id = "k8s.inside" if chosen.directory == NAMESPACES else "k8s.defined"
         context.output.say(text_id, name=about.name, count=len(chosen.inside))
     holders = {key: names for key, names in survey.finalizers.items() if names}
     existing = [obj for obj in chosen.all if obj.key in survey.finalizers]
@@ -397,26 +249,6 @@ def _show(context: Context, chosen: Chosen, own: KeyValue | None, survey: Survey
     if len(rows) > _SHOWN:
         context.output.say("restore.more", count=len(rows) - _SHOWN)
     context.output.say("k8s.kubectl-first")
-
-
-def _obstacles(kv: KeyValue) -> list[str]:
-    """Why Kubernetes has not finished the deletion of a namespace or a definition, in its own words."""
-    try:
-        conditions = (decode(kv.value).get("status") or {}).get("conditions") or []
-    except UnreadableValueError:
-        return []
-    return [
-        str(condition.get("message"))
-        for condition in conditions
-        if condition.get("status") == "True" and str(condition.get("type")).startswith(("Namespace", "Terminating"))
-    ]
-
-
-def read_metadata(kv: KeyValue | None) -> dict[str, Any]:
-    try:
-        return decode_metadata(kv.value) if kv else {}
-    except UnreadableValueError:
-        return {}
 
 
 def report_conflicts(context: Context, finding: str, keys: Sequence[bytes]) -> None:

@@ -14,12 +14,8 @@ from balsad.balsadm.cli.k8s import (
 )
 from balsad.balsadm.cli.k8s_delete import (
     choose,
-    kind_to_read,
-    load_pages,
-    read_metadata,
     report_conflicts,
     split_contents,
-    without_foreign_finalizers,
 )
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history import FileState, LiveState, State, differences
@@ -32,6 +28,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import (
     UnreadableValueError,
 )
+from balsad.balsadm.operations.k8s_objects import kind_to_read, load_pages, read_metadata, without_foreign_finalizers
 from balsad.client.messages import KeyValue, PutRequest
 
 
@@ -94,7 +91,7 @@ def _plan_pages(context: Context, old: State, *groups: Sequence[bytes]) -> Itera
     """For each page of old objects: how it differs from the cluster, and the writes that may restore it."""
     session = context.session
     leases = session.call(live_leases(session.client))
-    for page in load_pages(context, old, *groups):
+    for page in load_pages(context.session, old, *groups):
         now = session.call(LiveState.at(session.client, page[0].key))
         changes = differences(old, now, [kv.key for kv in page])
         plan = session.call(plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases))

@@ -10,43 +10,34 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from typing import Final
 
-from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import make_runner, start
 from balsad.balsadm.cli.space import advising_if_stopped, report_contents
-from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
-from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden, report_removed_pods
 from balsad.balsadm.doctor.member_log import diagnose_member
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
-from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.inspection import find_host, host_for_script, reinspect
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
-from balsad.balsadm.hosts.model.installers import ClusterNames, Task
-from balsad.balsadm.hosts.model.release import series_name
+from balsad.balsadm.hosts.inspection import find_host
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
-from balsad.balsadm.operations.engine.gate import is_in_quorum, oldest_series, probe_after_election, report_finalizing
+from balsad.balsadm.operations.engine.gate import is_in_quorum
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
-from balsad.balsadm.operations.engine.installed_program import ProgramTooOld, require_not_newer
+from balsad.balsadm.operations.engine.installed_program import ProgramTooOld
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.journal import Journal, refuse_second, unfinished
 from balsad.balsadm.operations.engine.leftovers import Leftover, journaled_stamps, of_journals, on_host
 from balsad.balsadm.operations.engine.member_hosts import (
     has_data,
-    inspect_member,
     list_members,
-    refuse_host_of_another,
-    report_data_dir,
 )
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.engine.steps import plan_of
@@ -59,16 +50,14 @@ from balsad.balsadm.operations.recover.free_space import (
     plan_space,
     save_history,
 )
+from balsad.balsadm.operations.recover.member_planner import MemberPlanner
 from balsad.balsadm.operations.recover.move_leader import LeaderGoal, MoveLeader, plan_leader_move
 from balsad.balsadm.operations.recover.replace_member import (
     MemberGoal,
     MemberPlan,
     ReplaceMember,
-    find_member,
-    old_version,
     reinstall_commands,
 )
-from balsad.balsadm.operations.upgrade.records import upgraded_to
 from balsad.ctl.go_text import humanize_bytes
 
 _ALL: Final = "all"
@@ -84,7 +73,9 @@ def member(context: Context) -> None:
     goal = MemberGoal(member=context.args[0], peer_url=context.flags.text("peer-url"), script_dir=script_dir)
     with runner.prepared() as journal:
         try:
-            runner.carry_out(cluster, journal, ReplaceMember, lambda: _plan_member(context, cluster, journal), goal)
+            runner.carry_out(
+                cluster, journal, ReplaceMember, lambda: _plan_member(context, cluster, journal, goal), goal
+            )
         except ProgramTooOld as problem:
             raise problem.suggest(*_advise_on_old_program(context, plan_of(MemberPlan, journal))) from None
 
@@ -100,89 +91,14 @@ def _advise_on_old_program(context: Context, plan: MemberPlan) -> list[str]:
     return [supervisor_of(plan.host).start_command(), *commands[:1]] if is_startable else commands[:1]
 
 
-def _plan_member(context: Context, cluster: ClusterClient, journal: Journal) -> MemberPlan:
-    peer_url, script_dir = context.flags.text("peer-url"), context.flags.text("print")
-    if peer_url and not is_peer_url(peer_url):
-        raise Problem("peer-url", code=USAGE, text=peer_url)
-    members = probe_after_election(context.session)
-    zombies = find_zombies(members, context.session.recorded)
-    named = [peer for peer in members if context.args[0] in (peer.member.name, f"{peer.member.ID:x}")]
-    if zombie := next((peer for peer in named if peer in zombies), None):
-        raise Problem("zombie-member", code=REFUSED, name=zombie.name, member_id=f"{zombie.member.ID:x}")
-    if not named and not peer_url:
-        peer_url = _peer_url_of_pod(context)
-        if not peer_url:
-            raise _unlisted(context, members)
-    old, others = find_member(members, context.args[0], peer_url)
-    if old.status is None and old.member.ID:
-        refuse_expired_certificates(context, cluster.client, [old])
-        report_hidden(context, members)
-    known = KnownMember(
-        name=old.name, id=f"{old.member.ID:x}", peer_urls=(peer_url,) if peer_url else tuple(old.member.peerURLs)
-    )
-    if script_dir:
-        host = host_for_script(known, context.session.connection.host_settings(old.name), Task.REPLACE_MEMBER)
-    else:
-        survivor = max(others, key=lambda other: other.is_healthy).member
-        names = ClusterNames(survivor=hostname_of(survivor.peerURLs[0]), member_id=known.id)
-        host = inspect_member(context.session, known).require_control(Task.REPLACE_MEMBER, names)
-    refuse_host_of_another(host, old, others)
-    report_data_dir(context.output, host)
-    db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
-    require_space(journal.directory, 4 * db_bytes)  # the backup, the seed, its data dir and its archive
-    if not script_dir:
-        HostWork(host, journal.stamp).require_space(db_bytes)
-    plan = MemberPlan(
-        member=old.name,
-        old_id=old.member.ID,
-        is_learner=old.member.isLearner or not old.member.ID,
-        host=host,
-        stamp=journal.stamp,
-        print=os.path.abspath(script_dir) if script_dir else "",
-        data_version=series_name(oldest_series(others)),
-        was_healthy=old.is_healthy,
-        upgraded_to=upgraded_to(context.session.connection.title, old.name),
-        old_hosts=_old_hosts(context, others),
-    )
-    if not script_dir:
-        _require_established_program(context, plan, members)
-    report_finalizing(context.output, cluster, old, others)
-    _report_member(context, old, others, host)
+def _plan_member(context: Context, cluster: ClusterClient, journal: Journal, goal: MemberGoal) -> MemberPlan:
+    planner = MemberPlanner(context.session, cluster, context.output, goal)
+    if planner.old.status is None and planner.old.member.ID:
+        refuse_expired_certificates(context, cluster.client, [planner.old])
+        report_hidden(context, planner.members)
+    plan = planner.plan(journal)
+    _report_member(context, planner.old, planner.others, plan.host)
     return plan
-
-
-def _require_established_program(context: Context, plan: MemberPlan, members: Sequence[MemberStatus]) -> None:
-    """A package update may have replaced the program, and the repair would then be an upgrade without any checks."""
-    versions = [peer.status.version for peer in members if peer.is_alive and peer.status is not None]
-    try:
-        require_not_newer(reinspect(plan.host), [*versions, plan.upgraded_to])
-    except Problem as problem:
-        if problem.id == "program-too-new":
-            problem.suggest(*reinstall_commands(plan)[:1])
-            if both := " && ".join(map(context.session.for_this_cluster, reinstall_commands(plan))):
-                context.output.note("member.reinstall", name=plan.member, command=both)
-        raise
-
-
-def _unlisted(context: Context, members: Sequence[MemberStatus]) -> Problem:
-    """The member may have been removed, or be listed without a name. Its last address may still be on record."""
-    name = context.args[0]
-    context.output.note("member.unlisted", name=name)
-    problem = Problem("no-such-member", code=USAGE, name=name, known=", ".join(peer.name for peer in members))
-    recorded = [known for record in context.session.recorded for known in record.members if known.name == name]
-    if recorded and recorded[-1].peer_urls:
-        problem.suggest(f"{context.output.retry_command} --peer-url={quote(recorded[-1].peer_urls[0])}")
-    return problem
-
-
-def _peer_url_of_pod(context: Context) -> str:
-    """Bitnami's pre-stop hook removes a member whenever its pod is deleted."""
-    statefulset, name = context.session.connection.statefulset, context.args[0]
-    if statefulset is None or name not in statefulset.pod_names:
-        return ""
-    from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
-
-    return next(iter(MemberPod(statefulset, name).peer_urls), "")
 
 
 def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberStatus], host: MemberHost) -> None:
@@ -200,19 +116,6 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
         context.output.say("member.answers", name=old.name)
     voters = [other.name for other in others if is_in_quorum(other) and not other.member.isLearner]
     context.output.say("member.others", alive=", ".join(voters))
-
-
-def _old_hosts(context: Context, members: Sequence[MemberStatus]) -> tuple[MemberHost, ...]:
-    """Hosts of members whose snapshots lack what only their logs have. Raises Problem with --print."""
-    hosts = []
-    for peer in members:
-        if version := old_version(peer):
-            if context.flags.text("print"):
-                raise Problem("too-old-to-replace", code=REFUSED, name=peer.name, version=version)
-            hosts.append(
-                find_host(peer.name, peer.member.peerURLs, context.session.connection.host_settings(peer.name))
-            )
-    return tuple(hosts)
 
 
 # ---- recover space

@@ -99,6 +99,7 @@ _HOST: Final = {
     "service": _string("The systemd unit that runs the member."),
     "stop": _string("Shell command that stops the member, run on its host."),
     "start": _string("Shell command that starts the member, run on its host."),
+    "user": _string("The user that runs the member and owns its data, or `UID:GID`, if it cannot be detected."),
     "metrics-url": _string("Where `top`, `doctor` and the guard read the member's metrics. Default: its client URL."),
     "program-dir": _string("Directory on the host below which new releases are installed. Default: `/opt`."),
     "distribution": _string("`talos`, `k3s` or `rke2`, for a host without ssh. Commands then print its own procedure."),

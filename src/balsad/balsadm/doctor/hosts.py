@@ -106,6 +106,7 @@ def _check_repairable(
         require_intact_files(installation)
     supervisor_of(host).require_startable()
     supervisor_of(host).require_movable_data()
+    supervisor_of(host).require_placeable_data(installation)
     if is_reachable:
         HostWork(host, "").require_space(max(other.size for other in members))
     if installation.stored is not None:

@@ -321,19 +321,19 @@ class _Inspection:
         host, running, stored = self.result.host, self.result.running, self.result.next_start
         if (server := self.result.server) is not None:
             host = replace(host, client_urls=server.endpoints, quota_bytes=_quota_bytes(server))
-        if stored is not None:
-            host = replace(host, user=stored.user)
-        if self.has_commands:
-            host = replace(host, user=host.user or self.survey.sudo_user)
-        elif stored is not None and stored.manifest:
-            host = replace(host, manifest=stored.manifest, has_openrc=self.survey.has_openrc)
-        elif stored is None or not (stored.unit or stored.start) or (running is not None and stored.is_stopped):
+        if not self.has_commands:
+            host = self._with_detected(host, running, stored)
+        user = host.user or supervisor_of(host).data_user(replace(self.result, next_start=stored), self.survey)
+        self.result = replace(self.result, host=replace(host, user=user, is_certain=True))
+
+    def _with_detected(self, host: MemberHost, running: EtcdServer | None, stored: EtcdServer | None) -> MemberHost:
+        if stored is not None and stored.manifest:
+            return replace(host, manifest=stored.manifest, has_openrc=self.survey.has_openrc)
+        if stored is None or not (stored.unit or stored.start) or (running is not None and stored.is_stopped):
             self._refuse_masked(NoSupervisor)
-            service = server.source if server else host.service
+            service = server.source if (server := running or stored) else host.service
             raise NoSupervisor("no-service", code=REFUSED, member=host.name, host=host.place, service=service)
-        else:
-            host = self._with_service(host, stored)
-        self.result = replace(self.result, host=replace(host, is_certain=True))
+        return self._with_service(host, stored)
 
     def _with_service(self, host: MemberHost, stored: EtcdServer) -> MemberHost:
         """A container that a unit runs is controlled through that unit."""

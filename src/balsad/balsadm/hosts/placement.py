@@ -9,12 +9,13 @@ import os
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, machine_of
 from balsad.balsadm.hosts.transport.script import Script, assign, load_script
 
 DATA_LOCK: Final = load_script(__name__, "data_lock.sh")
-FUNCTIONS: Final = load_script(__name__, "placement.sh")
+FUNCTIONS: Final = PATHS + load_script(__name__, "placement.sh")
 CHANGED: Final = "the data has changed since it was checked"
 """The error of `require_unchanged` in placement.sh."""
 
@@ -37,6 +38,24 @@ def variables(host: MemberHost, **more: str) -> Script:
 def require_movable(host: MemberHost) -> None:
     if paths := machine_of(host).run(_script(host).call("unmovable")).splitlines():
         raise Problem("data-unmovable", code=REFUSED, member=host.name, host=host.place, path=paths[0])
+
+
+def require_placeable(host: MemberHost) -> None:
+    """Refuse a host on which the directories of new data could not be created."""
+    kind, _, subject = machine_of(host).run(_script(host).call("find_obstacle")).partition(" ")
+    if kind == "tool":
+        raise Problem("host-lacks-tool", code=REFUSED, tool=subject, member=host.name, host=host.place)
+    if kind == "user":
+        raise Problem("host-lacks-user", code=REFUSED, user=subject, member=host.name, host=host.place)
+    if kind == "mount":
+        raise Problem("disk-not-mounted", code=REFUSED, path=subject, member=host.name, host=host.place)
+    if kind:
+        raise Problem("directory-unwritable", code=REFUSED, path=subject, member=host.name, host=host.place)
+
+
+def has_owner(host: MemberHost) -> bool:
+    """Whether old data or the data directory shows who must own new data."""
+    return bool(machine_of(host).run(_script(host).call("has_owner")))
 
 
 def fingerprint(host: MemberHost) -> str:

@@ -24,6 +24,7 @@ _UNIT: Final = re.compile(r"(?m)^\d+:(?:name=systemd)?:(?:/[^/]+\.slice)*/([^/]+
 class Process:
     pid: str
     settings: MemberSettings
+    user: str
     unit: str
     container_id: str
     open_db: str
@@ -38,7 +39,12 @@ class Process:
             if files := probe.read(source):
                 settings = replace(settings, files={path: files[source]})
         server = describe_server(
-            settings, source=f"pid {self.pid}", pid=self.pid, container_id=self.container_id, open_db=self.open_db
+            settings,
+            source=f"pid {self.pid}",
+            pid=self.pid,
+            user=self.user,
+            container_id=self.container_id,
+            open_db=self.open_db,
         )
         if not server.data_dir and self.data_dir:  # its config file has become invalid
             return replace(server, data_dir=settings.host_path(self.data_dir))
@@ -76,6 +82,7 @@ def read_processes(probe: Probe) -> Iterator[Process]:
         yield Process(
             pid=pid,
             settings=settings,
+            user=probe.text("owner", pid),
             unit="".join(_UNIT.findall(groups)[:1]),
             container_id="".join(re.findall("[0-9a-f]{64}", groups)[-1:]),
             open_db=f"/proc/{pid}/fd/{descriptor[1]}" if descriptor else "",

@@ -31,7 +31,7 @@ class MemberHost:
     manifest: str = ""
     """The file of its static pod."""
     user: str = ""
-    """The owner of its data, where a unit says so."""
+    """The user that runs it, by name or as `UID:GID`; empty for root, and if that is unknown."""
     stop: str = ""
     start: str = ""
     is_certain: bool = False

@@ -42,6 +42,9 @@ class EtcdServer:
     start: str = ""
     """The commands of a container or an OpenRC service."""
     user: str = ""
+    """A name or `UID:GID`; empty for root. A process always has the latter."""
+    hides_user: bool = False
+    """Whether its user on the host is unknown."""
     is_stopped: bool = False
     """Whether an operator stopped it."""
     dependents: tuple[str, ...] = ()

@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154,SC2174
-# Puts new data in place, and moves old data aside. Needs data_lock.sh, $stamp and the member's variables.
+# Puts new data in place, and moves old data aside. Needs paths.sh, data_lock.sh, $stamp and the member's variables.
 
 set -eu
 
@@ -36,6 +36,8 @@ if [ -n "${side:-}" ]; then new="$side/member.new" aside="$side/member.$stamp"; 
 # A log in its usual place moves with the data.
 if [ "$wal" = "$data/member/wal" ]; then wal=''; fi
 wal=$(followed "$wal")
+# The link of a log whose disk is new has no target yet.
+if [ -L "$wal" ] && resolve_path "$wal"; then wal=$resolved; fi
 
 # Prints the mount points, which cannot be renamed, and the link targets that also hold other directories.
 unmovable() {
@@ -50,6 +52,79 @@ require_movable() {
     if [ -n "$(unmovable)" ]; then
         echo "cannot move $(unmovable) aside: it is a mount point, or holds other directories" >&2; exit 1
     fi
+}
+
+owner_of() { stat -L -c %u:%g "$1" 2> /dev/null || :; }
+is_user() { [ -n "$1" ] && [ "${1%:*}" != 0 ]; }
+
+# The owner of the member's data, or else of the newest that a repair has moved aside.
+old_owner() {
+    owner=''
+    for path in "${side:-$data}"/member.[0-9]*/snap "$data/member/snap"; do
+        if [ -d "$path" ]; then owner=$(owner_of "$path"); fi
+    done
+    echo "$owner"
+}
+
+# $user as UID:GID; empty if the host has no such user.
+named_owner() {
+    case $user in
+        '') ;;
+        *[!0-9:]*)
+            uid=$(id -u "${user%%:*}" 2> /dev/null) || return 0
+            echo "$uid:$(id -g "${user%%:*}")" ;;
+        *:*) echo "$user" ;;
+        *) echo "$user:$(id -g "$user" 2> /dev/null || echo "$user")" ;;
+    esac
+}
+
+# The old data comes first, because a container may map its user to another one. For the same reason, the data dir
+# comes before a numeric $user. The data dir may also be root's, with rights for etcd's group.
+new_owner() {
+    case $user in *:*) named='' ;; *) named=$(named_owner) ;; esac
+    current=$(owner_of "$data/member/snap")
+    for owner in "$current" "$named" "$(owner_of "$data")" "$(named_owner)"; do
+        if is_user "$owner"; then echo "$owner"; return; fi
+    done
+    if [ -z "$user" ] && is_user "$(old_owner)"; then old_owner; return; fi
+    echo "${current:-0:0}"
+}
+
+# Whether anything on the host shows who must own new data. A user other than root has no choice.
+has_owner() {
+    if [ "$(id -u)" != 0 ] || [ -n "$(old_owner)" ] || is_user "$(owner_of "$data")"; then echo yes; fi
+}
+
+# Prints the first mount point above the path $1 that /etc/fstab has, but that is not mounted.
+unmounted() {
+    if [ ! -r /etc/fstab ]; then return; fi
+    awk -v path="$1/" '
+        FILENAME == "/proc/mounts" { mounted[$2]; next }
+        { sub(/\/+$/, "", $2) }
+        /^[ \t]*#/ || $2 == "" || $2 in mounted || $4 ~ /noauto|x-systemd.automount/ { next }
+        index(path, $2 "/") == 1 { print $2; exit }' /proc/mounts /etc/fstab
+}
+
+# Prints what would make place_data fail: a kind, and the path or name that it is about.
+find_obstacle() {
+    for tool in tar gzip; do
+        if ! command -v $tool > /dev/null; then echo "tool $tool"; return; fi
+    done
+    if [ -n "$user" ] && [ -z "$(named_owner)" ] && ! is_user "$(old_owner)"; then echo "user $user"; return; fi
+    for path in "$data" "${member%/*}" "${wal%/*}"; do
+        if [ -z "$path" ]; then continue; fi
+        if ! resolve_path "${path%/}" || [ ! -d "$nearest" ] || [ ! -w "$nearest" ]; then
+            echo "directory $nearest"; return
+        fi
+        if [ ! -d "$path" ]; then
+            point=$(unmounted "$resolved")
+            if [ -n "$point" ]; then echo "mount $point"; return; fi
+        fi
+    done
+}
+require_placeable() {
+    obstacle=$(find_obstacle)
+    if [ -n "$obstacle" ]; then echo "cannot put new data in place; check the $obstacle" >&2; exit 1; fi
 }
 
 move_aside() {
@@ -100,17 +175,15 @@ place_data() {
     # Whatever needs disk space is written before anything is moved.
     if [ ! -e "$aside" ]; then
         require_movable
-        mkdir -m 700 -p "$data"
+        make_private "$data"
         rm -rf "$new"
         mkdir -m 700 "$new"
         tar -xzf "$archive" -C "$new"
-        # The data dir may be a link, or root's with rights for etcd's group.
-        owner=$(stat -L -c %u:%g "$data")
-        if [ "${owner%:*}" = 0 ] && [ -e "$data/member/snap" ]; then owner=$(stat -L -c %u:%g "$data/member/snap"); fi
+        owner=$(new_owner)
         # A data dir that was lost is recreated, and the disk below may be new, too.
-        if [ "${owner%:*}" = 0 ] && [ -n "$user" ]; then
-            case "$user" in *:*) owner=$user ;; *) owner=$(id -u "$user"):$(id -g "$user") ;; esac
-            chown "$owner" "$data"
+        if [ -z "${runs_as_member:-}" ] && is_user "$owner" && [ ! -e "$data/member/snap" ]; then
+            # Another user's directory with rights for a group may be shared.
+            case $(stat -L -c %u:%a "$data") in [1-9]*:77? | [1-9]*:?77?) ;; *) chown "$owner" "$data/" ;; esac
         fi
         if [ -z "${runs_as_member:-}" ]; then chown -R "$owner" "$new"; fi
         if command -v chcon > /dev/null; then chcon -R --reference="$data" "$new" 2> /dev/null || true; fi
@@ -119,6 +192,10 @@ place_data() {
     fi
     if [ -n "$wal" ] && [ -e "$new/wal" ]; then
         rm -rf "$wal.new"
+        if [ ! -d "${wal%/*}/" ]; then
+            make_private "${wal%/*}"
+            if [ -z "${runs_as_member:-}" ]; then chown "$(owner_of "$new")" "${wal%/*}/"; fi
+        fi
         cp -a "$new/wal" "$wal.new"
         rm -r "$new/wal"
     fi
@@ -136,7 +213,7 @@ place_data() {
 }
 
 retire_data() {
-    mkdir -m 700 -p "$data"
+    make_private "$data"
     # A file replaces the member directory, so that an etcd started here cannot serve the old data.
     if [ ! -e "$aside" ] && [ -e "$data/member" ]; then require_unchanged; move_aside; fi
     if [ ! -e "$data/member" ]; then
@@ -148,7 +225,8 @@ retire_data() {
 # SIZE. The directory is beside the data, where there is disk space. A connection that breaks ends the input too.
 receive_data() {
     work="${side:-$data}/repair.$stamp" archive=data.$$.tar.gz
-    mkdir -m 700 -p "$data" "$work"
+    make_private "$data"
+    make_private "$work"
     cd "$work"
     rm -f data.*.tar.gz
     (umask 077; cat > "$archive")

@@ -12,6 +12,7 @@ has_opened() {
 case "${1:-}" in
 stop)
     require_movable
+    require_placeable
     stop_etcd
     echo "$name has stopped"
     ;;

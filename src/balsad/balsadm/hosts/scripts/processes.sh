@@ -13,6 +13,7 @@ probe_processes() {
         section cmdline "$pid"; cat "$process/cmdline"
         if is_denied "$process/environ"; then section denied "$process/environ"; fi
         section environ "$pid"; tr '\0\n' '\n\1' < "$process/environ" | grep -a ^ETCD_
+        section owner "$pid"; awk '/^Uid:/ { user = $3 } /^Gid:/ { print user ":" $3 }' "$process/status"
         section cwd "$pid"; readlink "$process/cwd"
         section fd "$pid"; ls -ln "$process/fd" | grep '/member/snap/db$'
         section cgroup "$pid"

@@ -12,7 +12,7 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, Scan, ServiceInstaller, Surveyor
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
@@ -27,6 +27,13 @@ _QUESTIONS: Final = load_script(__name__, "commands_probe.sh")
 _CONTROL: Final = load_script(__name__, "commands.sh")
 _OWN_STOP: Final = load_script(__name__, "commands_stop.sh")
 _OWN_START: Final = load_script(__name__, "commands_start.sh")
+_STARTS_SERVER: Final = re.compile(r"-(data-dir|config-file)[= ]|ETCD_DATA_DIR")
+_CHANGES_USER: Final = re.compile(
+    r"(?<![\w.-])(su|sudo|doas|runuser|setpriv|gosu|su-exec|chpst|(s6-)?(setuidgid|applyuidgid)|setuser|chroot|capsh"
+    r"|start-stop-daemon|supervise-daemon|daemon|daemonize|systemd-run|docker|podman|nerdctl|bwrap|unshare|nsenter"
+    r"|systemctl|service|rc-service|supervisorctl|monit|sv|s6-svc|svc)(?![\w./-])"
+)
+"""Programs that may run the server as another user."""
 _FLAG: Final = re.compile(r"--([a-z-]+-(?:file|urls))[= ]+([^\s\"'\\]+)")
 
 
@@ -47,9 +54,7 @@ def read_services(probe: Probe, service: str) -> list[EtcdServer]:
 
 def read_start_command(host: MemberHost) -> EtcdServer | None:
     """The flags in the cluster file's start command and the script that it runs, where they are unambiguous."""
-    scripts = [word for word in host.start.split() if word.startswith("/")]
-    text = host.start + "\n" + (machine_of(host).run(_QUESTIONS.call("flag_lines", *scripts)) if scripts else "")
-    pairs = set(_FLAG.findall(text))
+    pairs = set(_FLAG.findall(_start_text(host)))
     flags = dict(pairs)
     is_literal = all("$" not in value and (name.endswith("-urls") or value.startswith("/")) for name, value in pairs)
     if len(flags) < len(pairs) or not is_literal or "initial-advertise-peer-urls" not in flags:
@@ -123,10 +128,37 @@ class CommandSupervisor(ShellSupervisor):
     def read_start_command(self) -> EtcdServer | None:
         return read_start_command(self.host)
 
+    def data_user(self, member: Installation, survey: HostSurvey) -> str:
+        if not self.host.start:
+            return super().data_user(member, survey)
+        if member.running is not None and member.running.user:
+            return member.running.user
+        if _is_defined(member):
+            return super().data_user(member, survey)
+        return survey.sudo_user if survey.sudo_user and self._keeps_user(member) else ""
+
+    def _keeps_user(self, member: Installation) -> bool:
+        """A start command runs as the ssh user. So does the server, if the command itself starts it."""
+        if not self.host.start or _is_defined(member):
+            return super()._keeps_user(member)
+        text = re.sub(r"(?m)^\s*#.*", "", _start_text(self.host))
+        return bool(_STARTS_SERVER.search(text)) and not _CHANGES_USER.search(text)
+
     @property
     def _machine(self) -> Machine:
         # With sudo, a start command that was written for the ssh user would run the server as root.
         return replace(machine_of(self.host), as_root=False)
+
+
+def _is_defined(member: Installation) -> bool:
+    """Whether a unit, a manifest or a container describes the member's next start."""
+    return member.next_start is not None and member.next_start.settings is not None
+
+
+def _start_text(host: MemberHost) -> str:
+    """The start command, and the scripts that it names."""
+    scripts = [word for word in host.start.split() if word.startswith("/")]
+    return host.start + "\n" + (machine_of(host).run(_QUESTIONS.call("print_scripts", *scripts)) if scripts else "")
 
 
 def own_functions(host: MemberHost) -> Script:

@@ -92,6 +92,7 @@ class Container:
     """Whether it is removed as soon as it is stopped."""
     is_stopped: bool
     """Whether an operator stopped it; else it runs, or failed."""
+    hides_user: bool = False
 
 
 def containers_in(output: str) -> list[Container]:
@@ -115,6 +116,7 @@ def containers_in(output: str) -> list[Container]:
             directory=fields["directory"] or "/",
             image=fields.get("image", ""),
             user=_numeric_user(user),
+            hides_user=user not in ("", "root") and not _numeric_user(user),
             mounts={mount["Destination"].rstrip("/"): mount["Source"] for mount in fields["mounts"] or ()},
             unit=labels.get("PODMAN_SYSTEMD_UNIT", ""),
             is_temporary=fields["is_temporary"],
@@ -130,6 +132,10 @@ def read_containers(probe: Probe, units: Sequence[EtcdServer], *, uses_sudo: boo
         replace(probe.machine, as_root=False).run(_SCRIPT.call("describe_containers", *RUNTIMES))
     )
     if uses_sudo:  # root and the ssh user may each have containers of their own
+        # Without root, podman maps the container's users to others.
+        containers = [
+            replace(item, user="", hides_user=True) if item.runtime == "podman" else item for item in containers
+        ]
         of_root = containers_in(probe.machine.run(_SCRIPT.call("describe_containers", *RUNTIMES)))
         containers = [*(replace(item, runtime=f"sudo -n {item.runtime}") for item in of_root), *containers]
     unique = list({container.id: container for container in containers}.values())
@@ -187,7 +193,9 @@ def describe_container(probe: Probe, container: Container, units: Sequence[EtcdS
     if not settings.is_direct and not container.environ.keys() & _SERVER_ENVIRONMENT:
         return None
     settings = replace(settings, files=probe.read(settings.config_path))
-    server = describe_server(settings, source=f"container {container.name}", user=container.user)
+    server = describe_server(
+        settings, source=f"container {container.name}", user=container.user, hides_user=container.hides_user
+    )
     volumes = tuple(f"{source.rstrip('/')}/" for source in container.mounts.values())
     if not all(f"{path}/".startswith(volumes) for path in (server.data_dir, server.wal_dir or server.data_dir)):
         return None

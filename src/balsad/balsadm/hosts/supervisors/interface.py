@@ -250,6 +250,14 @@ class Supervisor(ABC):
         """Refuse a member whose data `place_data` could not move aside."""
         return
 
+    def require_placeable_data(self, member: Installation) -> None:
+        """Refuse a member whose new data `place_data` could not write, or whose owner is unknown."""
+        return
+
+    def data_user(self, member: Installation, survey: HostSurvey) -> str:
+        """The user that it runs the member as, by name or as `UID:GID`; empty for root, and if that is unknown."""
+        return "" if member.next_start is None else member.next_start.user
+
     def release(self) -> None:
         """Return control of the member to its supervisor when an operation ends, in whatever way."""
         return

@@ -6,7 +6,9 @@ import math
 from abc import abstractmethod
 from typing import Final
 
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.processes import process_questions, read_processes
 from balsad.balsadm.hosts.supervisors.interface import STOP_WAIT_S, Supervisor
@@ -36,6 +38,16 @@ class ShellSupervisor(Supervisor):
 
     def require_movable_data(self) -> None:
         placement.require_movable(self.host)
+
+    def require_placeable_data(self, member: Installation) -> None:
+        host = self.host
+        placement.require_placeable(host)
+        if not host.user and not placement.has_owner(host) and not self._keeps_user(member):
+            raise Problem("data-owner-unknown", code=REFUSED, member=host.name, host=host.place, path=host.data_dir)
+
+    def _keeps_user(self, member: Installation) -> bool:
+        """Whether a member without a `data_user` is known to run as root."""
+        return member.next_start is None or not member.next_start.hides_user
 
     @property
     def _machine(self) -> Machine:

@@ -32,5 +32,7 @@ def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Fi
     is_joining = any(joined.name == host.name for joined in intent.joined)
     if change is not None:
         require_intact_files(member)
+    elif is_joining:
+        supervisor_of(host).require_placeable_data(member)
     require_rejoins(member, change.settings if change else {}, endpoints, may_move=is_joining)
     return check_same_series(member, intent.data_version, intent.former_version) if intent.is_new_cluster else None

@@ -1,6 +1,7 @@
 """The plans and steps of repairs. Old data is moved aside, never deleted.
 
 replace_member.py  one member: removed, added, and started on a prepared data dir
+member_planner.py  selects that member and its host
 free_space.py      a full database: compact, defragment, clear the alarm
 clean.py           removes the old data that earlier repairs kept
 rebuild.py         plans a new cluster: its members, their hosts, and the source of its data

@@ -11,8 +11,11 @@ probe_services() {
     fi
 }
 
-flag_lines() {
+# A program, which has NUL bytes, is no script.
+print_scripts() {
     for file; do
-        if [ -f "$file" ]; then grep -I -e -file -e -urls "$file" | head -c 65536; fi
+        if [ -f "$file" ] && [ "$(head -c 512 "$file" | tr -d -c '\000' | wc -c)" -eq 0 ]; then
+            head -c 65536 "$file"; echo
+        fi
     done
 }

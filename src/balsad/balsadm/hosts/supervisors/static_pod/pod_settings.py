@@ -24,6 +24,8 @@ _KUBEADM_URLS: Final = "kubeadm.kubernetes.io/etcd.advertise-client-urls"
 class PodSettings(MemberSettings):
     manifest: str
     container_index: int = 0
+    user: str = ""
+    """`UID:GID`, if the pod sets a user."""
 
     @classmethod
     def parse(cls, manifest: str, text: str) -> Self:
@@ -33,9 +35,11 @@ class PodSettings(MemberSettings):
         index = [server_arguments(command) is not None for command in commands].index(True)
         container = pod["containers"][index]
         environment = {item["name"]: str(item["value"]) for item in container.get("env") or () if "value" in item}
+        security = {**(pod.get("securityContext") or {}), **(container.get("securityContext") or {})}
         return cls(
             manifest=manifest,
             container_index=index,
+            user=f"{security['runAsUser']}:{security.get('runAsGroup', 0)}" if security.get("runAsUser") else "",
             files={manifest: text},
             arguments=tuple(_expand(word, environment) for word in commands[index]),
             environment=environment,

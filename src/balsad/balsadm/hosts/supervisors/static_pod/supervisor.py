@@ -140,7 +140,7 @@ def read_pods(probe: Probe) -> list[EtcdServer]:
         with suppress(*PARSE_ERRORS):  # such as an API server, which names etcd in its flags
             settings = PodSettings.parse(manifest, without_start_mark(text))
             settings = replace(settings, files={**settings.files, **probe.read(settings.config_path)})
-            pods.setdefault(manifest, describe_server(settings, source=path, manifest=manifest))
+            pods.setdefault(manifest, describe_server(settings, source=path, manifest=manifest, user=settings.user))
     return [replace(pod, obstacle=_obstacle(probe, pod, list(pods.values()))) for pod in pods.values()]
 
 

@@ -1,0 +1,199 @@
+"""Plans and writes of `k8s delete`: which objects are deleted, and which only lose their finalizers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Any, Final
+
+from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, PrefixScan, next_page_keys
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.history import LiveState, State
+from balsad.balsadm.history.objects import (
+    Object,
+    is_kind,
+)
+from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly
+from balsad.balsadm.k8s import (
+    How,
+    UnreadableValueError,
+    decode,
+    decode_metadata,
+    finalizers_of,
+    find_stored,
+    read_stored,
+    without_finalizers,
+)
+from balsad.client import delete_request, put_request
+from balsad.client.messages import DeleteRangeRequest, KeyValue, PutRequest
+
+_TRIES: Final = 20
+"""Number of tries for objects whose status is written at the same time."""
+NAMESPACE: Final = "Namespace"
+NAMESPACES: Final = "namespaces"
+_HOLDERS: Final = {
+    NAMESPACES: NAMESPACE,
+    "apiextensions.k8s.io/customresourcedefinitions": "CustomResourceDefinition",
+}
+"""Kinds whose objects have others below them, by their directory."""
+_CLEANUP: Final = "customresourcecleanup.apiextensions.k8s.io"
+"""Kubernetes itself removes this finalizer from a definition that has no objects left."""
+
+
+@dataclass(frozen=True, slots=True)
+class Chosen:
+    """The named object and everything that is deleted with it; a namespace comes after its contents."""
+
+    about: Object
+    directory: str
+    """A directory of `_HOLDERS`, or "" for an object with nothing below it."""
+    inside: Sequence[Object]
+    state: State
+
+    @property
+    def all(self) -> list[Object]:
+        return [*self.inside, self.about]
+
+
+@dataclass(slots=True)
+class Survey:
+    """What the plan needs to know of the chosen objects' values."""
+
+    finalizers: dict[bytes, list[str]] = field(default_factory=dict)
+    """Of each object that exists."""
+    touched: list[bytes] = field(default_factory=list)
+    deleted_count: int = 0
+    unreadable_count: int = 0
+
+
+def scan_pages(session: ClusterSession, prefix: bytes, count: int) -> Iterator[list[KeyValue]]:
+    """At most the confirmed number of objects: a client may create them faster than they are deleted."""
+    scan = PrefixScan(session.client, prefix, CALL_S)
+    while scan.has_more and count:
+        page = session.call(scan.next_page())[:count]
+        count -= len(page)
+        yield page
+
+
+def load_pages(session: ClusterSession, state: State, *groups: Sequence[bytes]) -> Iterator[list[KeyValue]]:
+    """The values of the keys that exist. No page spans two groups."""
+    for group in groups:
+        keys, limit = iter(group), FIRST_PAGE_KEYS
+        while part := list(islice(keys, limit)):
+            page = list(session.call(state.load(part)).values())
+            limit = next_page_keys(limit, page, PAGE_KEYS_MAX)
+            if page:
+                yield page
+
+
+def survey_objects(session: ClusterSession, chosen: Chosen, finalizers_only: bool) -> Survey:
+    survey = Survey()
+    for page in load_pages(session, chosen.state, [obj.key for obj in chosen.all]):
+        for kv in page:
+            survey.finalizers[kv.key] = _finalizers(kv)
+            survey.unreadable_count += not _is_readable(kv)
+            if not finalizers_only or _has_foreign_finalizers(kv):
+                survey.touched.append(kv.key)
+                survey.deleted_count += not finalizers_only or _waits_only_for_finalizers(kv)
+    return survey
+
+
+def holder_of(kind: str) -> str:
+    """The directory of a kind whose objects have others below them, else ""."""
+    return next((directory for directory, holder in _HOLDERS.items() if is_kind(kind, holder, directory)), "")
+
+
+def kind_to_read(kind: str) -> str:
+    """The kind that has to be read to find an object with what is below it: "" means all, as for a namespace."""
+    return "" if holder_of(kind) == NAMESPACES else kind
+
+
+def write_objects(
+    session: ClusterSession, kvs: Sequence[KeyValue], change: Callable[[KeyValue], PutRequest | DeleteRangeRequest]
+) -> set[bytes]:
+    """Change the objects; returns the keys that another user changed meanwhile, and that were left alone.
+
+    A status update does not count: Kubernetes keeps rewriting the status of a stuck namespace.
+    """
+    seen = {kv.key: kv for kv in kvs}
+    left, changed = list(kvs), set[bytes]()
+    for _ in range(_TRIES):
+        conflicts = session.call(
+            write_singly(session.client, [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in left])
+        )
+        if not conflicts:
+            return changed
+        state = session.call(LiveState.at(session.client, conflicts[0]))
+        now = session.call(state.load(conflicts))
+        left = [kv for kv in now.values() if _is_same_but_status(seen[kv.key], kv)]
+        # A missing object was deleted by Kubernetes.
+        changed |= now.keys() - {kv.key for kv in left}
+    return changed | {kv.key for kv in left}
+
+
+def _is_same_but_status(old: KeyValue, new: KeyValue) -> bool:
+    try:
+        return {**decode(old.value), "status": None} == {**decode(new.value), "status": None}
+    except UnreadableValueError:
+        return False
+
+
+def free_request(kv: KeyValue) -> PutRequest | DeleteRangeRequest:
+    """Like the API server, delete an object that was only waiting for its last finalizer."""
+    return (
+        delete_request(kv.key)
+        if _waits_only_for_finalizers(kv)
+        else put_request(kv.key, without_foreign_finalizers(kv.value), lease=kv.lease)
+    )
+
+
+def without_foreign_finalizers(value: bytes) -> bytes:
+    """An object without the finalizers that only its own controllers remove."""
+    return without_finalizers(value, and_spec=False)
+
+
+def _waits_only_for_finalizers(kv: KeyValue) -> bool:
+    """Whether an object is being deleted and only its finalizers keep it: no kubelet, no contents."""
+    metadata = read_metadata(kv)
+    is_over = bool(metadata.get("deletionTimestamp")) and not metadata.get("deletionGracePeriodSeconds")
+    stored = read_stored(kv.value)
+    return is_over and (stored.api_version, stored.kind) != ("v1", NAMESPACE)
+
+
+def _finalizers(kv: KeyValue, *, and_spec: bool = True) -> list[str]:
+    """The finalizers of an object; none for one that cannot be read."""
+    try:
+        return finalizers_of(kv.value, and_spec=and_spec)
+    except UnreadableValueError:
+        return []
+
+
+def _has_foreign_finalizers(kv: KeyValue) -> bool:
+    """Whether finalizers hold an object that Kubernetes does not remove by itself."""
+    return any(name != _CLEANUP for name in _finalizers(kv, and_spec=False))
+
+
+def _is_readable(kv: KeyValue) -> bool:
+    stored = find_stored(kv.value)
+    return stored is not None and stored.how in (How.PROTOBUF, How.JSON)
+
+
+def deletion_obstacles(kv: KeyValue) -> list[str]:
+    """Why Kubernetes has not finished the deletion of a namespace or a definition, in its own words."""
+    try:
+        conditions = (decode(kv.value).get("status") or {}).get("conditions") or []
+    except UnreadableValueError:
+        return []
+    return [
+        str(condition.get("message"))
+        for condition in conditions
+        if condition.get("status") == "True" and str(condition.get("type")).startswith(("Namespace", "Terminating"))
+    ]
+
+
+def read_metadata(kv: KeyValue | None) -> dict[str, Any]:
+    try:
+        return decode_metadata(kv.value) if kv else {}
+    except UnreadableValueError:
+        return {}
