@@ -58,6 +58,7 @@ from balsad.balsadm.operations.recover.replace_member import (
     ReplaceMember,
     reinstall_commands,
 )
+from balsad.balsadm.operations.upgrade.records import upgraded_to
 from balsad.ctl.go_text import humanize_bytes
 
 _ALL: Final = "all"
@@ -96,7 +97,7 @@ def _plan_member(context: Context, cluster: ClusterClient, journal: Journal, goa
     if planner.old.status is None and planner.old.member.ID:
         refuse_expired_certificates(context, cluster.client, [planner.old])
         report_hidden(context, planner.members)
-    plan = planner.plan(journal)
+    plan = planner.plan(journal, upgraded_to(context.session.connection.title, planner.old.name))
     _report_member(context, planner.old, planner.others, plan.host)
     return plan
 

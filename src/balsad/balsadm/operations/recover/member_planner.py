@@ -30,7 +30,6 @@ from balsad.balsadm.operations.recover.replace_member import (
     old_version,
     reinstall_commands,
 )
-from balsad.balsadm.operations.upgrade.records import upgraded_to
 from balsad.balsadm.output.printer import Output
 
 
@@ -55,7 +54,8 @@ class MemberPlanner:
         self.old, self.others = find_member(members, goal.member, peer_url)
         self._peer_url = peer_url
 
-    def plan(self, journal: Journal) -> MemberPlan:
+    def plan(self, journal: Journal, upgraded_to: str) -> MemberPlan:
+        """`upgraded_to`: the version to which an upgrade has switched the member, ahead of the others."""
         old, others, peer_url, script_dir = self.old, self.others, self._peer_url, self._goal.script_dir
         known = KnownMember(
             name=old.name, id=f"{old.member.ID:x}", peer_urls=(peer_url,) if peer_url else tuple(old.member.peerURLs)
@@ -81,7 +81,7 @@ class MemberPlanner:
             print=script_dir,
             data_version=series_name(oldest_series(others)),
             was_healthy=old.is_healthy,
-            upgraded_to=upgraded_to(self._session.connection.title, old.name),
+            upgraded_to=upgraded_to,
             old_hosts=self._old_hosts(),
         )
         if not script_dir:
