@@ -56,8 +56,16 @@ def uid(cluster, resource):
 
 def reading_commands(cluster):
     cluster.balsadm("backup", "run", f"--target={cluster.directory}/backups")
-    for command in ("ls app/", "du", "certs", "upgrade", "upgrade --check --to=3.6.18", "doctor repair-blocked"):
+    for command in ("ls app/", "du", "certs", "upgrade", "doctor repair-blocked", "recover clean --dry-run"):
         cluster.balsadm(*command.split())
+    cluster.balsadm("check-disk", "--dry-run")
+    (unchecked,) = (
+        item
+        for item in cluster.balsadm("upgrade", "--check", "--to=3.6.18", code=1)["findings"]
+        if item["id"] == "upgrade-unchecked"
+    )
+    cluster.balsadm(*unchecked["remedy"].split()[1:])
+    assert cluster.mounted_beside_members
     assert not cluster.leftovers()
 
 

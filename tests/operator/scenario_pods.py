@@ -2,6 +2,8 @@
 
 import json
 import os
+import signal
+import subprocess
 import sys
 from functools import partial
 from pathlib import Path
@@ -12,6 +14,7 @@ from tests.kit.pods.cluster import QUOTA_BYTES, pod_cluster
 from tests.kit.random_operator.ledger import Write
 from tests.kit.random_operator.oracle import RequestFailed, encode
 from tests.kit.waiting import wait_for_success, wait_until
+from tests.operator.scenario_pod_nodes import anti_affinity
 
 LARGE_MIB = 1024
 
@@ -25,6 +28,8 @@ def definition(cluster):
 def repair(cluster, *arguments):
     """One command, after which every member has all acknowledged writes and nothing else has changed."""
     generation, claims = definition(cluster)
+    cluster.balsadm(*arguments, "--dry-run")
+    assert not cluster.leftovers()
     cluster.balsadm(*arguments, "--yes")
     assert not cluster.leftovers(), cluster.leftovers()
     assert not (defect := cluster.oracle.defect()), defect
@@ -37,6 +42,36 @@ def lost_volume(cluster):
     cluster.pods["etcd-1"].lose_volume()
     cluster.write("etcd-0")
     repair(cluster, "recover", "member", "etcd-1")
+
+
+def crash_loop(cluster):
+    pod = cluster.pods["etcd-1"]
+    pod.damage_data()
+    wait_until(lambda: "CrashLoopBackOff" in json.dumps(pod.resource["status"]), interval_s=1)
+    status = cluster.balsadm("status", code=1)
+    assert [member["name"] for member in status["result"]["members"] if member["health"] == "crash-loop"] == [pod.name]
+    log = subprocess.run(status["findings"][0]["remedy"], shell=True, env=cluster.environment, capture_output=True)
+    assert log.stdout
+    repair(cluster, "recover", "member", pod.name)
+
+
+def healthy_member(cluster):
+    """Its files are compared with the cluster only after the stop."""
+    cluster.write("etcd-0")
+    repair(cluster, "recover", "member", "etcd-2")
+    assert not cluster.mounted_beside_members
+
+
+def silent_survivor(cluster):
+    """The survivor runs but does not respond, so only its files show what it has."""
+    survivor = cluster.pods["etcd-2"]
+    cluster.write(survivor.name)
+    for name in ("etcd-0", "etcd-1"):
+        cluster.pods[name].damage_data()
+    survivor.signal(signal.SIGSTOP)
+    assert cluster.balsadm("recover", "quorum", code=3)["findings"][-1]["id"] == "not-agreed"
+    assert not cluster.mounted_beside_members
+    repair(cluster, "recover", "quorum")
 
 
 def lost_majority(cluster):
@@ -67,6 +102,10 @@ def missing_pod(cluster):
     cluster.pods["etcd-1"].lose_volume()
     assert cluster.pods["etcd-1"].resource is None
     repair(cluster, "recover", "quorum")
+
+
+def helpers_apart(cluster):
+    anti_affinity(cluster.directory)
 
 
 def fill(cluster):

@@ -1,4 +1,4 @@
-"""etcd in StatefulSets on a real Kubernetes node. The checks are in scenario_pods.py and scenario_pod_access.py."""
+"""etcd in StatefulSets on a real Kubernetes node. The checks are in scenario_pod*.py."""
 
 import os
 
@@ -14,8 +14,18 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
 
 
 @pytest.mark.timeout(1200)
-def test_a_lost_volume_is_repaired(tmp_path):
-    run_on_node(tmp_path, REPAIRS, "tls,lost_volume")
+def test_a_lost_volume_is_repaired_and_helpers_are_kept_apart(tmp_path):
+    run_on_node(tmp_path, REPAIRS, "tls,lost_volume+helpers_apart")
+
+
+@soak
+def test_a_lost_node_blocks_no_repair(tmp_path):
+    run_on_node(tmp_path, "tests.operator.scenario_pod_nodes", "lost_node")
+
+
+@soak
+def test_a_running_member_is_mounted_only_if_the_plan_says_so(tmp_path):
+    run_on_node(tmp_path, REPAIRS, "plain,healthy_member+crash_loop+silent_survivor")
 
 
 @soak

@@ -11,8 +11,10 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from contextlib import contextmanager, suppress
+from datetime import datetime
 from pathlib import Path
 
 import yaml
@@ -20,7 +22,7 @@ import yaml
 from tests import judges
 from tests.kit.certs.authority import Authority
 from tests.kit.pods import images
-from tests.kit.pods.kubernetes import HERE, SERIES, items, kubectl
+from tests.kit.pods.kubernetes import HERE, SERIES, changes, items, kubectl
 from tests.kit.random_operator.oracle import Oracle, Process, RequestFailed
 from tests.kit.waiting import wait_until
 
@@ -120,10 +122,28 @@ class PodCluster:
         self.kubeconfig = directory / "kubeconfig"
         """Its user has the namespace's `admin` role, and nothing else."""
         self.pods, self.tls, self.oracle = {}, None, None
+        self.mounted_beside_members = []
+        """The pods whose claims a new helper pod has mounted while their etcd ran."""
+
+    def _watch_helpers(self):
+        """A member in a crash loop may start at any moment, so a restarted container counts once it has lasted."""
+        statuses = {}
+        for change in changes(f"namespaces/{self.namespace}/pods"):
+            pod = change["object"]
+            is_deleted = change["type"] == "DELETED"
+            statuses[pod["metadata"]["name"]] = [] if is_deleted else pod["status"].get("containerStatuses", [])
+            name = pod["metadata"]["labels"].get("balsad/helper-for")
+            has_claim = any("persistentVolumeClaim" in volume for volume in pod["spec"].get("volumes", ()))
+            for status in statuses.get(name, ()) if change["type"] == "ADDED" and has_claim else ():
+                if running := status["state"].get("running"):
+                    age_s = time.time() - datetime.fromisoformat(running["startedAt"]).timestamp()
+                    if age_s > 10 or not status["restartCount"]:
+                        self.mounted_beside_members.append(name)
 
     def install(self, quota_bytes=QUOTA_BYTES, edit=lambda statefulset: None):
         self.directory.mkdir(parents=True, exist_ok=True)
         kubectl("create", "namespace", self.namespace)
+        threading.Thread(target=self._watch_helpers, daemon=True).start()
         self.kubectl("create", "rolebinding", "admin", "--clusterrole=admin", "--user=operator")
         config = yaml.safe_load(Path(os.environ["KUBECONFIG"]).read_text())
         config["users"][0]["user"]["as"] = "operator"
@@ -198,10 +218,15 @@ class PodCluster:
         command, began = [BALSADM, "-w", "json", *arguments], time.monotonic()
         print("$ balsadm", *arguments)
         environment = self.environment | (variables or {})
+        self.mounted_beside_members.clear()
         done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         print(f"{done.stderr}exit code {done.returncode} after {time.monotonic() - began:.0f} s")
         assert code in (None, done.returncode) and "Traceback" not in done.stderr, done.stdout
-        return json.loads(done.stdout)
+        output = json.loads(done.stdout)
+        announced = {finding["about"] for finding in output["findings"] if finding["id"] == "mounts-running-volume"}
+        allowed = announced if "--yes" in arguments else set()
+        assert set(self.mounted_beside_members) <= allowed, f"mounted: {self.mounted_beside_members}"
+        return output
 
     def add(self, **options):
         flags = (f"--kubernetes={self.namespace}/etcd", f"--helper-image={HELPER_IMAGE}")

@@ -6,7 +6,8 @@ import os
 import shutil
 import subprocess
 import sys
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from http.client import HTTPException
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -63,6 +64,12 @@ def items(path):
     """The objects of a collection in the core API, by name. Cheap enough for polling."""
     with urlopen(f"http://{_proxy()[1]}/api/v1/{path}") as response:
         return {item["metadata"]["name"]: item for item in json.load(response)["items"]}
+
+
+def changes(path):
+    """The objects of a collection, and then each new version of one, in order. Ends with the API server."""
+    with suppress(OSError, HTTPException), urlopen(f"http://{_proxy()[1]}/api/v1/{path}?watch=1") as response:
+        yield from map(json.loads, response)
 
 
 @functools.cache

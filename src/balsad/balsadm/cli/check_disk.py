@@ -9,11 +9,14 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cli.operation import file_access
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import find_running
-from balsad.balsadm.hosts.transport.machine import Machine, machine_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import FilesInUse, Machine, machine_of
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import connect
+from balsad.balsadm.operations.engine.file_access import open_files, with_files_in_use
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.performance.disk_check import (
@@ -55,8 +58,12 @@ def run(context: Context) -> None:
     running = sorted({name for disk in disks for name in disk.running})
     if running:
         output.note("check-disk.warning", members=", ".join(running))
-    if running or context.flags.on("dry-run"):
-        context.confirm(steps)
+    access = file_access(context)
+    closed = with_files_in_use([MemberHost(name=disk.name, ssh=disk.machine.ssh) for disk in disks])
+    access.announce(closed)
+    if running or closed or context.flags.on("dry-run"):
+        context.confirm([access.step(closed), *steps] if closed else steps)
+    open_files(closed)
     results = []
     for disk in disks:  # one at a time, so that a majority is undisturbed
         output.note("check-disk.measuring", name=disk.name)
@@ -96,7 +103,10 @@ def _member_disks(session: ClusterSession, names: Sequence[str]) -> list[_Disk]:
         if not paths.data_dir:
             raise member.problem or Problem("check-disk-unknown", code=REFUSED, member=name)
         may_run = member.running is not None or member.problem is not None
-        directory = paths.wal_dir or wal_directory(machine_of(member.host), paths.data_dir)
+        try:
+            directory = paths.wal_dir or wal_directory(machine_of(member.host), paths.data_dir)
+        except FilesInUse:
+            directory = f"{paths.data_dir}/member/wal"
         disks.append(_Disk(machine_of(member.host), directory, [name] if may_run else []))
     return disks
 

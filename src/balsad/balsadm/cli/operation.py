@@ -11,6 +11,7 @@ from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.doctor.member_log import report_member
 from balsad.balsadm.guard.maintenance import Window
 from balsad.balsadm.invocation.context import Context, Done
+from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.journal import refuse_second
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.engine.timing import TIMING
@@ -37,6 +38,10 @@ def make_runner(context: Context) -> Runner:
         observe_s=_observe_s(context.flag("observe")),
         report_member=partial(report_member, context.output),
     )
+
+
+def file_access(context: Context) -> FileAccess:
+    return FileAccess(context.output, context.confirm, is_dry_run=context.flags.on("dry-run"))
 
 
 def refuse_for_pods(context: Context) -> None:

@@ -14,7 +14,11 @@ from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import reach, serves
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.hosts.supervisors.statefulset import credentials
-from balsad.balsadm.hosts.supervisors.statefulset.obstacles import owner_refusal, require_forwardable
+from balsad.balsadm.hosts.supervisors.statefulset.obstacles import (
+    owner_refusal,
+    require_forwardable,
+    require_out_of_reach,
+)
 from balsad.balsadm.hosts.supervisors.statefulset.replicas import member_of_pod
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.invocation.context import Context
@@ -34,8 +38,11 @@ def refuse_unsupported(context: Context, statefulset: StatefulSet) -> None:
         names = {f"{member.member.ID:x}": member.name for member in context.session.probe()}
         if names.get(context.args[0], context.args[0]) in statefulset.pod_names:
             raise owner_refusal(statefulset)
-    elif flags := context.given("gone", "members", "print"):
+    elif flags := context.given("members", "print"):
         raise Problem("flag-not-for-pods", code=REFUSED, flag=flags[0].partition("=")[0])
+    elif context.given("gone"):
+        for name in context.flags.texts("gone"):
+            require_out_of_reach(statefulset, name)
 
 
 def discover(context: Context) -> tuple[dict[str, Any], Membership]:
@@ -76,7 +83,8 @@ def _login(context: Context) -> dict[str, str]:
         if done.returncode:
             raise Problem("no-context", code=USAGE, reason=done.stderr.strip().removeprefix("error: "))
         name = done.stdout.strip()
-    return {"context": name, "kubeconfig": current_kubeconfig()}
+    paths = current_kubeconfig()
+    return {"context": name, "kubeconfig": paths} if paths else {"context": name}
 
 
 def _find_references(context: Context, member: MemberPod) -> dict[str, str]:

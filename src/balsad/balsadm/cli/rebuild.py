@@ -12,7 +12,7 @@ from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.damaged_data import salvage_member
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.operation import make_runner, refuse_for_pods, start
+from balsad.balsadm.cli.operation import file_access, make_runner, refuse_for_pods, start
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.reporting import describe_source
@@ -155,6 +155,7 @@ def _planner(context: Context, cluster: ClusterClient, journal: Journal) -> Rebu
         cluster=cluster,
         journal=journal,
         request=_request(context),
+        access=file_access(context),
         check_certificates=lambda members: refuse_expired_certificates(context, cluster.client, members),
         salvage=lambda host: salvage_member(context, host, journal),
     )

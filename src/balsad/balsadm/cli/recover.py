@@ -14,7 +14,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.operation import make_runner, start
+from balsad.balsadm.cli.operation import file_access, make_runner, start
 from balsad.balsadm.cli.space import advising_if_stopped, report_contents
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
@@ -22,7 +22,7 @@ from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hid
 from balsad.balsadm.doctor.member_log import diagnose_member
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
-from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -228,6 +228,8 @@ def _clean(context: Context, interrupted: Journal | None) -> None:
     members: Sequence[KnownMember | MemberHost] = hosts or list_members(
         context.session, connect(context.session, may_be_down=True)
     )
+    settings_of = context.session.connection.host_settings
+    file_access(context).require([configured_host(old.name, old.peer_urls, settings_of(old.name)) for old in members])
     leftovers = of_journals(repairs, context.session.connection.title)
     for found in on_all(members, lambda member: _leftovers(context, member, owner)):
         leftovers += [leftover for leftover in found if leftover.stamp != owner.stamp]

@@ -88,7 +88,7 @@ def _show_members(context: Context, report: Report) -> None:
     alarms = sorted({alarm for _, alarm in health.alarms})
     output.result.update(
         state=state.value,
-        members=[_json(member, facts.quota) for member, facts in zip(members, report.facts.members, strict=True)],
+        members=list(map(_json, members, report.facts.members)),
         leader=summary.leader,
         may_fail=health.can_lose,
         revision=max((member.revision for member in members if member.is_alive), default=0),
@@ -105,7 +105,9 @@ def _show_members(context: Context, report: Report) -> None:
         alarms=", ".join(alarms),
     )
     columns = ("member", "health", "role", "version", "db-size", "endpoint")
-    output.table(columns, [_row(context, member) for member in members], header=True)
+    output.table(
+        columns, [_row(context, *pair) for pair in zip(members, report.facts.members, strict=True)], header=True
+    )
 
 
 def _show_space(context: Context, members: Sequence[MemberFacts]) -> None:
@@ -154,23 +156,27 @@ def _show_backups(context: Context, report: Report) -> None:
     output.result["targets"] = targets
 
 
-def _json(member: MemberStatus, quota: int) -> dict[str, object]:
+def _json(member: MemberStatus, facts: MemberFacts) -> dict[str, object]:
     status = member.status
     fields: dict[str, object] = {
         "name": member.name,
         "id": f"{member.member.ID:x}",
         "endpoint": member.endpoint,
         "answers": status is not None,
-        "health": member.health.value,
+        "health": _health(member, facts),
     }
     if status is None:
         return fields | {"error": member.error}
     fields |= {"role": member.role, "version": status.version, "size": status.dbSize, "in_use": status.dbSizeInUse}
-    return fields | {"quota": quota, "applied": status.raftAppliedIndex}
+    return fields | {"quota": facts.quota, "applied": status.raftAppliedIndex}
 
 
-def _row(context: Context, member: MemberStatus) -> tuple[str | Colored, ...]:
-    health = Colored(context.text(f"health.{member.health}"), _HEALTH_COLORS.get(member.health, Color.ERROR))
+def _health(member: MemberStatus, facts: MemberFacts) -> str:
+    return "crash-loop" if facts.crashes else member.health.value
+
+
+def _row(context: Context, member: MemberStatus, facts: MemberFacts) -> tuple[str | Colored, ...]:
+    health = Colored(context.text(f"health.{_health(member, facts)}"), _HEALTH_COLORS.get(member.health, Color.ERROR))
     if member.status is None or not member.is_alive:
         role = context.text("role.learner") if member.member.isLearner else "-"
         return member.name, health, role, "-", "-", member.endpoint

@@ -9,7 +9,7 @@ from dataclasses import replace
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.cli.operation import start
+from balsad.balsadm.cli.operation import file_access, start
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
@@ -143,5 +143,11 @@ def _prepare_check(context: Context, cluster: ClusterClient, release: Release, s
     members = survey(context.session, cluster)
     target = with_level(release, context.flags.text("level"), lowest_series(members))
     return UpgradeCheck(
-        session=context.session, output=context.output, cluster=cluster, members=members, target=target, scratch=scratch
+        session=context.session,
+        output=context.output,
+        cluster=cluster,
+        members=members,
+        target=target,
+        scratch=scratch,
+        access=file_access(context) if context.flags.on("yes") and not context.flags.on("dry-run") else None,
     )

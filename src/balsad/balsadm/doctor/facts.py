@@ -40,6 +40,10 @@ class MemberFacts:
     """Whether it was removed from the cluster and is listed again."""
     lost_data_dir: str = ""
     """The data dir of a stopped member on this machine, if it has no data."""
+    crashes: int = 0
+    """How often it was restarted, if it is in a crash loop."""
+    crash_log: str = ""
+    """The command that shows its last crash."""
     peer_error: str = ""
     """Why none of its peer URLs accepts a connection from this machine; empty if one does, or if none was tried."""
     leader_id: int = 0

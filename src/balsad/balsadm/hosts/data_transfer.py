@@ -5,16 +5,16 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.disk_space import check_space, require_space
 from balsad.balsadm.base.files import create_private
-from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, write_script
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import ArchiveBroken, machine_of
+from balsad.balsadm.hosts.transport.machine import ArchiveBroken, FilesInUse, machine_of
 
 # A log is a large file with little in it: where tar can leave out the holes, it does.
 # Its exit code 1 only says that a file grew meanwhile. Links are followed: here they would lead to other data.
@@ -57,13 +57,15 @@ class HostWork:
         supervisor_of(self.host).stop()
 
     def is_replaced(self) -> bool:
-        return placement.is_placed(self.host, self.stamp)
+        return supervisor_of(self.host).is_placed(self.stamp)
 
     def stop_again(self) -> None:
         """A reboot since the first stop has started the member on its old data, or has its supervisor trying to."""
         # An operator's own `stop` command may fail for a member that does not run.
-        if not self.is_replaced() and (not self.host.stop or supervisor_of(self.host).pid()):
-            self.stop()
+        with suppress(FilesInUse):
+            if self.is_replaced() or (self.host.stop and not supervisor_of(self.host).pid()):
+                return
+        self.stop()
 
     def serves_at(self) -> tuple[str, ...]:
         """The client URLs of its etcd, by the process that runs; empty until it does."""
@@ -107,6 +109,9 @@ class HostWork:
 
     def require_space(self, db_bytes: int) -> None:
         """Raises Problem unless the host has space for the archive of a db of this size and for its content."""
-        free_kib = machine_of(self.host).run(_FREE_KIB.format(path=shlex.quote(self.host.data_dir)))
+        try:
+            free_kib = machine_of(self.host).run(_FREE_KIB.format(path=shlex.quote(self.host.data_dir)))
+        except FilesInUse:
+            return  # all new data is written before any is moved
         if free_kib.isdecimal():  # without `df`, the script still writes everything before it moves anything
             check_space(self.place, self.host.data_dir, 2 * db_bytes, 1024 * int(free_kib))

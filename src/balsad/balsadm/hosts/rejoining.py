@@ -15,7 +15,7 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.settings import Changes
-from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -41,7 +41,8 @@ def require_rejoins(
         raise Problem("forces-new-cluster", code=REFUSED, member=member.name)
     if member.running is not None and not may_move:
         defaults = _DEFAULTS if stored.settings.is_direct else {}
-        _require_listeners(member.host, member.running.pid, defaults | values, endpoints)
+        with suppress(FilesInUse):  # its sockets cannot be seen either
+            _require_listeners(member.host, member.running.pid, defaults | values, endpoints)
 
 
 def require_intact_files(member: Installation) -> None:
@@ -50,7 +51,11 @@ def require_intact_files(member: Installation) -> None:
         return
     host = member.host
     paths = {"db": f"{host.data_dir}/member/snap/db", "wal": host.wal_dir or f"{host.data_dir}/member/wal"}
-    if missing := machine_of(host).run(_SCRIPT.call("deleted_files", member.running.pid, paths["db"], paths["wal"])):
+    try:
+        missing = machine_of(host).run(_SCRIPT.call("deleted_files", member.running.pid, paths["db"], paths["wal"]))
+    except FilesInUse:
+        return  # the operations that stop such a member save a snapshot first
+    if missing:
         # A defragmentation writes the open database to a new file.
         arguments = ("space", "--keep", "all") if missing == "db" else ("member", host.name)
         facts = {"member": host.name, "host": host.place, "path": paths[missing]}

@@ -8,10 +8,13 @@ import re
 import shlex
 import shutil
 import socket
+import subprocess
 import threading
 import time
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from email.utils import parsedate_to_datetime
+from functools import cache
 from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
 from typing import Any, Final
@@ -57,7 +60,7 @@ class Kubectl:
 
     def typed(self, *arguments: str) -> str:
         """A command for the operator."""
-        is_current = self.kubeconfig in ("", current_kubeconfig())
+        is_current = not self.kubeconfig or self.kubeconfig == current_kubeconfig()
         variables = "" if is_current else f"KUBECONFIG={shlex.quote(self.kubeconfig)} "
         return variables + shlex.join([*self._words, *arguments])
 
@@ -68,9 +71,19 @@ class Kubectl:
 
 
 def current_kubeconfig() -> str:
-    """The files that kubectl reads in this environment, in the syntax of KUBECONFIG."""
-    paths = os.environ.get("KUBECONFIG") or os.path.expanduser("~/.kube/config")
-    return os.pathsep.join(os.path.abspath(path) for path in paths.split(os.pathsep) if path)
+    """The files that kubectl reads in this environment, in the syntax of KUBECONFIG; empty if it reads none."""
+    paths = os.environ.get("KUBECONFIG", "").split(os.pathsep)
+    return os.pathsep.join(map(os.path.abspath, list(filter(None, paths)) or _default_files(shutil.which("kubectl"))))
+
+
+@cache
+def _default_files(program: str | None) -> list[str]:
+    """Only kubectl knows its default: that of k3s, for example, reads /etc/rancher/k3s/k3s.yaml."""
+    if program is None:
+        return []
+    command = [program, "config", "current-context", "-v=6"]
+    log = subprocess.run(command, capture_output=True, stdin=subprocess.DEVNULL).stderr
+    return list(dict.fromkeys(re.findall(r"(?m)Config loaded from file:? +(.+)$", os.fsdecode(log))))
 
 
 class Api:
@@ -81,6 +94,12 @@ class Api:
         self._socket_path = os.path.join(private_dir, "api")  # other users could connect to a port
         self._proxy: Companion | None = None
         self._mutex = threading.Lock()
+        self._clock_offset_s = 0.0
+
+    @property
+    def now(self) -> float:
+        """The time on the API server's clock, to within a second, once it has responded."""
+        return time.time() + self._clock_offset_s
 
     def find(self, path: str) -> Resource | None:
         """None if the object does not exist."""
@@ -90,6 +109,14 @@ class Api:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
             return None
+
+    def create(self, kind: str, resource: Resource) -> None:
+        """Does nothing if an object of that name exists."""
+        try:
+            self.request("POST", kind, resource)
+        except ApiError as error:
+            if error.status != HTTPStatus.CONFLICT:
+                raise
 
     def patch_pod(self, pod: Resource, patch: Resource, *, is_dry_run: bool = False) -> None:
         """Does nothing if the pod has been deleted or replaced."""
@@ -117,19 +144,34 @@ class Api:
         path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
         return bool(self.request("POST", path, {"spec": {"resourceAttributes": attributes}})["status"]["allowed"])
 
+    def text(self, path: str) -> str:
+        """A log; empty if the container has not run yet."""
+        status, text = self._send("GET", path, None)
+        if status == HTTPStatus.OK:
+            return text
+        if status not in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
+            self._parse(status, text)
+        return ""
+
     def request(self, method: str, path: str, body: Resource | None = None) -> Resource:
+        return self._parse(*self._send(method, path, body))
+
+    def _send(self, method: str, path: str, body: Resource | None) -> tuple[int, str]:
         if not path.startswith("/"):
             path = f"/api/v1/namespaces/{self._kubectl.namespace}/{path}"
         try:
-            proxy = self._running_proxy()
-            status, text = self._exchange(method, path, body)
+            self._start_proxy()
+            return self._exchange(method, path, body)
         except (OSError, HTTPException) as error:
             raise ApiError(self._kubectl, 0, str(error)) from error
+
+    def _parse(self, status: int, text: str) -> Resource:
         try:
             response = dict(json.loads(text))
         except (ValueError, TypeError):
             time.sleep(_LOG_DELAY_S)  # the proxy reports its own errors only in its log
-            raise ApiError(self._kubectl, 0, text.strip()[:300] or proxy.last_line) from None
+            assert self._proxy is not None
+            raise ApiError(self._kubectl, 0, text.strip()[:300] or self._proxy.last_line) from None
         if status == HTTPStatus.UNAUTHORIZED:
             self.close()  # the next proxy reads the kubeconfig again
         if status >= HTTPStatus.MULTIPLE_CHOICES:
@@ -149,9 +191,11 @@ class Api:
             headers = {"Content-Type": content_type, "User-Agent": "balsadm"}
             connection.request(method, path, None if body is None else json.dumps(body), headers)
             response = connection.getresponse()
+            with suppress(ValueError):
+                self._clock_offset_s = parsedate_to_datetime(response.getheader("Date", "")).timestamp() - time.time()
             return response.status, response.read().decode(errors="replace")
 
-    def _running_proxy(self) -> Companion:
+    def _start_proxy(self) -> None:
         with self._mutex:
             if self._proxy is None or not self._proxy.is_running:
                 self.close()
@@ -159,4 +203,3 @@ class Api:
                     os.unlink(self._socket_path)
                 command = self._kubectl.command("proxy", f"--unix-socket={self._socket_path}", "--append-server-path")
                 self._proxy = Companion(command, re.escape(f"on {self._socket_path}"))
-            return self._proxy

@@ -10,12 +10,14 @@ import threading
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from datetime import datetime
+from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
 from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.kubectl.api import Api, Kubectl, Resource
+from balsad.balsadm.kubectl.api import Api, ApiError, Kubectl, Resource
 from balsad.balsadm.kubectl.companions import Cleanup
 from balsad.balsadm.kubectl.forwards import LOOPBACK, Forward, connection_refused
 
@@ -23,6 +25,8 @@ _NAME: Final = r"[a-z0-9][a-z0-9.-]*"
 _REFERENCE: Final = re.compile(rf"(secret|configmap)/{_NAME}/[\w.-]+|env/\w+")
 _FILE_SETTINGS: Final = ("cacert", "cert", "key")
 _RECENT_S: Final = 1.0
+CRASH_S: Final = 15.0
+"""A member that cannot start has usually exited within this time."""
 
 
 class StatefulSet:
@@ -138,6 +142,44 @@ class StatefulSet:
         status = self.container_status(pod)
         return str(status["containerID"]) if "running" in status["state"] else ""
 
+    def crashes(self, pod: Resource) -> int:
+        """How often etcd's container was restarted, if it has ended again or has only just started; else 0."""
+        status = self.container_status(pod)
+        state, count = status["state"], int(status.get("restartCount", 0))
+        if state.get("waiting", {}).get("reason") == "CrashLoopBackOff":
+            return max(1, count)
+        is_new = "running" in state and self.age_s(state["running"]["startedAt"]) < CRASH_S
+        return count if is_new or "terminated" in state else 0
+
+    def age_s(self, timestamp: str) -> float:
+        return self.api.now - datetime.fromisoformat(timestamp).timestamp()
+
+    def log_command(self, name: str, *options: str) -> str:
+        """For the operator."""
+        container = self.container(self.resource["spec"]["template"])["name"]
+        return self.kubectl.typed("logs", name, "-c", container, *options)
+
+    def lost_node(self, pod: Resource | None) -> str:
+        """The pod's node if Kubernetes has lost contact with it; else empty. The pod's status is then out of date."""
+        if pod is None or not (node := str(pod["spec"].get("nodeName", ""))):
+            return ""
+        conditions = {condition["type"]: condition for condition in pod["status"].get("conditions", ())}
+        ready = conditions.get("Ready", {})
+        if ready.get("status") == "True":
+            return ""
+        try:
+            resource = self.api.find(f"/api/v1/nodes/{node}")
+        except ApiError as error:
+            if error.status != HTTPStatus.FORBIDDEN:
+                raise
+            # The `admin` role may not read nodes. Unlike the kubelet, the node controller gives no reason.
+            is_evicted = conditions.get("DisruptionTarget", {}).get("reason") == "DeletionByTaintManager"
+            deletion = pod["metadata"].get("deletionTimestamp")
+            is_stuck = is_evicted and deletion and self.age_s(deletion) > 0
+            return node if is_stuck or (ready and not ready.get("reason")) else ""
+        states = {item["type"]: item["status"] for item in (resource or {}).get("status", {}).get("conditions", ())}
+        return node if resource is None or states.get("Ready") == "Unknown" else ""
+
     # ---- connections
 
     @property
@@ -156,6 +198,8 @@ class StatefulSet:
             raise OSError(f"pod {name} is {pods[name]['status']['phase']}")
         if self.is_inside:
             return pods[name]["status"]["podIP"], port
+        if node := self.lost_node(pods[name]):  # kubectl would wait for it
+            raise OSError(f"its node {node} does not respond")
         if not (container_id := self.running_container(pods[name])):
             raise connection_refused()
         with self._mutex:

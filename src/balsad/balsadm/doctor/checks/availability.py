@@ -74,6 +74,8 @@ def member_down(facts: Facts) -> Iterator[Finding]:
         fields = {"reason": reason, "state": member.health.value, **_variant(remedy)}
         if member.lost_data_dir:
             fields |= {"variant": "data-lost", "path": member.lost_data_dir}
+        elif member.crashes:
+            fields |= {"state": "crash-loop", "count": str(member.crashes)}
         elif member.health is Health.STOPPED and (diagnosis := diagnoses.get(member.name)):
             if diagnosis.is_fatal:
                 fields["variant"] = "exited"
@@ -88,6 +90,8 @@ def member_down(facts: Facts) -> Iterator[Finding]:
 def _advice(facts: Facts, member: MemberFacts) -> tuple[str, str]:
     """The remedy for an unhealthy member, and the command to run if it does not help."""
     repair = f"balsadm recover member {quote(member.name)}" if facts.has_quorum else _repair_without_quorum(facts)
+    if member.crashes:
+        return member.crash_log, repair
     match member.health:
         case Health.UNSTARTED:
             return f"balsadm member remove {member.id} --gone", ""  # --gone refuses it if it has started since

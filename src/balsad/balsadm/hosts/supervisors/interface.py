@@ -24,6 +24,7 @@ from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.processes import Process, has_connections
 from balsad.balsadm.hosts.programs import release_of_service
+from balsad.balsadm.hosts.repair_lock import LockFile, LockStore
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 
@@ -232,6 +233,26 @@ class Supervisor(ABC):
         """Whether `start` certainly uses the settings of this server."""
         return server.start == self.host.start if server.container else not server.pid
 
+    # ---- data
+
+    def has_files_in_use(self) -> bool:
+        """Whether a script that uses the member's data would raise FilesInUse now."""
+        return False
+
+    def open_files(self) -> None:
+        """Let such scripts run although the member does. The operator must have agreed to that."""
+        return
+
+    def lock(self) -> LockStore:
+        return LockFile(self.host)
+
+    def is_placed(self, stamp: str) -> bool:
+        """Whether the old data has been moved aside, and any new data is in its place."""
+        return placement.is_placed(self.host, stamp)
+
+    def is_moved_aside(self, stamp: str) -> bool:
+        return placement.is_moved_aside(self.host, stamp)
+
     # ---- control
 
     @abstractmethod
@@ -244,6 +265,10 @@ class Supervisor(ABC):
 
     def require_startable(self) -> None:
         """Refuse a member that the supervisor would not start again, whatever its data and settings."""
+        return
+
+    def require_helpers(self) -> None:
+        """Start what an operation needs on the host besides the member, before anything is stopped."""
         return
 
     def require_movable_data(self) -> None:

@@ -48,14 +48,22 @@ class HostFailed(Problem):
         super().__init__("host-failed", host=host, member=member, reason=reason)
 
 
+class FilesInUse(Problem):
+    """The files of this member cannot be reached while it runs, unless `Supervisor.open_files` was called."""
+
+    def __init__(self, host: str, member: str) -> None:
+        super().__init__("files-in-use", code=REFUSED, host=host, member=member)
+
+
 class Transport(ABC):
     """All methods may raise Problem, and may be called from several threads."""
 
     can_read_keys: ClassVar[bool] = True
     """Whether its shell is expected to have `openssl`."""
 
-    def __init__(self, address: str, member: str) -> None:
+    def __init__(self, address: str, member: str, *, needs_data: bool = True) -> None:
         self.address = address
+        self.needs_data = needs_data
         self.member = member
         self.place = place_of(address)
 

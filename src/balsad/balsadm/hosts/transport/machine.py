@@ -8,12 +8,13 @@ import zlib
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import IO, Final, TypeVar
 from urllib.parse import urlsplit
 
 from balsad.balsadm.hosts.model.host import MemberHost, place_of
 from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES, Consumer, Interrupted, Request
+from balsad.balsadm.hosts.transport.interface import FilesInUse as FilesInUse
 from balsad.balsadm.hosts.transport.interface import HostFailed as HostFailed
 from balsad.balsadm.hosts.transport.interface import HostTimeout as HostTimeout
 from balsad.balsadm.hosts.transport.interface import HostUnreachable as HostUnreachable
@@ -46,6 +47,11 @@ class Machine:
     """The member that it is asked about, for messages."""
     as_root: bool = True
     """False runs commands as the ssh user, with that user's umask."""
+    needs_data: bool = True
+
+    def without_data(self) -> Machine:
+        """For scripts that do not use the member's data dir. They never raise FilesInUse."""
+        return replace(self, needs_data=False)
 
     @property
     def place(self) -> str:
@@ -58,7 +64,9 @@ class Machine:
 
     @property
     def _transport(self) -> Transport:
-        return next(kind for kind in TRANSPORTS if kind.reaches(self.ssh))(self.ssh, self.member)
+        return next(kind for kind in TRANSPORTS if kind.reaches(self.ssh))(
+            self.ssh, self.member, needs_data=self.needs_data
+        )
 
     def run(
         self,
@@ -122,7 +130,7 @@ class Machine:
         """Whether the host can open a TCP connection to a URL."""
         parts = urlsplit(url)
         try:
-            self.run(_CONNECT.call("connect", parts.hostname or "", parts.port))
+            self.without_data().run(_CONNECT.call("connect", parts.hostname or "", parts.port))
         except HostFailed:
             return False
         return True

@@ -56,7 +56,7 @@ def _foreign_block(file: CertificateFile) -> str:
     """The label of a PEM block in a member's CA file that is no certificate. etcd does not start with such a file."""
     if not file.certificates or not any(use.member and use.role is Role.CA for use in file.uses):
         return ""
-    labels = pki.pem_labels(file.machine, file.path)
+    labels = pki.pem_labels(file.machine.without_data(), file.path)
     return next((label for label in labels if not label.endswith("CERTIFICATE")), "")
 
 

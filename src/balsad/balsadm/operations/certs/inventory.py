@@ -20,7 +20,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.machine import HostFailed, Machine, machine_of, on_all
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, Machine, machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 
 
@@ -154,8 +154,10 @@ def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ..
 def _member_files(member: Installation) -> list[CertificateFile]:
     if member.server is None:
         raise member.problem or Problem("no-server", member=member.name, host=member.host.place)
-    machine = machine_of(member.host)
-    files = _read_all(machine, list(_member_uses(member)))
+    machine, uses = machine_of(member.host).without_data(), list(_member_uses(member))
+    in_data_dir = [use for use in uses if member.server.data_dir and use[0].startswith(f"{member.server.data_dir}/")]
+    files = _read_all(machine, [use for use in uses if use not in in_data_dir])
+    files += _read_all(machine_of(member.host), in_data_dir)
     bundle = next((file for file in files if any(use.trust is Trust.CLIENTS for use in file.uses)), None)
     if bundle is None:
         return files
@@ -225,4 +227,6 @@ def _read_all(machine: Machine, uses: Sequence[tuple[str, Use]]) -> list[Certifi
             file.error = "no valid PEM certificate"
         except HostFailed as problem:
             file.error = str(problem.facts["reason"])
+        except FilesInUse:
+            file.error = "it is on the volume of a running member"
     return list(files.values())

@@ -6,7 +6,8 @@
     anything else                                    nothing is moved; resuming shows the loss and asks again
 
 It runs inside the step, and so also after an interruption. The host checks once more, immediately before the move,
-that the files are still those that were read. All methods raise Problem.
+that the files are still those that were read. Only the plan may rely on what a running member reports instead.
+All methods raise Problem.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed, on_all
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
+from balsad.balsadm.operations.engine.journal import PLAN, Journal, OutdatedError
 from balsad.balsadm.operations.engine.lost_writes import Kept, KeptCluster, LostWrites
 from balsad.balsadm.operations.engine.positions import DataPosition, read_positions
 from balsad.balsadm.output.printer import Output
@@ -91,6 +92,8 @@ class DataGate:
         is_greater = not was_implied and bool(assessment.lost.beyond(self._announced))
         self._announced, self._was_serving = assessment.lost, assessment.is_serving
         self._report(assessment.lost)
+        if unread := [position.name for position in assessment.positions if position.closed_at]:
+            self._output.say("operation.files-unread", members=", ".join(unread))
         return is_greater or (displacement.stops_cluster and assessment.is_serving)
 
     def require_unchanged(self, displacement: Displacement) -> None:
@@ -119,8 +122,8 @@ class DataGate:
 
         try:
             attempt()
-        except HostFailed as problem:
-            if placement.CHANGED not in str(problem.facts["reason"]):
+        except (HostFailed, FilesInUse) as problem:
+            if isinstance(problem, HostFailed) and placement.CHANGED not in str(problem.facts["reason"]):
                 raise
             attempt()  # a reboot or an eviction has started a member during the transfer
 
@@ -138,13 +141,13 @@ class DataGate:
         return assessment.positions
 
     def _assess(self, displacement: Displacement, *, are_stopped: bool = False) -> _Assessment:
-        are_placed = on_all(displacement.hosts, lambda host: placement.is_placed(host, self._journal.stamp))
+        are_placed = on_all(displacement.hosts, self._is_placed)
         hosts = [host for host, is_placed in zip(displacement.hosts, are_placed, strict=True) if not is_placed]
         names = [host.name for host in hosts]
         earlier = tuple(loss for loss in self._announced.members if loss.member not in names)
         if not hosts:
             return _Assessment(replace(self._announced, serving=()), (), is_serving=False)
-        positions = read_positions(hosts)
+        positions = read_positions(hosts, or_ask=None if are_stopped else self._cluster)
         kept = displacement.kept(hosts, positions)
         unread = [position for position in positions if not kept.can_compare(position)]
         unexamined: Sequence[str] = ()
@@ -166,6 +169,14 @@ class DataGate:
             peer_urls=tuple(sorted({url for member in listed for url in member.peer_urls}.union(known_urls))),
         )
         return _Assessment(lost, positions, bool(serving))
+
+    def _is_placed(self, host: MemberHost) -> bool:
+        try:
+            return supervisor_of(host).is_placed(self._journal.stamp)
+        except FilesInUse:
+            if PLAN in self._journal.done:
+                raise
+            return False
 
     def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
         """The members of clusters of which a majority runs. They may serve clients that this machine does not see."""

@@ -26,6 +26,7 @@ def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Fi
     if host.name not in intent.started:
         return None
     supervisor_of(host).require_startable()
+    supervisor_of(host).require_helpers()
     member = reinspect(host)
     if intent.data_version:
         require_can_open(member, intent.data_version)

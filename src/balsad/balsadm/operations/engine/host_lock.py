@@ -1,41 +1,31 @@
 """The lock on a member's host. It is visible from every machine, and needs no quorum.
 
-    DATA_DIR/repair.lock -> "alice@ops1 2026-12-18 15:12:00 UTC #1a2b3c4d"
-
-It is a dangling symlink, because `ln -s` creates it and its text atomically. Its holder renews its modification time,
-which is compared with the host's own clock. An interrupted operation leaves an expired lock: as long as that is there,
-no other operation has run.
+The member's supervisor stores it beside the data (hosts/repair_lock.py). Its holder renews it. An interrupted operation
+leaves an expired lock: as long as that is there, no other operation has run.
 """
 
 from __future__ import annotations
 
 import os
 import re
-import shlex
 import socket
 import time
 import zlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Final, NamedTuple
+from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import machine_of, on_all
+from balsad.balsadm.hosts.repair_lock import MISSING, LockStore
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.journal import STAMP, Journal, new_stamp, time_of
 from balsad.balsadm.operations.engine.timing import TIMING
 
 _UNRENEWED_TTL_S: Final = 60
 """For the lock of an earlier release, which has no `#` and is never renewed."""
-_READ: Final = """test -L {lock} || exit 0
-if text=$(readlink {lock}) && at=$(stat -c %Y {lock}); then echo "$(date +%s) $at $text"; fi"""
-# The last `ln` reports why there can be no link.
-_TAKE: Final = """test -d {directory} || {{ echo missing; exit; }}
-if [ -L {lock} ] && [ "$(readlink {lock})" = {expired} ]; then rm -f {lock}; fi
-ln -s {owner} {lock} 2> /dev/null || readlink {lock} || ln -s {owner} {lock}"""
-_IF_OWN: Final = """case "$(readlink {lock})" in *{mark}) ACTION {lock} ;; *) readlink {lock} || true ;; esac"""
-_RELEASE: Final = """case "$(readlink {lock})" in *{mark} | *{origin}) rm -f {lock} ;; esac"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,12 +71,6 @@ class _Trace(Enum):
     REPAIRED = auto()
 
 
-class _Link(NamedTuple):
-    text: str = ""
-    renewed_at: int = 0
-    age_s: int = 0
-
-
 @dataclass(frozen=True, slots=True)
 class HostLock:
     """All methods raise Problem if the host fails."""
@@ -98,7 +82,7 @@ class HostLock:
 
     def await_free(self, on_wait: Callable[[], None] | None = None) -> str:
         """Wait for the lock of a dead holder to expire; returns its text. Raises LockedError if it is renewed."""
-        first = link = self._read()
+        first = link = self._store.read()
         while link.text and not self._is_own(link.text):
             is_renewable = " #" in link.text
             if abs(link.age_s) > (TIMING.lock_ttl_s if is_renewable else _UNRENEWED_TTL_S):
@@ -108,67 +92,57 @@ class HostLock:
             if on_wait is not None and link is first:
                 on_wait()
             time.sleep(TIMING.poll_s)
-            link = self._read()
+            link = self._store.read()
         return link.text
 
     def take(self, *, creates: bool = False) -> bool:
         """Returns False if there is no data dir, unless it `creates` one. Raises LockedError."""
-        script = f"mkdir -m 700 -p {{directory}} || exit\n{_TAKE}" if creates else _TAKE
-        holder = self._run(script, expired="-")
-        if holder and holder != "missing":
-            holder = self._run(script, expired=self.await_free() or "-")
-        if holder and holder != "missing":
+        text = (os.environ.get("SUDO_USER") or os.environ.get("USER") or str(os.getuid())) + self.owner.mark
+        holder = self._store.take(text, "-", creates=creates)
+        if holder and holder != MISSING:
+            holder = self._store.take(text, self.await_free() or "-", creates=creates)
+        if holder and holder != MISSING:
             raise self._refusal(holder)
         return not holder
 
     def refuse_marked(self) -> None:
         """Raises LockedError even for another owner's expired lock: that operation may still need its old data."""
-        if (text := self._read().text) and not self._is_own(text):
+        if (text := self._store.read().text) and not self._is_own(text):
             raise self._refusal(text)
 
     def is_marked(self) -> bool:
         """Whether the last operation that locked this host was this one."""
-        return self.owner.has_written(self._read().text)
+        return self.owner.has_written(self._store.read().text)
+
+    def has_history(self) -> bool:
+        return self._store.read().has_history
 
     def has_later_repair(self) -> bool:
         """Whether an operation that began after this one has moved the member's data aside."""
-        stamps = re.findall(rf"(?m)^member\.({STAMP})$", self._run("test ! -d {directory} || ls {directory}"))
-        return any(stamp > self.owner.stamp for stamp in stamps)
+        return any(re.fullmatch(STAMP, stamp) and stamp > self.owner.stamp for stamp in self._store.repairs())
 
     def renew(self) -> None:
         """Raises LockedError if another operation has taken over."""
-        if holder := self._run(_IF_OWN.replace("ACTION", "touch -h")):
+        if holder := self._store.renew(self.owner.mark):
             raise self._refusal(holder)
 
     def expire(self) -> None:
-        self._run(_IF_OWN.replace("ACTION", "touch -h -t 200001010000"))
+        self._store.expire(self.owner.mark)
 
     def release(self) -> None:
-        self._run(_RELEASE, origin=self.owner.origin)
+        self._store.release(self.owner.mark, self.owner.origin)
 
     def _is_own(self, text: str) -> bool:
         return any(owner.has_written(text) for owner in (self.owner, self.predecessor) if owner)
 
-    def _read(self) -> _Link:
-        match = re.fullmatch(r"(\d+) (\d+) (.*)", self._run(_READ), re.DOTALL)
-        return _Link(match[3], int(match[2]), int(match[1]) - int(match[2])) if match else _Link()
-
     @property
-    def _path(self) -> str:
-        return f"{self.host.repair_dir}/repair.lock"
-
-    def _run(self, script: str, **values: str) -> str:
-        user = os.environ.get("SUDO_USER") or os.environ.get("USER") or str(os.getuid())
-        mark = self.owner.mark
-        values |= {"directory": self.host.repair_dir, "lock": self._path, "owner": user + mark, "mark": mark}
-        return machine_of(self.host).run(script.format(**{name: shlex.quote(text) for name, text in values.items()}))
+    def _store(self) -> LockStore:
+        return supervisor_of(self.host).lock()
 
     def _refusal(self, holder: str) -> LockedError:
         who, _, since = holder.partition(" #")[0].partition(" ")
-        remove = f"rm {shlex.quote(self._path)}"
-        if self.host.ssh:
-            remove = f"ssh {shlex.quote(self.host.ssh)} {shlex.quote(remove)}"
-        return LockedError("host-taken", member=self.host.name, who=who, since=since, command=remove)
+        command = self._store.removal_command()
+        return LockedError("host-taken", member=self.host.name, who=who, since=since, command=command)
 
 
 def is_overtaken(locks: Sequence[HostLock]) -> bool:
@@ -182,7 +156,9 @@ def is_overtaken(locks: Sequence[HostLock]) -> bool:
         try:
             if lock.is_marked():
                 return _Trace.MARKED
-            return _Trace.REPAIRED if lock.has_later_repair() else _Trace.MISSING
+            if lock.has_later_repair():
+                return _Trace.REPAIRED
+            return _Trace.MISSING if lock.has_history() else None
         except Problem:
             return None
 

@@ -24,6 +24,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.positions import (
+    UNKNOWN_WRITE,
     DataPosition,
     covers_every_quorum,
     has_same_history,
@@ -62,8 +63,14 @@ class Loss:
     """The term and index of the member's last write, which show whether it has accepted more since."""
 
     def includes(self, other: Loss) -> bool:
-        is_same = (self.member, self.cluster_id, self.last_write) == (other.member, other.cluster_id, other.last_write)
-        return is_same and other.count <= self.count
+        if (self.member, self.cluster_id) != (other.member, other.cluster_id):
+            return False
+        if self.last_write == other.last_write:
+            return other.count <= self.count
+        # Without one of the two logs, only the revisions can be compared.
+        is_within = other.count <= self.count or 0 < self.first_revision <= other.first_revision
+        has_no_log = UNKNOWN_WRITE in (self.last_write, other.last_write)
+        return has_no_log and is_within and 0 < other.last_revision <= self.last_revision
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -205,6 +212,8 @@ class KeptLog(Kept):
             return _whole_history(position)
         if (position.term, position.index) <= (source.term, source.index):
             return None  # Raft's own rule: the more recent log has all that the other one has acknowledged
+        if source.closed_at or position.closed_at:
+            return _revisions(position, source.revision)
         for index in range(source.index, max(source.begins, position.begins) - 1, -1):
             if source.term_at(index) == position.term_at(index):
                 return _entries(position, index)
@@ -270,6 +279,8 @@ class KeptSnapshot(Kept):
         revision = schema.decode_revision(key)[0] if key else 0
         if mark.revision <= 1:
             return has_same_ids
+        if position.closed_at:
+            return None
         if revision > position.db_revision:  # only its log has reached the snapshot's last row
             return None if has_same_ids else False
         is_compacted = revision <= position.compacted
@@ -341,7 +352,8 @@ class KeptCluster(Kept):
         return cluster.settled(compare) if sample else None
 
     def is_assumed(self, position: DataPosition) -> bool:
-        return position.revision > 1 and self.follows(position) and self._has_sample is None
+        may_have_writes = position.revision > 1 or bool(position.closed_at and position.reason)
+        return may_have_writes and self.follows(position) and self._has_sample is None
 
     def lacks(self, position: DataPosition) -> Loss | None:
         return None if self.follows(position) else _whole_history(position)

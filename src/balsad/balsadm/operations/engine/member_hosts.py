@@ -10,7 +10,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.detection import configured_host, survey_host
+from balsad.balsadm.hosts.detection import configured_host, supervisor_of, survey_host
 from balsad.balsadm.hosts.files import is_directory
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -100,4 +100,4 @@ def report_data_dir(output: Output, host: MemberHost) -> None:
 
 def has_data(host: MemberHost) -> bool:
     """Raises Problem."""
-    return is_directory(machine_of(host), f"{host.data_dir}/member")
+    return supervisor_of(host).has_files_in_use() or is_directory(machine_of(host), f"{host.data_dir}/member")

@@ -1,7 +1,7 @@
 """The position of a member's data, read from its own files: its cluster, its log, its revision and its member list.
 
 The member may be running or stopped. Nothing is changed. The roster, the data gate and the choice of a survivor all
-read files through this module.
+read files through this module. Where a running member's files are closed, a plan uses what its API reports instead.
 """
 
 from __future__ import annotations
@@ -22,9 +22,11 @@ from balsad.balsadm.history.log_entries import operation_of, store_request, writ
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, HostUnreachable, on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
+from balsad.errors import RequestError
 from balsad.server.env import Disk
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import compacted_revision, open_view
@@ -38,6 +40,7 @@ from balsad.server.storage.wal import decode_metadata, read_log, valid_snapshot_
 
 _KEY_WRITES: Final = ("put", "delete_range", "txn", "lease_revoke")
 _AUTH_READS: Final = ("_get", "_list", "_status")
+UNKNOWN_WRITE: Final = (0, 0)
 _read_positions: Final[dict[tuple[str, str, str], DataPosition]] = {}
 """By host, data dir and fingerprint: a log is transferred again only if its files have changed."""
 
@@ -77,6 +80,9 @@ class DataPosition:
     """The IDs of former members."""
     fingerprint: str = ""
     """Changes with every write to the files; empty if there are none."""
+    closed_at: str = ""
+    """The host, if its files are in use and the member has reported this itself. `index` is then its commit index, and
+    `term` its current term: its log may be longer, and may end in an earlier term."""
 
     @property
     def has_writes(self) -> bool:
@@ -85,6 +91,8 @@ class DataPosition:
     @property
     def last_write(self) -> tuple[int, int]:
         """Its term and index. A write before the first entry counts as the last entry that the log has dropped."""
+        if self.closed_at:
+            return UNKNOWN_WRITE
         index = self.writes[-1] if self.writes else self.begins
         return self.term_at(index), index
 
@@ -105,6 +113,8 @@ def has_same_history(first: DataPosition, second: DataPosition) -> bool:
     Members that lost their data and started over under their old names have the same cluster ID, and another history.
     So has a member that was started with --force-new-cluster.
     """
+    if first.closed_at or second.closed_at:  # the files decide, once the members have stopped
+        return first.cluster_id == second.cluster_id
     older, newer = sorted((first, second), key=lambda log: (log.term, log.index))
     if newer.cluster_id != older.cluster_id or older.commit > newer.index:
         return False  # the newest log has all that was ever committed
@@ -132,11 +142,47 @@ def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition])
     return bool(newest.voters) and 2 * len(newest.voters - examined) <= len(newest.voters)
 
 
-def read_positions(hosts: Sequence[MemberHost], directory: str = "") -> list[DataPosition]:
-    """`directory` briefly holds a copy of each log. Raises Problem for an unreachable host, and OSError."""
+def read_positions(
+    hosts: Sequence[MemberHost], directory: str = "", *, or_ask: ClusterClient | None = None
+) -> list[DataPosition]:
+    """`directory` briefly holds a copy of each log. Raises Problem for an unreachable host, and OSError.
+
+    A member whose files are in use is asked through `or_ask`. Without that, it raises FilesInUse.
+    """
+
+    def read(host: MemberHost) -> DataPosition | None:
+        try:
+            return _read_host(host, scratch)
+        except FilesInUse:
+            if or_ask is None:
+                raise
+            return None
+
     with nullcontext(directory) if directory else scratch_dir(os.environ, "restores") as scratch:
         os.makedirs(scratch, exist_ok=True)
-        return on_all(hosts, lambda host: _read_host(host, scratch))
+        positions = on_all(hosts, read)
+    return [position or _ask_member(or_ask, host) for host, position in zip(hosts, positions, strict=True)]
+
+
+def _ask_member(cluster: ClusterClient | None, host: MemberHost) -> DataPosition:
+    assert cluster is not None
+    unknown = DataPosition(name=host.name, closed_at=host.ssh)
+    try:
+        status = cluster.at(host.client_urls[0], lambda client: client.maintenance.status(timeout=cluster.timeout_s))
+    except (RequestError, Problem):
+        return replace(unknown, reason="it is running but does not report its status, and its files are in use")
+    return replace(
+        unknown,
+        cluster_id=status.header.cluster_id,
+        member_id=status.header.member_id,
+        term=status.raftTerm,
+        index=status.raftIndex,
+        begins=status.raftIndex,
+        commit=status.raftIndex,
+        db_revision=status.header.revision,
+        revision=status.header.revision,
+        members=tuple(member for listed in cluster.memberships(host.client_urls[:1]) for member in listed.members),
+    )
 
 
 def read_copy(name: str, data_dir: str) -> DataPosition:
@@ -162,7 +208,7 @@ def _read_host(host: MemberHost, directory: str) -> DataPosition:
         return replace(_read_positions[key], name=host.name)
     try:
         db = read_db(host, _read_db_state) or _DbState()
-    except HostUnreachable:
+    except (HostUnreachable, FilesInUse):
         raise
     except Problem as problem:
         db = _DbState(reason=str(problem.facts.get("reason", problem.id)))

@@ -25,7 +25,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.positions import (
     DataPosition,
@@ -52,6 +52,8 @@ class Roster:
     """The same, of the hosts that the operator has declared lost."""
     rival_id: str = ""
     """Another cluster for which there is as much evidence."""
+    closed: Sequence[MemberHost] = ()
+    """Running members that give no evidence, because they do not respond and their files are in use."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +102,7 @@ class _Search:
         self.asked: set[str] = set()
         self.visited: set[tuple[str, tuple[str, ...]]] = set()
         self.unreachable: dict[KnownMember, Problem] = {}
+        self.in_use: dict[KnownMember, MemberHost] = {}
         self.names: dict[str, str] = {}
         """By member ID: the names in the settings on the hosts."""
 
@@ -132,6 +135,7 @@ class _Search:
             responses=self.responses,
             strays=self._strays(listed, rival_id),
             rival_id=rival_id,
+            closed=[data.host for data in self.data if data.position.closed_at and data.position.reason],
         )
 
     # ---- gathering evidence
@@ -165,6 +169,9 @@ class _Search:
             if pending := [lead for place, lead in new.items() if place not in self.visited]:
                 self.visited.update(new)
                 self.data += [data for found_data in on_all(pending, self._examine) for data in found_data]
+                while self.in_use:  # only this thread may use the client
+                    lead, host = self.in_use.popitem()
+                    self.data.append(_Data(lead, host, read_positions([host], or_ask=self.cluster)[0], is_exact=True))
                 self._ask(url for member in self._newest().members for url in routes.member_urls(member.client_urls))
                 return True
         return False
@@ -181,6 +188,9 @@ class _Search:
             positions = read_positions(hosts)
         except HostUnreachable as problem:
             self.unreachable[lead] = problem
+            return []
+        except FilesInUse:
+            self.in_use[lead] = installation.host
             return []
         except Problem:
             return []

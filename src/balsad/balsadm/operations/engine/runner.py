@@ -37,6 +37,7 @@ from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.cluster_record import record_cluster, record_progress
 from balsad.balsadm.operations.engine.data_gate import DataGate
+from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.host_checks import check_host
@@ -189,10 +190,13 @@ class Runner:
             self.output.say("recover.remaining" if is_dry_run else "recover.resumes", id=journal.id)
             with self._reporting_interruption(operation):
                 _require_same_cluster(operation)
-                outdated = operation.outdated_steps()
+                access = FileAccess(self.output, self.confirm)
+                outdated = access.retrying(operation.outdated_steps)
                 journal.done.difference_update(outdated)
                 displacement = operation.displacement()
-                needs_confirmation = displacement is not None and data_gate.announce(displacement)
+                needs_confirmation = displacement is not None and access.retrying(
+                    partial(data_gate.announce, displacement)
+                )
             if needs_confirmation or is_dry_run:
                 self._confirm_remaining(operation)
             with _releasing(cluster_lock, journal), self._reporting_interruption(operation):

@@ -23,7 +23,6 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.verifier import prepared_source
-from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name
@@ -186,7 +185,7 @@ class NewCluster(Operation[ClusterPlan]):
         verification.require_silent(self.cluster, plan.gone)
         if not plan.source or "stop-all" not in done or "place-all" in done:
             return ()
-        old = [host for host in plan.hosts if not placement.is_moved_aside(host, plan.stamp)]
+        old = [host for host in plan.hosts if not supervisor_of(host).is_moved_aside(plan.stamp)]
         newer = self._newer_than_copy(old) if "fetch-source" in done else []
         if len(old) == len(plan.hosts):
             is_outdated = bool(newer) or any(supervisor_of(host).pid() for host in old)
@@ -201,7 +200,8 @@ class NewCluster(Operation[ClusterPlan]):
     def _newer_than_copy(self, hosts: Sequence[MemberHost]) -> list[DataPosition]:
         """Those that could be the source, and have writes that the copy lacks."""
         plan, copy = self.plan, self._copy
-        positions = read_positions([host for host in hosts if not plan.is_fixed or host.name == plan.source])
+        candidates = [host for host in hosts if not plan.is_fixed or host.name == plan.source]
+        positions = read_positions(candidates, or_ask=self.cluster)
         return [log for log in positions if log.cluster_id == copy.cluster_id and KeptLog(copy).lacks(log)]
 
     def way_forward(self) -> list[str]:

@@ -29,6 +29,7 @@ from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import has_data, report_data_dir
 from balsad.balsadm.operations.engine.roster import Roster, take_roster
@@ -66,6 +67,7 @@ class RebuildPlanner:
     cluster: ClusterClient
     journal: Journal
     request: RebuildRequest
+    access: FileAccess
     check_certificates: Callable[[Sequence[MemberStatus]], None]
     salvage: Callable[[HostWork], tuple[str, bool]]
     """Reports what can be saved of a member's data. Returns the db file, and whether it has every recorded write."""
@@ -81,7 +83,7 @@ class RebuildPlanner:
         """The first call prepares the source, which can take long. Later calls inspect the members and hosts again."""
         title = self.session.connection.title
         if self._first is None:
-            plan = choose_source()
+            plan = self.access.retrying(choose_source)
             versions = [plan.former_version, *on_all(plan.hosts, series_on_host), *self._running_series()]
             self._first = plan = replace(plan, former_version=max(versions, key=series_of))
             self.output.say("rebuild.stays-down", name=title, members=", ".join(plan.members))
@@ -118,7 +120,9 @@ class RebuildPlanner:
             )
         cluster_id = self.session.recorded_id or known.cluster_id
         try:
-            chosen, survivors = newest_log(search, plan.hosts, wanted=request.source, cluster_id=cluster_id)
+            chosen, survivors = newest_log(
+                search, plan.hosts, wanted=request.source, cluster_id=cluster_id, or_ask=self.cluster
+            )
         except Problem as problem:
             if problem.id != "no-survivor" or len(known.members) > 1 or not has_data(plan.hosts[0]):
                 raise
@@ -167,6 +171,8 @@ class RebuildPlanner:
         if self.request.members.members:
             return self.request.members
         roster = self._roster = take_roster(session, self.cluster, self.request.gone)
+        if roster.closed and self._first is None and self.access.offer(roster.closed):
+            roster = self._roster = take_roster(session, self.cluster, self.request.gone)
         known = roster.membership if roster.membership.members else fallback
         if known is None or not known.members:
             raise Problem("no-members-known", code=USAGE, name=session.connection.title)

@@ -218,7 +218,7 @@ class ReplaceMember(Operation[MemberPlan]):
             return [back_up, replace(exchange, disrupts=disruption), make, write]
         return [
             back_up,
-            Step("stop-member", host.stop, places | {"host": host.place}, disruption),
+            Step("stop-member", self._stop, places | {"host": host.place}, disruption),
             exchange,
             make,
             Step("place-data", self._place, places | {"aside": host.old_data_dir}),
@@ -241,6 +241,13 @@ class ReplaceMember(Operation[MemberPlan]):
         others = [member for member in members if self.plan.old_id != member.member.ID and not member.member.isLearner]
         source = min(filter(is_in_quorum, others), key=lambda member: (not member.is_healthy, member.role == "leader"))
         self.cluster.save(source, self.journal.path(BACKUP))
+
+    def _stop(self) -> None:
+        """What could not be checked while the member ran is checked before it is removed."""
+        was_in_use = supervisor_of(self.plan.host).has_files_in_use()
+        self._host.stop()
+        if was_in_use:
+            self._host.require_space(os.path.getsize(self.journal.path(BACKUP)))
 
     def _members(self) -> list[Member]:
         cluster = self.cluster

@@ -18,6 +18,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import find_any_data
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.recover.new_data import storage_version
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
 
@@ -85,8 +86,13 @@ def _data_at(name: str, url: str, settings: Mapping[str, str]) -> list[MemberHos
 
 
 def newest_log(
-    search: HostSearch, hosts: Sequence[MemberHost], *, wanted: str = "", cluster_id: str = ""
+    search: HostSearch,
+    hosts: Sequence[MemberHost],
+    *,
+    wanted: str = "",
+    cluster_id: str = "",
+    or_ask: ClusterClient | None = None,
 ) -> tuple[Survivor, list[Survivor]]:
     """The log that is taken, and those of all members. Raises Problem."""
-    survivors = survey([HostWork(host, search.stamp) for host in hosts], search.directory)
+    survivors = survey([HostWork(host, search.stamp) for host in hosts], search.directory, or_ask)
     return choose(survivors, wanted, cluster_id), survivors

@@ -7,6 +7,7 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.times import format_local_time
@@ -23,6 +24,8 @@ from balsad.balsadm.operations.recover.survivors import Survivor
 from balsad.balsadm.output.printer import Output
 from balsad.client.messages import Member
 from balsad.errors import RequestError
+
+_BACKUP: Final = "before.db"
 
 
 def verified_survivor(
@@ -47,6 +50,8 @@ def verified_survivor(
     damage: dict[str, str] = {}
     for survivor in equals:
         work = next(HostWork(host, search.stamp) for host in hosts if host.name == survivor.name)
+        if survivor.closed_at and _has_intact_snapshot(cluster, survivor, known, search):
+            return survivor, [replace(log, reason=damage.get(log.name, log.reason)) for log in survivors]
         reason = search.damage_of(work)
         if not reason or _has_intact_snapshot(cluster, survivor, known, search):
             return survivor, [replace(log, reason=damage.get(log.name, log.reason)) for log in survivors]
@@ -69,6 +74,8 @@ def _has_intact_snapshot(cluster: ClusterClient, log: Survivor, known: Membershi
                 cluster.save(MemberStatus(Member(name=log.name), endpoint=url, status=status), path)
                 verify_source(path, log.name)
                 search.data_versions[log.name] = storage_version(path)
+                if log.closed_at:  # its files are unchecked, and may not outlast the stop
+                    os.replace(path, os.path.join(search.directory, _BACKUP))
                 return True
     return False
 
@@ -110,6 +117,6 @@ def _row(output: Output, survivor: Survivor, chosen: Survivor) -> tuple[str, ...
         survivor.name,
         f"{survivor.cluster_id:x}",
         f"{survivor.term}:{survivor.index}",
-        format_local_time(survivor.written),
+        format_local_time(survivor.written) if survivor.written else "-",
         state,
     )

@@ -18,7 +18,7 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.journal import FILE, Journal
 from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
@@ -52,6 +52,8 @@ def revision_on_hosts(output: Output, hosts: Sequence[MemberHost]) -> int:
     def read(host: MemberHost) -> int | Problem:
         try:
             return read_db(host, plausible_revision) or 0
+        except FilesInUse:
+            return 0  # `reached_revision` has asked the running members
         except Problem as problem:  # Damaged data is a reason for a restore, and must not prevent it.
             return problem
 

@@ -14,6 +14,8 @@ from typing import TypeAlias
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.transport.machine import FilesInUse
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.positions import DataPosition, has_same_history, read_positions
 from balsad.server.env import Disk
 from balsad.server.raft.messages import HardState
@@ -23,9 +25,9 @@ from balsad.server.storage.wal import INLINE, read_log, valid_snapshot_entries
 Survivor: TypeAlias = DataPosition
 
 
-def survey(hosts: Sequence[HostWork], directory: str) -> list[Survivor]:
+def survey(hosts: Sequence[HostWork], directory: str, or_ask: ClusterClient | None = None) -> list[Survivor]:
     """The end of each member's log, whether it runs or not. Raises Problem."""
-    return read_positions([work.host for work in hosts], directory)
+    return read_positions([work.host for work in hosts], directory, or_ask=or_ask)
 
 
 def term_at(disk: Disk, wal_dir: str, index: int) -> int:
@@ -51,6 +53,9 @@ def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = ""
             raise Problem("no-such-member", code=USAGE, name=wanted, known=known)
         readable = [survivor for survivor in named if not survivor.reason]
     if not readable:
+        for survivor in survivors:
+            if survivor.closed_at and wanted in ("", survivor.name):
+                raise FilesInUse(survivor.closed_at, survivor.name)
         reasons = "; ".join(f"{survivor.name}: {survivor.reason}" for survivor in survivors if survivor.reason)
         raise Problem("no-survivor", code=REFUSED, reason=reasons)
     sizes = Counter(survivor.cluster_id for survivor in readable)

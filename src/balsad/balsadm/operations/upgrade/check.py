@@ -19,7 +19,9 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.installers import Task, own_command
 from balsad.balsadm.hosts.model.release import Release, numbers, series_name, series_of
 from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
+from balsad.balsadm.hosts.transport.machine import FilesInUse
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, downgrade_target
@@ -48,6 +50,8 @@ class UpgradeCheck:
     target: Release
     scratch: str
     """A private directory for copies of the members' files."""
+    access: FileAccess | None = None
+    """Set if the operator has agreed to open files that are in use."""
 
     def findings(self, selected: Sequence[SurveyedMember], *, will_translate: bool) -> list[Finding]:
         """The findings for a change of these members. With `will_translate`, replaceable settings are not reported."""
@@ -220,7 +224,14 @@ class UpgradeCheck:
         if not series_of(member.version) < (3, 6) <= self.target.series:
             return
         try:
-            content = read_v2_content(member.inspected.host_with_data(), self.scratch)
+            host = member.inspected.host_with_data()
+            if self.access is not None:
+                self.access.require([host])
+            content = read_v2_content(host, self.scratch)
+        except FilesInUse:
+            again = command_line("balsadm", "upgrade", "--check", f"--to={self.target.version}", "--yes")
+            yield _error("upgrade-unchecked", member.name, again, state="in-use")
+            return
         except (Problem, OSError) as error:
             yield self._unchecked(member, "v2", error)
             return

@@ -55,6 +55,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.upgrade-unchecked.settings": "The settings of {about} could not be checked. {reason}",
     "finding.upgrade-unchecked.members": "The member list in the database of {about} could not be checked. {reason}",
     "finding.upgrade-unchecked.v2": "{about} could not be checked for v2 content. {reason}",
+    "finding.upgrade-unchecked.in-use": "{about} was not checked for v2 content, which only its files show. To mount its volume in a helper pod while it runs, add --yes; under SELinux, that can lock etcd out of its data:",
     "finding.upgrade-not-rehearsed": "An image is not rehearsed, and its version is taken from its tag. Pull {image} on every host first: a member is down while kubelet pulls it.",
     "problem.upgrade-usage": "Use one of: `--check --to VERSION`, `--to PATH`, `--finalize`, `--rollback`. `--only MEMBER` applies to all but --finalize, and --level requires --to.",
     "problem.upgrade-target": '--to "{target}" is neither a file or directory on this machine nor an image with a version in its tag. balsadm downloads nothing: pass the .tar.gz file of the release. A version number works only with --check.',

@@ -55,6 +55,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.upgrade-unchecked.settings": "无法检查 {about} 的配置。{reason}",
     "finding.upgrade-unchecked.members": "无法检查 {about} 数据库中的成员列表。{reason}",
     "finding.upgrade-unchecked.v2": "无法检查 {about} 是否含有 v2 数据。{reason}",
+    "finding.upgrade-unchecked.in-use": "未检查 {about} 的 v2 内容，这只能从它的文件中看出。若要在它运行时用辅助 Pod 挂载它的卷，请加上 --yes；在 SELinux 下，这可能使 etcd 无法访问自己的数据：",
     "finding.upgrade-not-rehearsed": "镜像不做演练，其版本取自标签。请先在每台主机上拉取 {image}：kubelet 拉取镜像期间成员处于停止状态。",
     "problem.upgrade-usage": "请使用以下之一：`--check --to VERSION`、`--to PATH`、`--finalize`、`--rollback`。`--only MEMBER` 不能与 --finalize 同用，--level 须与 --to 同用。",
     "problem.upgrade-target": '--to "{target}" 既不是本机上的文件或目录，也不是标签中带版本号的镜像。balsadm 不会下载任何内容：请传入发行包的 .tar.gz 文件。版本号只能配合 --check 使用。',

@@ -1,6 +1,7 @@
 """What balsadm derives from a pod template and from the cluster file, without Kubernetes."""
 
 import os
+import shutil
 
 import pytest
 
@@ -14,6 +15,7 @@ from balsad.balsadm.hosts.supervisors.statefulset.obstacles import require_forwa
 from balsad.balsadm.hosts.transport.pods.held import hold_patch
 from balsad.balsadm.hosts.transport.pods.helper import helper_manifest
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
+from balsad.balsadm.kubectl.api import current_kubeconfig
 from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.texts import Texts
 from balsad.ctl.flags import FlagSet
@@ -116,13 +118,34 @@ def test_a_member_that_no_port_forward_can_reach_is_refused(statefulset):
         require_forwardable(member(statefulset, args=[flag]))
 
 
-def test_a_helper_gets_the_claim_but_no_token(statefulset):
+@pytest.mark.parametrize(
+    ("claims", "sources"),
+    [
+        (None, []),
+        ([], [{"emptyDir": {}}]),
+        (["data-etcd-1"], [{"persistentVolumeClaim": {"claimName": "data-etcd-1"}}]),
+    ],
+)
+def test_a_helper_gets_only_the_requested_claims_and_no_token(statefulset, claims, sources):
     token = {"name": "token", "projected": {"sources": [{"serviceAccountToken": {}}, {"configMap": {"name": "ca"}}]}}
     mounts = [{"name": "token", "mountPath": "/token"}, {"name": "data", "mountPath": "/data"}]
 
-    helper = helper_manifest(member(statefulset, volumes=[token], volumeMounts=mounts), "busybox", "1")
+    helper = helper_manifest(member(statefulset, volumes=[token], volumeMounts=mounts), "busybox", "1", claims)
 
-    assert helper["spec"]["volumes"] == [{"name": "data", "persistentVolumeClaim": {"claimName": "data-etcd-1"}}]
+    assert helper["spec"]["volumes"] == [{"name": "data", **source} for source in sources]
+
+
+def test_the_default_kubeconfig_is_the_one_that_kubectl_reads(tmp_path, monkeypatch):
+    """The kubectl of k3s has a default of its own."""
+    if (real := shutil.which("kubectl", path=f"{os.environ.get('KUBERNETES_BIN', '')}:{os.environ['PATH']}")) is None:
+        pytest.skip("kubectl not in KUBERNETES_BIN or on the PATH")
+    (tmp_path / "k3s.yaml").write_text("{apiVersion: v1, kind: Config, current-context: default}")
+    (tmp_path / "kubectl").write_text(f'#!/bin/sh\nKUBECONFIG=${{KUBECONFIG:-{tmp_path}/k3s.yaml}} exec {real} "$@"')
+    (tmp_path / "kubectl").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+    monkeypatch.delenv("KUBECONFIG", raising=False)
+
+    assert current_kubeconfig() == f"{tmp_path}/k3s.yaml"
 
 
 def test_a_loopback_peer_url_does_not_make_this_machine_the_host(statefulset):

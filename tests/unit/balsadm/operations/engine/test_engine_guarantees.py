@@ -102,6 +102,28 @@ def test_an_announced_loss_does_not_cover_later_writes() -> None:
     assert lost(26).beyond(lost(25, serving=("m2",))) == []
 
 
+def reported(number: int, index: int, **fields) -> DataPosition:
+    """What a running member says about such a log."""
+    return log(number, index, begins=index, terms=(), writes=(), closed_at="pod:apps/etcd", **fields)
+
+
+@pytest.mark.parametrize(
+    ("files", "is_announced"),
+    [(log(2, 25), True), (log(2, 24), True), (log(2, 26), False), (log(2, 25, cluster_id=0xB), False)],
+    ids=["same", "fewer", "more", "other-cluster"],
+)
+def test_a_loss_that_a_member_has_reported_covers_no_more_in_its_files(files: DataPosition, is_announced: bool) -> None:
+    kept = KeptLog(log(1, 20))
+    announced = LostWrites(members=(kept.lacks(reported(2, 25)),))
+
+    assert LostWrites(members=(kept.lacks(files),)).beyond(announced) == ([] if is_announced else ["m2"])
+
+
+def test_the_term_of_a_failed_election_does_not_make_another_history() -> None:
+    assert KeptLog(reported(1, 20, term=7)).lacks(log(2, 22)) is None
+    assert KeptLog(log(2, 22)).lacks(reported(1, 20, term=7)) is None
+
+
 def test_only_logs_that_meet_every_quorum_rule_out_a_loss() -> None:
     restarted_empty = log(2, 3, term=1, terms=((0, 0), (1, 1)))
 

@@ -13,20 +13,13 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.evidence import member_id_in_wal
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of
+from balsad.balsadm.hosts.transport.pods.exec import run_in_member
+from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.kubectl.api import Resource
 
 VOLUME: Final = "/bitnami/etcd"
-_LOG: Final = 'set -e; log="${data%/*}/member_removal.log"'
-# The hook cannot redirect its output to a directory, so its shell does not run `member remove`.
-_DISARM: Final = 'if [ -f "$log" ]; then mv "$log" "$log.old"; fi; mkdir -p "$log"'
-_REARM: Final = 'if [ -d "$log" ]; then rmdir "$log"; fi'
-_ADOPT: Final = """for file in "$log" "$data/new_member_envs"; do
-    if [ -f "$file" ]; then mv "$file" "$side/member.$stamp"; fi
-done
-test -n "$id"
-echo "$id" > "$data/member_id"
-"""
+_SCRIPT: Final = load_script(__name__, "bitnami.sh")
 
 
 def is_chart(host: MemberHost) -> bool:
@@ -39,18 +32,24 @@ def has_hook(host: MemberHost, container: Resource) -> bool:
 
 
 def disarm_hook(host: MemberHost) -> None:
-    _run(host, _DISARM)
+    _run(host, "disarm_hook")
 
 
 def rearm_hook(host: MemberHost) -> None:
-    _run(host, _REARM)
+    _run(host, "rearm_hook")
 
 
 def adopt_data(host: MemberHost, stamp: str) -> None:
     """Make the start script accept the data that was just put in place."""
     server = EtcdServer(name=host.name, endpoints=(), data_dir=host.data_dir, wal_dir=host.wal_dir)
-    _run(host, _ADOPT, stamp=stamp, id=member_id_in_wal(machine_of(host), server))
+    member_id = member_id_in_wal(machine_of(host), server)
+    machine_of(host).run((placement.variables(host, stamp=stamp) + _SCRIPT).call("adopt_data", member_id))
 
 
-def _run(host: MemberHost, script: str, **variables: str) -> None:
-    machine_of(host).run("\n".join([placement.variables(host, **variables).text, _LOG, script]))
+def _run(host: MemberHost, function: str) -> None:
+    """The chart's image has a shell, so the volume of a running member needs no second mount."""
+    script = (placement.variables(host) + _SCRIPT).call(function)
+    try:
+        machine_of(host).run(script)
+    except FilesInUse:
+        run_in_member(host.ssh, host.name, script)

@@ -9,7 +9,8 @@ ordinals, and Helm would revert it. An eviction or a rollout ends a hold, so it 
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property
 from itertools import takewhile
 from typing import Final
@@ -21,14 +22,15 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
-from balsad.balsadm.hosts.supervisors.interface import STOP_WAIT_S, Supervisor, Surveyor
+from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, STOP_WAIT_S, MemberState, Supervisor, Surveyor
 from balsad.balsadm.hosts.supervisors.statefulset import bitnami
+from balsad.balsadm.hosts.supervisors.statefulset.claim_marks import ClaimMarks
 from balsad.balsadm.hosts.supervisors.statefulset.installation import describe_pod, survey_pod
 from balsad.balsadm.hosts.supervisors.statefulset.replicas import with_all_replicas
-from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, Machine
 from balsad.balsadm.hosts.transport.pods.exec import locate_pod
 from balsad.balsadm.hosts.transport.pods.held import hold_patch, is_held, release_patch
-from balsad.balsadm.hosts.transport.pods.helper import PULL_ERRORS, helpers_for
+from balsad.balsadm.hosts.transport.pods.helper import PULL_ERRORS, Helpers, VolumeUnreachable, helpers_for, node_lost
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.hosts.transport.script import Script
 from balsad.balsadm.kubectl.api import Resource
@@ -54,6 +56,10 @@ class PodSupervisor(Supervisor):
     @cached_property
     def _statefulset(self) -> StatefulSet:
         return locate_pod(self.host.ssh)[0]
+
+    @property
+    def _helpers(self) -> Helpers:
+        return helpers_for(self._statefulset)
 
     def own_survey(self) -> HostSurvey:
         return survey_pod(self.host)
@@ -102,9 +108,71 @@ class PodSupervisor(Supervisor):
     def restart_command(self) -> str:
         return self.start_command()
 
+    def state(self) -> MemberState:
+        statefulset, pod = self._statefulset, self._pod()
+        if pod is None:
+            return MemberState(False, "no pod")
+        is_running = bool(statefulset.running_container(pod))
+        if node := self._helpers.lost_node(pod):
+            return MemberState(is_running, f"NodeNotReady ({node})")
+        if is_held(pod):
+            return MemberState(is_running, "held by balsadm")
+        state = statefulset.container_status(pod)["state"]
+        reasons = [detail.get("reason", "Running") for detail in state.values()]
+        reasons += [condition.get("reason") for condition in pod["status"].get("conditions", ())]
+        description = next(filter(None, reasons), pod["status"]["phase"])
+        if "deletionTimestamp" in pod["metadata"]:
+            description = "Terminating"
+        elif count := statefulset.crashes(pod):
+            description = f"CrashLoopBackOff (restarts: {count})"
+        return MemberState(is_running, description)
+
+    def log(self, lines: int = LOG_LINES) -> list[str]:
+        """While a container waits for its next start, Kubernetes returns the log of its last run."""
+        pod = self._pod()
+        if pod is None or self._helpers.lost_node(pod):
+            return []
+        container = self._statefulset.container(pod)["name"]
+        return self._statefulset.api.text(
+            f"pods/{self._pod_name}/log?container={container}&tailLines={lines}"
+        ).splitlines()
+
+    def log_command(self) -> str:
+        return self._statefulset.log_command(self._pod_name, f"--tail={LOG_LINES}")
+
+    def has_files_in_use(self) -> bool:
+        return self._helpers.is_in_use(self._pod_name)
+
+    def open_files(self) -> None:
+        self._helpers.shared.add(self._pod_name)
+
+    def lock(self) -> ClaimMarks:
+        return ClaimMarks(MemberPod(self._statefulset, self._pod_name), self.host.data_dir)
+
+    def is_placed(self, stamp: str) -> bool:
+        return self._from_files_or_claim(placement.is_placed, stamp)
+
+    def is_moved_aside(self, stamp: str) -> bool:
+        return self._from_files_or_claim(placement.is_moved_aside, stamp)
+
+    def _from_files_or_claim(self, read: Callable[[MemberHost, str], bool], stamp: str) -> bool:
+        try:
+            return read(self.host, stamp)
+        except FilesInUse:
+            if (is_placed := self.lock().is_placed(stamp)) is None:
+                raise
+            return is_placed
+
+    def require_helpers(self) -> None:
+        """Shows that the image can be pulled, and that quotas and admission policies allow a helper."""
+        self._helpers.command(self._pod_name, with_data=False)
+
     def stop(self, timeout_s: float = STOP_WAIT_S) -> None:
         deadline = time.monotonic() + timeout_s
+        self._helpers.written.add(self._pod_name)
         while (pod := self._pod()) is not None and not self._has_stopped(pod):
+            if node := self._helpers.lost_node(pod):
+                raise node_lost(self._statefulset, self._pod_name, node)
             if time.monotonic() > deadline:
                 command = self._statefulset.kubectl.typed("describe", "pod", self._pod_name)
                 raise Problem("pod-not-stopped", pod=self._pod_name, seconds=int(timeout_s), command=command)
@@ -117,7 +185,10 @@ class PodSupervisor(Supervisor):
 
     def start(self) -> None:
         """A new pod has the current template, and is not delayed by the back-off of earlier crashes."""
+        self._helpers.unmount(self._pod_name)
         pod = self._pod()
+        if pod is None and not self._would_be_recreated():
+            self._create_pod()
         if pod is None or not is_held(pod):
             return
         if self._would_be_recreated():
@@ -126,24 +197,35 @@ class PodSupervisor(Supervisor):
             self._restore_image(pod)
 
     def release(self) -> None:
-        if (pod := self._pod()) is not None and is_held(pod):
-            self._restore_image(pod)
-        helpers_for(self._statefulset).delete_others(self._pod_name)
-        self._rearm_hook()
+        """A pod on a lost node is released too, in case the node returns."""
+        try:
+            with suppress(VolumeUnreachable):
+                self._rearm_hook()
+        finally:
+            self._helpers.unmount(self._pod_name)
+            if (pod := self._pod()) is not None and is_held(pod):
+                self._restore_image(pod)
+            self._helpers.delete_others(self._pod_name)
 
     def place_data(self, archive: str, stamp: str, expected: str | None = None) -> None:
-        was_placed = placement.is_placed(self.host, stamp)
+        marks = self.lock()
+        if self.has_files_in_use() and marks.is_placed(stamp):
+            return
+        was_placed = self.is_placed(stamp)
+        marks.record_placement(stamp, is_done=False)
         try:
             super().place_data(archive, stamp, expected)
-        except HostFailed:
+        except (HostFailed, FilesInUse):
             if (pod := self._pod()) is None or is_held(pod):
                 raise
             self.stop()  # the pod was replaced during the transfer, and has opened the old data
             super().place_data(archive, stamp, expected)
-        if bitnami.is_chart(self.host):
-            bitnami.adopt_data(self.host, stamp)
         if not was_placed:
             self.stop()  # a replacement may have started before the data was there
+        if bitnami.is_chart(self.host):
+            bitnami.adopt_data(self.host, stamp)
+        marks.record_placement(stamp, is_done=True)
+        self._helpers.unmount(self._pod_name)  # the start of a lower pod lets Kubernetes create a missing one
 
     def running(self) -> EtcdServer | None:
         return next(iter(self._processes()), None)
@@ -172,13 +254,35 @@ class PodSupervisor(Supervisor):
         has_probe = "readinessProbe" in statefulset.container(statefulset.resource["spec"]["template"])
 
         def becomes_ready(pod: Resource | None) -> bool:
+            if self._helpers.lost_node(pod):
+                return False
             if pod is None or is_held(pod):
                 return not has_probe
+            if "nodeName" not in pod["spec"]:
+                return False
             status = statefulset.container_status(pod)
             return bool(status.get("ready")) or not (has_probe or status.get("restartCount"))
 
         lower = takewhile(lambda name: name != self._pod_name, statefulset.pod_names)
         return all(becomes_ready(statefulset.pod(name)) for name in lower)
+
+    def _create_pod(self) -> None:
+        """The pod that the StatefulSet would create, which therefore keeps it."""
+        member, resource = MemberPod(self._statefulset, self._pod_name), self._statefulset.read()
+        template, owner = resource["spec"]["template"], {name: resource["metadata"][name] for name in ("name", "uid")}
+        labels = {
+            "statefulset.kubernetes.io/pod-name": member.name,
+            "apps.kubernetes.io/pod-index": member.name.rpartition("-")[2],
+            "controller-revision-hash": resource["status"]["updateRevision"],
+        }
+        metadata = template["metadata"] | {
+            "name": member.name,
+            "labels": template["metadata"]["labels"] | labels,
+            "ownerReferences": [{"apiVersion": "apps/v1", "kind": "StatefulSet", "controller": True, **owner}],
+        }
+        identity = {"hostname": member.name, "subdomain": resource["spec"].get("serviceName", "")}
+        spec = template["spec"] | identity | {"volumes": list(member.volumes.values())}
+        self._statefulset.api.create("pods", {"metadata": metadata, "spec": spec})
 
     def _restore_image(self, pod: Resource) -> None:
         self._statefulset.api.patch_pod(pod, release_patch(self._statefulset, pod))

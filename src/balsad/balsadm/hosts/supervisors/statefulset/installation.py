@@ -12,6 +12,7 @@ from balsad.balsadm.hosts.model.servers import HostSurvey
 from balsad.balsadm.hosts.supervisors.statefulset import bitnami
 from balsad.balsadm.hosts.supervisors.statefulset.obstacles import require_repairable
 from balsad.balsadm.hosts.transport.pods.exec import locate_pod, not_a_member
+from balsad.balsadm.hosts.transport.pods.helper import helpers_for, node_lost
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 
 
@@ -36,6 +37,8 @@ def describe_pod(host: MemberHost) -> Installation:
         installation = Installation(host=host, running=next(iter(running), None), next_start=next_start)
         current, upcoming = MemberPod(statefulset, name, statefulset.pod(name)), MemberPod(statefulset, name)
         installation = replace(installation, host=_with_directories(host, current, upcoming))
+        if node := helpers_for(statefulset).lost_node(statefulset.pod(name)):
+            raise node_lost(statefulset, name, node)
         for member in (current, upcoming):
             require_repairable(installation.host, member)
     except Problem as problem:

@@ -10,10 +10,11 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.statefulset import bitnami
 from balsad.balsadm.hosts.transport.pods.held import hold_patch
+from balsad.balsadm.hosts.transport.pods.helper import VolumeUnreachable, helpers_for
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 
-_PERMISSIONS: Final = ("create pods", "patch pods", "delete pods", "create pods/exec")
+_PERMISSIONS: Final = ("create pods", "patch pods", "delete pods", "create pods/exec", "patch persistentvolumeclaims")
 _LOOPBACK: Final = re.compile(r"//(0\.0\.0\.0|127\.0\.0\.1|localhost|\[::1?\]|):")
 _ONLY_SLEEPS: Final = re.compile(r"(\S*sh -\w*c )?(\S*/)?sleep \w+")
 
@@ -44,6 +45,17 @@ def require_forwardable(member: MemberPod) -> None:
     urls = member.server.flags.get("listen-client-urls", "")
     if "://" in urls and not _LOOPBACK.search(urls) and not member.statefulset.is_inside:
         raise Problem("pod-not-on-loopback", code=REFUSED, pod=member.name, urls=urls)
+
+
+def require_out_of_reach(statefulset: StatefulSet, member: str) -> None:
+    """For --gone: a pod that a helper can reach would keep running on its old data. Raises Problem."""
+    name = statefulset.pod_named_by(member)
+    if name in statefulset.pod_names:
+        try:
+            helpers_for(statefulset).command(name, with_data=not helpers_for(statefulset).is_in_use(name))
+        except VolumeUnreachable:
+            return
+        raise Problem("pod-not-gone", code=REFUSED, pod=name)
 
 
 def owner_refusal(statefulset: StatefulSet) -> Problem:

@@ -43,6 +43,15 @@ def replica_findings(statefulset: StatefulSet, members: Sequence[KnownMember]) -
             )
 
 
+def crash_loop(statefulset: StatefulSet, member: KnownMember) -> tuple[int, str]:
+    """For a member that does not respond: its restarts if it keeps crashing, and the command that shows why."""
+    name = statefulset.pod_of_member(member.name, member.peer_urls)
+    pod = statefulset.pods().get(name)
+    if pod is None or statefulset.lost_node(pod) or not (count := statefulset.crashes(pod)):
+        return 0, ""
+    return count, statefulset.log_command(name, "--previous", "--tail=20")
+
+
 def _unlisted(statefulset: StatefulSet, members: Sequence[KnownMember]) -> list[str]:
     """The replicas without a member; none if any member's pod is unknown."""
     listed = _pods_of(statefulset, members)

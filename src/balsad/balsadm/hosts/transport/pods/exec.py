@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.model.host import POD_PREFIX
-from balsad.balsadm.hosts.transport.connection import Completed, Interrupted, Request
+from balsad.balsadm.hosts.transport.connection import Completed, Connection, Interrupted, Request
 from balsad.balsadm.hosts.transport.interface import HostUnreachable, Transport, describe_failure
 from balsad.balsadm.hosts.transport.pods.helper import helpers_for
 from balsad.balsadm.hosts.transport.script import load_script
@@ -15,6 +16,7 @@ from balsad.balsadm.kubectl.statefulset import StatefulSet
 
 _SCRIPT: Final = load_script(__name__, "exec.sh")
 _SIGNALED: Final = 128
+_SHORT_S: Final = 30.0
 
 
 class PodUnreachable(HostUnreachable):
@@ -31,7 +33,7 @@ class PodTransport(Transport):
 
     def command(self) -> list[str]:
         statefulset, name = locate_pod(self.address)
-        return [*helpers_for(statefulset).exec_command(name), "sh"]
+        return helpers_for(statefulset).command(name, with_data=self.needs_data)
 
     def prepare(self, script: str, *, as_root: bool) -> str:
         return _SCRIPT.call("run_in_helper", script)
@@ -39,7 +41,7 @@ class PodTransport(Transport):
     def call(self, request: Request) -> Completed:
         """Each new `kubectl exec` logs in again, so the shells stay open."""
         statefulset, name = locate_pod(self.address)
-        return helpers_for(statefulset).shells(name).call(request)
+        return helpers_for(statefulset).shells(name, with_data=self.needs_data).call(request)
 
     def failure(self, completed: Completed) -> Problem:
         if completed.code > _SIGNALED:  # the helper is being ended, which says nothing about the member's data
@@ -48,6 +50,20 @@ class PodTransport(Transport):
 
     def interruption(self, interrupted: Interrupted) -> Problem:
         return PodUnreachable(self.place, self.member, describe_failure(interrupted.code, "", interrupted.errors))
+
+
+def run_in_member(address: str, member: str, script: str) -> None:
+    """Run a script in etcd's own running container, whose image must have a shell. Raises Problem."""
+    statefulset, name = locate_pod(address)
+    container = statefulset.container(statefulset.pod(name) or statefulset.resource["spec"]["template"])["name"]
+    command, transport = ("exec", "-i", name, "-c", container, "--", "sh"), PodTransport(address, member)
+    with closing(Connection(statefulset.kubectl.command(*command))) as connection:
+        try:
+            completed = connection.call(Request(script, _SHORT_S))
+        except Interrupted as interrupted:
+            raise transport.interruption(interrupted) from None
+    if completed.code:
+        raise transport.failure(completed)
 
 
 def locate_pod(ssh: str) -> tuple[StatefulSet, str]:

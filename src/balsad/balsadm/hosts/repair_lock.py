@@ -1,0 +1,81 @@
+"""Where the lock of a member's data is stored. All methods raise Problem.
+
+    DATA_DIR/repair.lock -> "alice@ops1 2026-12-18 15:12:00 UTC #1a2b3c4d"
+
+It is a dangling symlink, because `ln -s` creates it and its text atomically. Its holder renews its modification time,
+which is compared with the host's own clock. A `mark` is the end of the text, which identifies the holder.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from typing import Final, NamedTuple, Protocol
+
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.script import load_script
+
+MISSING: Final = "missing"
+"""In place of a holder: there is nowhere to store the lock."""
+_SCRIPT: Final = load_script(__name__, "repair_lock.sh")
+
+
+class LockState(NamedTuple):
+    text: str = ""
+    renewed_at: int = 0
+    age_s: int = 0
+    has_history: bool = True
+    """False if no operation has ever stored a lock here, so that its absence proves nothing."""
+
+
+class LockStore(Protocol):
+    def read(self) -> LockState: ...
+
+    def take(self, text: str, expired: str, *, creates: bool) -> str:
+        """Replaces a lock with the text `expired`. Returns another holder's text, MISSING, or an empty string."""
+
+    def renew(self, mark: str) -> str:
+        """Returns the text of another holder."""
+
+    def expire(self, mark: str) -> None: ...
+
+    def release(self, mark: str, origin: str) -> None:
+        """`origin` is the mark of earlier releases."""
+
+    def repairs(self) -> list[str]:
+        """The stamps of operations that have moved the data aside, with at least the last one."""
+
+    def removal_command(self) -> str:
+        """For the operator."""
+
+
+class LockFile:
+    def __init__(self, host: MemberHost) -> None:
+        self._host = host
+
+    def read(self) -> LockState:
+        match = re.fullmatch(r"(\d+) (\d+) (.*)", self._run("read_lock"), re.DOTALL)
+        return LockState(match[3], int(match[2]), int(match[1]) - int(match[2])) if match else LockState()
+
+    def take(self, text: str, expired: str, *, creates: bool) -> str:
+        return self._run("take_lock", text, expired, "yes" if creates else "")
+
+    def renew(self, mark: str) -> str:
+        return self._run("touch_lock", mark)
+
+    def expire(self, mark: str) -> None:
+        self._run("touch_lock", mark, "-t", "200001010000")
+
+    def release(self, mark: str, origin: str) -> None:
+        self._run("release_lock", mark, origin)
+
+    def repairs(self) -> list[str]:
+        return re.findall(r"(?m)^member\.(.+)$", self._run("list_directory"))
+
+    def removal_command(self) -> str:
+        remove, ssh = shlex.join(["rm", f"{self._host.repair_dir}/repair.lock"]), self._host.ssh
+        return shlex.join(["ssh", ssh, remove]) if ssh else remove
+
+    def _run(self, function: str, *arguments: str) -> str:
+        return machine_of(self._host).run(_SCRIPT.call(function, *arguments, directory=self._host.repair_dir))
