@@ -18,6 +18,7 @@ from tests.operator.scenario_lifecycle import finding_ids
 HOSTS = {
     "quota_is_raised_when_full": (1, 0),
     "closed_peer_port": (1, 1),
+    "v2_keys_are_deleted": (1, 0),
     "self_signed": (2, 0),
     "trial_is_not_copied": (2, 1),
 }
@@ -169,6 +170,26 @@ def member_does_not_come_back(cluster: TlsCluster) -> None:
     assert cause_by_doctor()
     host.run("iptables -w -F")
     cluster.balsadm("recover", "resume", "--yes")
+
+
+def v2_keys_are_deleted(cluster: TlsCluster) -> None:
+    """The commands of `upgrade --check` work although the v2 API is off."""
+    tls = [word for name in ("cacert", "cert", "key") for word in (f"--{name}", f"{cluster.folder}/{name}.pem")]
+    cluster.balsadm("restart", "--set=enable-v2=true", "--yes")
+    for path in ("keys/a%20dir/key?value=1", "keys/flat?value=1"):
+        subprocess.run(
+            ["curl", "-fsS", "--noproxy", "*", "-X", "PUT", *tls, f"{cluster.urls[0]}/v2/{path}"], check=True
+        )
+    cluster.balsadm("restart", "--unset=enable-v2", "--yes")
+
+    (finding,) = cluster.balsadm("upgrade", "--check", "--to", "3.6.18", code=1)["findings"]
+    assert finding["facts"]["keys"] == "/a dir, /flat"
+    for command in finding["remedy"].split(" && "):
+        if command.startswith("curl "):
+            subprocess.run([*shlex.split(command), "--noproxy", "*"], check=True)
+        else:
+            follow(cluster, command)
+    assert cluster.balsadm("upgrade", "--check", "--to", "3.6.18")["findings"] == []
 
 
 def masked_unit(cluster: TlsCluster) -> None:

@@ -187,7 +187,6 @@ def check_findings(cluster: TlsCluster) -> None:
     )
     for method in ("PUT", "DELETE"):
         opener.open(urllib.request.Request(f"{cluster.urls[0]}/v2/keys/old?value=1", method=method)).close()
-    opener.open(urllib.request.Request(f"{cluster.urls[0]}/v2/keys/a%20dir/kept?value=1", method="PUT")).close()
     # etcd 3.5.36 removes zombies when it applies its own first entry, so that entry is made to look applied.
     third.run("systemctl stop etcd")
     third.write("/run/plant.py", _PLANT_ZOMBIE)
@@ -205,8 +204,9 @@ def check_findings(cluster: TlsCluster) -> None:
     errors = {("upgrade-zombie", "etcd03"), ("upgrade-feature-removed", "etcd01")}
     errors |= {("upgrade-v2-content", cluster.name(host)) for host in cluster.hosts}
     assert findings(output) == errors | {("upgrade-setting-deprecated", "etcd02")}
-    v2_facts = [finding["facts"] for finding in output["findings"] if finding["id"] == "upgrade-v2-content"]
-    assert {(facts["state"], facts["keys"]) for facts in v2_facts} == {("wal", "/a dir")}
+    assert {finding["facts"]["state"] for finding in output["findings"] if finding["id"] == "upgrade-v2-content"} == {
+        "wal"
+    }
     assert findings(refusal) == errors | {("upgrade-blocked", "")}
     assert findings(skipping) == errors | {("upgrade-skips", ""), ("upgrade-setting-removed", "etcd02")}
 
@@ -216,10 +216,7 @@ def check_remedies(cluster: TlsCluster) -> None:
     output = cluster.balsadm("upgrade", "--check", "--to", "3.6.18", code=1)
     for remedy in dict.fromkeys(finding["remedy"] for finding in output["findings"] if finding["remedy"]):
         for command in remedy.split(" && "):
-            if command.startswith("curl "):
-                subprocess.run(f"{command} --noproxy '*'", shell=True, check=True)
-            else:
-                cluster.balsadm(*command.split()[1:], "--yes")
+            cluster.balsadm(*command.split()[1:], "--yes")
     assert ids(cluster.balsadm("upgrade", "--check", "--to", "3.6.18")) == {"upgrade-setting-deprecated"}
     upgrade(cluster, "--to", release(cluster, "3.6"))
     upgrade(cluster, "--finalize")

@@ -21,6 +21,7 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
         pytest.param("held_member_loses_its_data", marks=soak),
         pytest.param("self_signed+late_crash", marks=soak),
         pytest.param("member_does_not_come_back", marks=soak),
+        pytest.param("v2_keys_are_deleted", marks=soak),
         pytest.param("trial_is_not_copied", marks=soak),
         pytest.param("abandoned_upgrade_is_rolled_back+releases_must_fit", marks=soak),
     ],

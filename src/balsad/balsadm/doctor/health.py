@@ -17,7 +17,7 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, probe_members
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import ClusterState, Health
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.checks import (
     BACKUPS,
@@ -35,7 +35,7 @@ from balsad.balsadm.doctor.checks import (
 )
 from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, Unread, address
 from balsad.balsadm.doctor.gather import Gatherer, members_of
-from balsad.balsadm.doctor.missing_members import find_missing_members
+from balsad.balsadm.doctor.missing_members import LOWERED_STATES, find_missing_members
 from balsad.balsadm.operations.engine.journal import unfinished
 from balsad.balsadm.output.printer import Output
 from balsad.client.client import Client
@@ -165,8 +165,7 @@ def _facts_of(sources: Sources, members: Sequence[MemberStatus], *, restarts: bo
     described = tuple(replace(member, is_zombie=member.id in zombies) for member in described)
     facts = replace(facts, state=health.state, alarms=alarms, members=described)
     if missing := find_missing_members(sources.session, members):
-        lowered = {ClusterState.HEALTHY: ClusterState.DEGRADED, ClusterState.SINGLE: ClusterState.AT_RISK}
-        facts = replace(facts, missing_members=missing, state=lowered.get(health.state, health.state))
+        facts = replace(facts, missing_members=missing, state=LOWERED_STATES.get(health.state, health.state))
     return _with_replicas(sources, facts)
 
 

@@ -22,11 +22,14 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership, membe
 from balsad.balsadm.cluster.members import MemberStatus, call_endpoint, reach, run_concurrently
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.facts import address
 from balsad.client.client import Client
 from balsad.errors import RequestError
 
 _REMOVING_COMMANDS: Final = ("member ", "recover ", "restore")
+LOWERED_STATES: Final = {ClusterState.HEALTHY: ClusterState.DEGRADED, ClusterState.SINGLE: ClusterState.AT_RISK}
+"""What a cluster is called instead of healthy while members are missing."""
 
 
 def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus]) -> Finding | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -11,7 +12,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus, alarms, cluster_status, probe_cluster
-from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.cluster.verdict import ClusterState, Health
+from balsad.balsadm.doctor.missing_members import LOWERED_STATES
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.layout import card, clock, day_and_time, findings, grouped, notice, sub, table
 from balsad.balsadm.ui.markup import Child, Markup, join, sentence, tag
@@ -35,6 +37,8 @@ async def page(visit: Visit) -> Page:
         await visit.source.refine_health(seen)
     status = cluster_status(seen)
     checked = None if visit.source is None else await visit.source.findings(f"{status.state} {status.alive}")
+    if checked is not None and any(finding["id"] == "members-missing" for finding in checked.findings):
+        status = replace(status, state=LOWERED_STATES.get(ClusterState(status.state), status.state))
     facts = {"alive": status.alive, "count": status.count, "may_fail": status.may_fail, "leader": status.leader}
     body = join(
         _title(KINDS.get(status.state, "bad"), texts(f"ui.state.{status.state}", **facts)),

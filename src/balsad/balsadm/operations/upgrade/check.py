@@ -259,8 +259,9 @@ class UpgradeCheck:
             endpoint = f"{'https' if connection.cacert or connection.cert else 'http'}://{endpoint}"
         files = {"--cacert": connection.cacert, "--cert": connection.cert, "--key": connection.key}
         tls = [word for flag, path in files.items() if path for word in (flag, path)]
-        urls = [f"{endpoint}/v2/{quote_url(os.fsencode(path))}?recursive=true" for path in paths]
-        return command_line("curl", "-fsS", "-X", "DELETE", *tls, *urls)
+        urls = [f"{endpoint}/v2/{quote_url(os.fsencode(path))}" for path in paths]
+        # -G adds the query, which the output would mask if it were part of a URL.
+        return command_line("curl", "-fsS", "-X", "DELETE", "-G", "-d", "recursive=true", *tls, *urls)
 
     def _unchecked(self, member: SurveyedMember, state: str, error: Exception) -> Finding:
         if isinstance(error, OSError):
