@@ -18,6 +18,7 @@ from balsad.balsadm.backup.ahead import in_order
 from balsad.balsadm.backup.manifest import AlteredManifestError, ForeignManifestError, Manifest, part_name
 from balsad.balsadm.backup.metadata_cache import MetadataCache
 from balsad.balsadm.backup.packing import AGE, UnreadableError, unpack
+from balsad.balsadm.backup.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.targets import Item, Target
 from balsad.balsadm.base.problem import USAGE, Problem
 
@@ -161,14 +162,14 @@ class Archive:
         def fetch(number: int) -> bytes:
             return self._part(manifest, number, identities, unpacked=is_open)
 
-        whole = hashlib.sha256()
-        for piece in in_order(fetch, range(1, len(manifest.parts) + 1)):
+        whole = SnapshotDigest()
+        for number, piece in enumerate(in_order(fetch, range(1, len(manifest.parts) + 1))):
             if is_open:
                 whole.update(piece)
             if out is not None:
                 out.write(piece)
-            progress(len(piece))
-        if is_open and whole.hexdigest() != manifest.file.sha256:
+            progress(min(manifest.piece, manifest.file.size - number * manifest.piece))
+        if is_open and (whole.hexdigest() != manifest.file.sha256 or whole.has_wrong_checksum):
             raise Problem("backup-altered", name=backup.name, url=self.target.url)
 
     def check_contents(self, backup: Backup) -> None:

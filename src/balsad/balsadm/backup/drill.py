@@ -19,10 +19,11 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Mapping
-from contextlib import closing, suppress
+from contextlib import AsyncExitStack, closing, suppress
 from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.backup.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.spool import DRILL
 from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import Problem
@@ -30,6 +31,7 @@ from balsad.balsadm.base.problem import Problem
 if TYPE_CHECKING:
     from balsad.balsadm.backup.source import LiveHash
     from balsad.client import Client
+    from balsad.server.env import Disk
 
 PAGE_KEYS: Final = 2000
 PREFIXES_MAX: Final = 2000
@@ -145,9 +147,15 @@ async def examine(
     from asyncio import to_thread
 
     from balsad.server.embed import open_member
+    from balsad.server.offline.restore import trial_member
 
-    data = restore(path, f"{scratch}/data", pages=pages)
-    async with open_member(data) as client:
+    data = f"{scratch}/data"
+    if not pages:
+        _check_hash(path)
+    async with AsyncExitStack() as stack:
+        disk = stack.enter_context(trial_member(path, data, check_it=pages))
+        _disable_auth(disk, disk.path)
+        client = await stack.enter_async_context(open_member(data, disk=disk))
         count = (await client.kv.get(_EVERYTHING, _EVERYTHING, count_only=True)).count
         missing = {}
         for prefix, wanted in expect.items():
@@ -171,7 +179,6 @@ def restore(path: str, data_dir: str, *, pages: bool) -> str:
     from balsad.server.embed.member import PEER_URL
     from balsad.server.env.real import UnsyncedDisk
     from balsad.server.offline.restore import RestoreOptions, snapshot_restore
-    from balsad.server.storage import Backend, schema
 
     options = RestoreOptions(
         snapshot_path=path,
@@ -183,11 +190,27 @@ def restore(path: str, data_dir: str, *, pages: bool) -> str:
     )
     disk = UnsyncedDisk()
     done = snapshot_restore(options, disk=disk)
-    # Only the test reads this copy, and it has no password.
-    with closing(Backend.open(disk, os.path.join(done.snap_dir, "db"))) as backend:
+    _disable_auth(disk, os.path.join(done.snap_dir, "db"))
+    return data_dir
+
+
+def _check_hash(path: str) -> None:
+    """Raises ValueError unless the file ends with its checksum."""
+    digest = SnapshotDigest()
+    with open(path, "rb", buffering=0) as file:
+        while piece := file.read(1 << 20):
+            digest.update(piece)
+    if not digest.ends_with_checksum:
+        raise ValueError("the snapshot does not end with its sha256 checksum")
+
+
+def _disable_auth(disk: Disk, path: str) -> None:
+    """Only the test reads this copy, and it has no password."""
+    from balsad.server.storage import Backend, schema
+
+    with closing(Backend.open(disk, path, appends=True)) as backend:
         if backend.get(schema.AUTH, schema.AUTH_ENABLED) == b"\x01":
             backend.put(schema.AUTH, schema.AUTH_ENABLED, b"\x00")
-    return data_dir
 
 
 async def _read_all(client: Client, count: int) -> None:

@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext, suppress
+from contextvars import copy_context
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, Final
@@ -39,6 +40,7 @@ from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.backup.verify import SOURCE_FAULTS, record_verdict
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.output.progress import stage
 
 _MIB: Final = 1 << 20
 PARTS_WANTED: Final = 64
@@ -245,13 +247,12 @@ class BackupRun:
         begin = time.monotonic()
         chosen = self._source.choose(options.member)
         assert chosen.status is not None
-        # The restore test needs a second copy.
-        require_space(spool.directory, chosen.status.dbSize * (2 if options.prove else 1))
+        require_space(spool.directory, chosen.status.dbSize)
         position = self._source.position()
         taken = self._clock()
         try:
             with self._progress.downloading(chosen.status.dbSize) as advance:
-                sha256 = self._source.save(chosen, spool.snapshot, advance)
+                sha256 = self._source.save(chosen, spool.snapshot, lambda piece: advance(len(piece)))
             size = os.path.getsize(spool.snapshot)
         except OSError as error:
             spool.clear()
@@ -287,7 +288,7 @@ class BackupRun:
         begin = time.monotonic()
         options, outcome = self._options, self._outcome
         with ThreadPoolExecutor(1) as pool:  # also waits for the parts if the restore test fails
-            sending = pool.submit(self._send_parts, draft)
+            sending = pool.submit(copy_context().run, self._send_parts, draft)
             if drill is not None:
                 outcome.verdict = self._drill(drill, draft)
             manifest = replace(draft, parts=tuple(sending.result()))
@@ -361,7 +362,11 @@ class BackupRun:
 
         begin = time.monotonic()
         count = -(-draft.file.size // draft.piece)
-        parts = list(in_order(send, range(1, count + 1), self._options.threads))
+        parts: list[FileFacts] = []
+        with stage("progress.upload", draft.file.size) as advance:
+            for part in in_order(send, range(1, count + 1), self._options.threads):
+                advance(min(draft.piece, draft.file.size - len(parts) * draft.piece))
+                parts.append(part)
         self._outcome.seconds["saved"] = time.monotonic() - begin
         if self._options.prove:
             self._read_back(replace(draft, parts=tuple(parts)))
@@ -370,7 +375,8 @@ class BackupRun:
     def _read_back(self, manifest: Manifest) -> None:
         """Compare the bytes in the target with those that were sent, and with a key those that were saved."""
         try:
-            self._archive.read(Backup(manifest), self._options.identities, None)
+            with stage("progress.read-back", manifest.file.size) as advance:
+                self._archive.read(Backup(manifest), self._options.identities, None, advance)
         except Problem as problem:
             self._outcome.failures.append((problem.id, problem.facts))
 

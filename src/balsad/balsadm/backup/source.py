@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ from balsad.balsadm.backup.changes.continuity import has_diverged
 from balsad.balsadm.backup.changes.member import read_log_position
 from balsad.balsadm.backup.manifest import SavedMember
 from balsad.balsadm.backup.member_http import MemberHttp
+from balsad.balsadm.backup.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.timelines.anchor import Anchor, Position
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import (
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 
-_TRAILER_BYTES: Final = 32
+_BUFFER_BYTES: Final = 1 << 20
 _CATCH_UP_S: Final = 2.0
 _PAUSE_S: Final = 0.1
 _HASH_S: Final = 120.0
@@ -140,26 +140,25 @@ class Source:
         """Whether the member has keys of the v2 API (up to etcd 3.5), which no snapshot contains."""
         return MemberHttp([chosen.endpoint], self._tls).has_v2_keys()
 
-    def save(self, chosen: MemberStatus, path: str, progress: Callable[[int], object] = int) -> str:
-        """Write the member's snapshot to `path`; returns the SHA-256 of the whole file. Raises OSError, too."""
-        with open(path, "wb") as file:
-            return self._loop.run(self._save(chosen, file, progress))
+    def save(self, chosen: MemberStatus, path: str, receive: Callable[[bytes], object] = len) -> str:
+        """Write the member's snapshot to `path`; returns the SHA-256 of the whole file. Raises OSError, too.
 
-    async def _save(self, chosen: MemberStatus, file: Any, progress: Callable[[int], object]) -> str:
-        digest, tail = hashlib.sha256(), b""
+        `receive` gets each piece as well.
+        """
+        with open(path, "wb", buffering=_BUFFER_BYTES) as file:
+            return self._loop.run(self._save(chosen, file, receive))
+
+    async def _save(self, chosen: MemberStatus, file: Any, receive: Callable[[bytes], object]) -> str:
+        digest = SnapshotDigest()
         async with single_endpoint(self._client, chosen.endpoint) as client:
             # The stream has no time limit, so it would wait for ever for a member that has gone since it was chosen.
             await client.maintenance.status(timeout=self._timeout_s)
-            # The last 32 bytes are the hash of all before them: they are held back until something follows.
             async for response in client.maintenance.snapshot():
                 file.write(response.blob)
-                progress(len(response.blob))
-                tail += response.blob
-                digest.update(memoryview(tail)[:-_TRAILER_BYTES])
-                tail = tail[-_TRAILER_BYTES:]
-        if digest.digest() != tail:
+                digest.update(response.blob)
+                receive(response.blob)
+        if not digest.ends_with_checksum:
             raise Problem("snapshot-torn", member=chosen.name)
-        digest.update(tail)
         return digest.hexdigest()
 
     def hash_of_another(self, name: str, revision: int) -> LiveHash | None:

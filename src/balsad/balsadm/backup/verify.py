@@ -15,6 +15,7 @@ from balsad.balsadm.backup.drill import Drill, Verdict
 from balsad.balsadm.backup.source import LiveHash
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import os_errors_as
+from balsad.balsadm.output.progress import stage
 
 SOURCE_FAULTS: Final = ("hash-differs", "member-behind")
 """Findings about the member that supplied a snapshot."""
@@ -49,8 +50,8 @@ def drill_backup(
     """
     manifest = backup.manifest
     path = os.path.join(scratch, "snapshot.db")
-    require_space(scratch, 2 * manifest.file.size)
-    fetch(archive, backup, identities, path)
+    with stage("restore.progress", manifest.file.size) as advance:
+        fetch(archive, backup, identities, path, advance)
     recorded = verified_hash(archive, backup)
     with closing(Drill()) as drill:
         verdict = drill.run(path, manifest.revision, lambda: recorded, expect, read_all=read_all)

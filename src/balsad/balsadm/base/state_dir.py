@@ -12,6 +12,7 @@ from typing import Final
 from balsad.balsadm.base.problem import USAGE, os_errors_as
 
 STALE_S: Final = 86400
+_scratch_dirs: Final[set[str]] = set()
 
 
 @contextmanager
@@ -23,10 +24,17 @@ def scratch_dir(environ: Mapping[str, str], purpose: str) -> Iterator[str]:
     above = state_dir(environ, purpose)
     remove_stale(above)
     path = tempfile.mkdtemp(dir=above)
+    _scratch_dirs.add(path)
     try:
         yield path
     finally:
+        _scratch_dirs.discard(path)
         shutil.rmtree(path, ignore_errors=True)
+
+
+def is_scratch_file(path: str) -> bool:
+    """Whether this process has written the file into a `scratch_dir`, so that it may be moved instead of copied."""
+    return os.path.dirname(path) in _scratch_dirs
 
 
 def remove_stale(above: str, is_left: Callable[[str], bool] = os.path.isdir) -> None:

@@ -14,6 +14,7 @@ from balsad.balsadm.cli.etcdctl_names import redirect
 from balsad.balsadm.cli.help import print_help
 from balsad.balsadm.cli.tree import make_root
 from balsad.balsadm.invocation.context import Context, Done
+from balsad.balsadm.output.progress import showing_stages
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.texts import Texts, language_of
 from balsad.ctl.command import Command, UnknownCommandError
@@ -58,7 +59,7 @@ def _run_subcommand(context: Context) -> int:
     """Run the subcommand; any error that ends it early becomes a message and an exit code."""
     module, _, function = context.command.run.partition(":")
     try:
-        with context.reporting(), suppress(Done):
+        with context.reporting(), showing_stages(context.output.progress), suppress(Done):
             context.check_arguments()
             getattr(import_module(module), function)(context)
     except KeyboardInterrupt:

@@ -21,6 +21,7 @@ from balsad.balsadm.operations.recover.new_data import remove_locks, restore_opt
 from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import snapshot_restore
+from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.storage import DataDir
 
 _DESTINATIONS = ("to-dir", "prefix", "print")
@@ -86,7 +87,7 @@ def _to_dir(context: Context, path: str) -> None:
     verify_source(path, str(context.output.result.get("backup", path)))
     require_space(data_dir, os.path.getsize(path))
     try:
-        restored = snapshot_restore(restore_options(path, name, members, data_dir))
+        restored = snapshot_restore(restore_options(path, name, members, data_dir), disk=ScanDisk())
         remove_locks(DataDir(data_dir).db)
     except OpsError as error:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error

@@ -14,9 +14,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import Final
 
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.history.data_dir import refuse_running
-from balsad.balsadm.history.snapshot_file import opened_snapshot
+from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.state import Version, common_start
 from balsad.base.wire import read_uvarint, uvarint
 from balsad.client.codec import decode
@@ -74,6 +74,7 @@ class FileState:
 
         if self.defect is not None:
             raise self.defect
+        check_hash(self._plain_path, self.source, code=REFUSED)
         verify_source(self._plain_path, self.source)
 
     @property

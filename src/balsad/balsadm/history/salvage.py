@@ -17,8 +17,9 @@ from __future__ import annotations
 import glob
 import os
 import shutil
+import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import closing, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from functools import partial
@@ -27,13 +28,23 @@ from typing import Final
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.history.log_entries import append_entries, member_rows, store_request, written_keys
-from balsad.balsadm.history.salvage_check import ends_with_last_write, fingerprint, missing_puts, missing_revisions
-from balsad.balsadm.history.verifier import MEMBER_ERRORS, restore_single_member, run_member
+from balsad.balsadm.history.salvage_check import (
+    RowCache,
+    ends_with_last_write,
+    have_same_content,
+    missing_puts,
+    missing_revisions,
+    summarize_rows,
+)
+from balsad.balsadm.history.verifier import MEMBER_ERRORS, run_member
+from balsad.balsadm.output.progress import stage
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.db_salvage import DamagedDb, Hole, PartialCopy, open_damaged, readable_rows
+from balsad.server.offline.restore import trial_member
+from balsad.server.offline.scan_disk import CopyOnWriteDisk, ScanDisk
 from balsad.server.offline.wal_scan import ScannedLog, scan_log
 from balsad.server.storage import Backend, DataDir, schema
 from balsad.server.storage.bolt import View
@@ -91,38 +102,83 @@ class Salvaged:
 
 @dataclass(frozen=True, slots=True)
 class _Base:
+    """A db file whose pages have been checked, or else a function that writes one."""
+
     kind: BaseKind
     index: int
-    write: Callable[[str], PartialCopy | None]
+    path: str = ""
+    meta: Meta | None = None
+    """The state of the file, if it is not the newest."""
+    write: Callable[[str], PartialCopy | None] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class _Built:
+    """A result, whose db exists only as changes to its base."""
+
+    result: Salvaged
+    disk: CopyOnWriteDisk
+
+
+@dataclass(frozen=True, slots=True)
+class _Work:
+    """What all builds share."""
+
+    log: ScannedLog
+    db: DamagedDb | None
+    scratch: str
+    files: ExitStack
+    rows: dict[str, RowCache]
+    """By file: its states have most pages in common."""
 
 
 def salvage(data_dir: str, scratch: str, path: str) -> Salvaged:
     """Write the db file to `path`. `data_dir` is not changed; `scratch` is created and removed. Raises Problem."""
-    place = DataDir(data_dir)
+    place, disk = DataDir(data_dir), ScanDisk()
+    shutil.rmtree(scratch, ignore_errors=True)
     try:
-        with os_errors_as("system", path=scratch), scan_log(place.wal) as log, open_damaged(place.db) as db:
+        with os_errors_as("system", path=scratch), ExitStack() as files:
+            log, db = files.enter_context(scan_log(place.wal)), files.enter_context(open_damaged(place.db, disk))
+            db_bytes = os.path.getsize(place.db) if db else 0
             log_bytes = sum(position.end - position.start for position in log.positions.values())
-            require_space(scratch, 2 * (os.path.getsize(place.db) if db else 0) + 3 * log_bytes)
-            db_problem = _db_problem(db)
+            require_space(scratch, 2 * db_bytes + 3 * log_bytes)
+            os.makedirs(scratch, mode=0o700)
+            with _reading(disk, "progress.check-pages", db_bytes):
+                db_problem = _db_problem(db)
             damage = [f"{place.db}: {db_problem}"] if db_problem else []
             damage += [f"{defect.path} at offset {defect.offset}: {defect.reason}" for defect in log.damage]
-            bases = _bases(place, db, log, is_db_intact=not db_problem)
+            with _reading(disk, "progress.check-pages", db_bytes):
+                bases = _bases(place, db, log, is_db_intact=not db_problem)
+            work = _Work(log, db, scratch, files, {})
             for base in bases:
                 if base.kind is BaseKind.PREVIOUS and not db_problem:
                     continue  # It only serves to check the db.
                 try:
-                    result = _build(base, log, db, scratch, path)
+                    built = _build(base, work)
                 except MEMBER_ERRORS as error:
                     damage.append(f"{base.kind}: {error}")
                     continue
                 if db is not None and base.kind is BaseKind.DB:
-                    result = _cross_check(result, bases, log, db, scratch, path)
-                    if result.base is not BaseKind.DB or result.loss.revisions:
+                    built = _cross_check(built, bases, work)
+                    if built.result.base is not BaseKind.DB or built.result.loss.revisions:
                         damage.append(f"{place.db}: a page is outdated")
-                return replace(result, damage=tuple(line.replace(f"{data_dir}/", "") for line in damage))
+                with _reading(built.disk, "progress.write", os.path.getsize(built.disk.path)):
+                    built.disk.save(path, moves_source=built.disk.source.startswith(os.path.join(scratch, "")))
+                return replace(built.result, damage=tuple(line.replace(f"{data_dir}/", "") for line in damage))
     finally:
         shutil.rmtree(scratch, ignore_errors=True)
     raise Problem("does-not-restore", code=REFUSED, member=data_dir, reason="; ".join(damage[:3]))
+
+
+@contextmanager
+def _reading(disk: ScanDisk, text_id: str, size_bytes: int) -> Iterator[None]:
+    """Show the reads from a disk as progress."""
+    with stage(text_id, size_bytes) as advance:
+        disk.reads.restart(advance)
+        try:
+            yield
+        finally:
+            disk.reads.restart(int)
 
 
 def salvage_all(data_dir: str, scratch: str, path: str) -> Salvaged:
@@ -135,31 +191,26 @@ def salvage_all(data_dir: str, scratch: str, path: str) -> Salvaged:
     return result
 
 
-def _cross_check(
-    result: Salvaged, bases: list[_Base], log: ScannedLog, db: DamagedDb, scratch: str, path: str
-) -> Salvaged:
+def _cross_check(built: _Built, bases: list[_Base], work: _Work) -> _Built:
     """Build the result again from an earlier base. That one replaces it if it has the db's rows and others."""
-    other_path = f"{path}.check"
+    result, disk = built.result, built.disk
+    assert work.db is not None
     for base in bases:
-        if base.kind in (BaseKind.EMPTY, BaseKind.PREVIOUS) and log.unbroken_until(base.index) == result.index:
+        if base.kind in (BaseKind.EMPTY, BaseKind.PREVIOUS) and work.log.unbroken_until(base.index) == result.index:
             try:
-                other = _build(base, log, db, scratch, other_path)
-                with open_view(path) as view, open_view(other_path) as other_view:
-                    is_same = fingerprint(view) == fingerprint(other_view)
-                    if not is_same and (newest := db.newest_view()) is not None:
+                other = _build(base, work)
+                with _reading(disk, "progress.check-rows", os.path.getsize(disk.path)):
+                    is_same = have_same_content(disk, other.disk)
+                if not is_same and (newest := work.db.newest_view()) is not None:
+                    with open_view(other.disk.path, other.disk) as other_view:
                         _compare_rows(newest, other_view)
-                if is_same and result.loss == other.loss:
-                    return replace(result, is_checked=result.is_checked or other.is_checked)
-                if other.loss and not result.loss:
-                    continue
-                os.replace(other_path, path)
-                return other
             except MEMBER_ERRORS:
                 continue  # This base proves nothing, and the result stays unchecked.
-            finally:
-                with suppress(FileNotFoundError):
-                    os.unlink(other_path)
-    return result
+            if is_same and result.loss == other.result.loss:
+                return _Built(replace(result, is_checked=result.is_checked or other.result.is_checked), disk)
+            if result.loss or not other.result.loss:
+                return other
+    return built
 
 
 def _db_problem(db: DamagedDb | None) -> str:
@@ -172,23 +223,19 @@ def _bases(place: DataDir, db: DamagedDb | None, log: ScannedLog, *, is_db_intac
     """The possible bases, the best first."""
     bases = []
     if db is not None and is_db_intact:
-        bases.append(_Base(BaseKind.DB, _read_consistent_index(db.newest_view()), partial(_copy, place.db)))
+        bases.append(_Base(BaseKind.DB, _read_consistent_index(db.newest_view()), place.db))
     for path in glob.glob(os.path.join(glob.escape(place.snap), "*.snap.db")):
         with open_damaged(path) as received:
             if received is not None and not _db_problem(received):
-                bases.append(
-                    _Base(BaseKind.RECEIVED, _read_consistent_index(received.newest_view()), partial(_copy, path))
-                )
+                bases.append(_Base(BaseKind.RECEIVED, _read_consistent_index(received.newest_view()), path))
     if 1 in log.positions and not log.may_be_restored:
-        bases.append(_Base(BaseKind.EMPTY, 0, partial(_write_empty, log)))
+        bases.append(_Base(BaseKind.EMPTY, 0, write=partial(_write_empty, log)))
     if db is not None and len(db.metas) > 1 and not db.problem(db.metas[1]):
         meta = db.metas[1]
-        bases.append(
-            _Base(BaseKind.PREVIOUS, _read_consistent_index(db.view(meta)), partial(_copy_state, place.db, meta))
-        )
+        bases.append(_Base(BaseKind.PREVIOUS, _read_consistent_index(db.view(meta)), place.db, meta))
     if db is not None:
         view = db.newest_view()
-        bases.append(_Base(BaseKind.PARTIAL, _read_consistent_index(view), partial(db.copy_readable, view)))
+        bases.append(_Base(BaseKind.PARTIAL, _read_consistent_index(view), write=partial(db.copy_readable, view)))
 
     def reach(base: _Base) -> int:
         # The partial db is incomplete, so its entries are no reason to prefer it to an intact base.
@@ -203,17 +250,6 @@ def _read_consistent_index(view: View | None) -> int:
     return int.from_bytes(rows.get(schema.CONSISTENT_INDEX, b""), "big")
 
 
-def _copy(source: str, target: str) -> None:
-    shutil.copyfile(source, target)
-
-
-def _copy_state(source: str, meta: Meta, target: str) -> None:
-    """Copy a db file, with both meta pages pointing to one state."""
-    shutil.copyfile(source, target)
-    with open(target, "r+b") as file:
-        file.write(encode_meta(0, meta, meta.txid) + encode_meta(1, meta, meta.txid))
-
-
 def _write_empty(log: ScannedLog, target: str) -> None:
     with closing(Backend.open(UnsyncedDisk(), target, sync=False)) as backend:
         schema.create_all_buckets(backend)
@@ -221,36 +257,41 @@ def _write_empty(log: ScannedLog, target: str) -> None:
             backend.put(schema.MEMBERS, key, value)
 
 
-def _build(base: _Base, log: ScannedLog, db: DamagedDb | None, scratch: str, path: str) -> Salvaged:
+def _build(base: _Base, work: _Work) -> _Built:
     """Apply the log to a base in an embedded member. Raises one of MEMBER_ERRORS if the base is unusable."""
-    shutil.rmtree(scratch, ignore_errors=True)
-    os.makedirs(scratch, mode=0o700)
-    base_path, member = os.path.join(scratch, "base.db"), DataDir(os.path.join(scratch, "data"))
-    copied = base.write(base_path) or PartialCopy()
+    log, directory = work.log, tempfile.mkdtemp(dir=work.scratch)
+    base_path, member = base.path or os.path.join(directory, "base.db"), DataDir(os.path.join(directory, "data"))
+    copied = (base.write and base.write(base_path)) or PartialCopy()
     is_index_lost = base.kind is BaseKind.PARTIAL and not base.index
     end = base.index if is_index_lost else log.unbroken_until(base.index)
-    restore_single_member(base_path, member.path)
-    if end > base.index:
-        _check_same_cluster(base_path, base.index, log)
-    append_entries(member.wal, log.entries(range(base.index + 1, end + 1)))
-    run_member(member.path)
-    _restore_membership(base_path, member.db)
-    newest = None if db is None else db.newest_view()
-    with open_view(member.db) as view:
-        revision = max(last_revision(view), 1)
-        if base.kind is BaseKind.EMPTY and newest is not None:
-            _compare_rows(newest, view)
-    if is_index_lost and revision == 1:
-        raise ValueError("no key can be read")
-    os.rename(member.db, path)
-    loss = _loss(log, end, _read_consistent_index(newest), copied.holes)
-    is_checked = base.kind is BaseKind.EMPTY
-    if not copied.holes:
-        with open_view(base_path) as view:
-            unapplied = (*missing_puts(view, log, base.index), *loss.unapplied)
-            loss = replace(loss, revisions=tuple(missing_revisions(view)), unapplied=unapplied)
-            is_checked |= ends_with_last_write(view, log, base.index)
-    return Salvaged(
+    head = b"" if base.meta is None else b"".join(encode_meta(page, base.meta, base.meta.txid) for page in (0, 1))
+    trial = trial_member(base_path, member.path, check_it=None if base.path else True, head=head)
+    disk, base_disk = work.files.enter_context(trial), ScanDisk()
+    with open_damaged(base_path, base_disk) as file:
+        base_view = None if file is None else file.view(base.meta or file.metas[0])
+        assert base_view is not None, "it has been restored"
+        if end > base.index:
+            _check_same_cluster(base_view, base.index, log)
+        append_entries(member.wal, log.entries(range(base.index + 1, end + 1)))
+        run_member(member.path, disk)
+        shutil.rmtree(member.wal)
+        _restore_membership(base_view, disk)
+        newest = None if work.db is None else work.db.newest_view()
+        with open_view(member.db, disk) as view:
+            revision = max(last_revision(view), 1)
+            if base.kind is BaseKind.EMPTY and newest is not None:
+                _compare_rows(newest, view)
+        if is_index_lost and revision == 1:
+            raise ValueError("no key can be read")
+        loss = _loss(log, end, _read_consistent_index(newest), copied.holes)
+        is_checked = base.kind is BaseKind.EMPTY
+        if not copied.holes:
+            with _reading(base_disk, "progress.check-rows", os.path.getsize(base_path)):
+                rows = summarize_rows(base_view, work.rows.setdefault(base_path, {}))
+            unapplied = (*missing_puts(base_view, rows, log, base.index), *loss.unapplied)
+            loss = replace(loss, revisions=tuple(missing_revisions(base_view, rows)), unapplied=unapplied)
+            is_checked |= ends_with_last_write(base_view, rows, log, base.index)
+    result = Salvaged(
         base=base.kind,
         replayed=end - base.index,
         index=end,
@@ -261,30 +302,30 @@ def _build(base: _Base, log: ScannedLog, db: DamagedDb | None, scratch: str, pat
         loss=loss,
         is_checked=is_checked,
     )
+    return _Built(result, disk)
 
 
-def _check_same_cluster(base_path: str, index: int, log: ScannedLog) -> None:
+def _check_same_cluster(view: View, index: int, log: ScannedLog) -> None:
     """Raises ValueError if the db was copied from another cluster: with this log it would give a state that never was.
 
     A restore by etcd 3.4 leaves the old members in the db, so an unknown member alone proves nothing.
     """
-    with open_view(base_path) as view:
-        members = {key for bucket in _MEMBERSHIP for key, _ in readable_rows(view, bucket, [])}
-        if not log.member_id or b"%x" % log.member_id in members:
-            return
-        last_key = b""
-        for row, value in readable_rows(view, schema.KEY, []):
-            if value and not schema.decode_revision(row)[2]:
-                last_key = decode(KeyValue, value).key
+    members = {key for bucket in _MEMBERSHIP for key, _ in readable_rows(view, bucket, [])}
+    if not log.member_id or b"%x" % log.member_id in members:
+        return
+    last_key = b""
+    for row, value in readable_rows(view, schema.KEY, []):
+        if value and not schema.decode_revision(row)[2]:
+            last_key = decode(KeyValue, value).key
     requests = filter(None, map(store_request, log.entries(number for number in log.positions if number <= index)))
     keys = {key for request in requests for key in written_keys(request)}
     if last_key and keys and last_key not in keys:
         raise ValueError("the db and the WAL belong to different clusters")
 
 
-def _restore_membership(base_path: str, path: str) -> None:
+def _restore_membership(base: View, disk: CopyOnWriteDisk) -> None:
     """Replace the embedded member's membership with that of the base."""
-    with open_view(base_path) as base, closing(Backend.open(UnsyncedDisk(), path, sync=False)) as backend:
+    with closing(Backend.open(disk, disk.path, sync=False, appends=True)) as backend:
         for bucket in _MEMBERSHIP:
             for key, _ in backend.scan(bucket, b"", None):
                 backend.delete(bucket, key)

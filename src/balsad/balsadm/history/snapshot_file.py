@@ -13,6 +13,7 @@ from __future__ import annotations
 import bz2
 import gzip
 import hashlib
+import io
 import lzma
 import os
 import posixpath
@@ -28,15 +29,17 @@ from typing import IO, Any, Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import private_opener
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, extra_package, os_errors_as, reason
+from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, extra_package, os_errors_as, reason
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.data_dir import db_of_data_dir
+from balsad.balsadm.output.progress import Advance, stage
 from balsad.server.storage.bolt.meta import Meta, decode_meta
 
 LAYERS_MAX: Final = 4
 _HEAD_BYTES: Final = 512
 _PIECE_BYTES: Final = 64 << 10
 """Small, because compressed zeros expand a thousandfold."""
+_HASH_PIECE_BYTES: Final = 1 << 20
 _PIECES_AFTER_HEAD: Final = 16
 _SPACE_STEP_BYTES: Final = 16 << 20
 _UNPACK_ERRORS: Final = (
@@ -85,7 +88,7 @@ def opened_snapshot(path: str) -> Iterator[str]:
             yield plain
 
 
-def check_hash(path: str, given: str) -> None:
+def check_hash(path: str, given: str, *, code: int = FAILED) -> None:
     """Compare a db file with the SHA-256 that `snapshot save` appends. Raises Problem.
 
     Only a file of whole pages has no checksum: anything after the last page must begin with the right one.
@@ -100,13 +103,15 @@ def check_hash(path: str, given: str) -> None:
             return
         file.seek(0)
         digest, left = hashlib.sha256(), size - trailer
-        while left and (piece := file.read(min(_PIECE_BYTES, left))):
-            digest.update(piece)
-            left -= len(piece)
+        with stage("progress.checksum", size) as advance:
+            while left and (piece := file.read(min(_HASH_PIECE_BYTES, left))):
+                digest.update(piece)
+                left -= len(piece)
+                advance(len(piece))
         if file.read(_HASH_BYTES) == digest.digest():
             return
     if trailer == _HASH_BYTES:
-        raise Problem("snapshot-damaged", path=given)
+        raise Problem("snapshot-damaged", code=code, path=given)
     raise Problem("snapshot-length", code=REFUSED, path=given, page_size=page_size)
 
 
@@ -124,9 +129,10 @@ def _unpack(path: str, scratch: str) -> str:
         below = os.path.join(scratch, f"{layer}")
         try:
             if kind in _ARCHIVES:
-                _extract(found, kind, below, path)
+                with _reported(found) as packed:
+                    _extract(packed, kind, below, path)
             else:
-                with open(found, "rb") as packed:
+                with _reported(found) as packed:
                     _write_layer(_decompressed(packed, kind, path), below, path)
         except OSError as error:
             # gzip and bz2 raise it, too, and then without a number.
@@ -139,6 +145,24 @@ def _unpack(path: str, scratch: str) -> str:
         if os.path.isdir(found):
             break
     return found
+
+
+class _ReportedFile(io.FileIO):
+    advance: Advance = int
+
+    def readinto(self, buffer: Any, /) -> int:
+        count = super().readinto(buffer) or 0
+        self.advance(count)
+        return count
+
+
+@contextmanager
+def _reported(path: str) -> Iterator[IO[bytes]]:
+    """A packed file whose reading shows as progress. The unpacked size is unknown."""
+    with stage("progress.unpack", os.path.getsize(path)) as advance, _ReportedFile(path) as raw:
+        raw.advance = advance
+        with io.BufferedReader(raw, _PIECE_BYTES) as file:
+            yield file
 
 
 def _write_layer(pieces: Iterator[bytes], target: str, given: str) -> None:
@@ -209,9 +233,9 @@ def _pieces(file: IO[bytes]) -> Iterator[bytes]:
     return iter(lambda: file.read(_PIECE_BYTES), b"")
 
 
-def _extract(path: str, kind: str, target: str, given: str) -> None:
+def _extract(packed: IO[bytes], kind: str, target: str, given: str) -> None:
     """Write the only snapshot of a zip or tar archive to `target`; a data dir becomes a directory. Raises Problem."""
-    archive: Any = zipfile.ZipFile(path) if kind == "zip" else tarfile.TarFile(path)
+    archive: Any = zipfile.ZipFile(packed) if kind == "zip" else tarfile.TarFile(fileobj=packed)
     with archive:
         if kind == "zip":
             if any(one.flag_bits & 1 for one in archive.infolist()):

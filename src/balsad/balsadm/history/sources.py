@@ -296,7 +296,7 @@ def advising(sources: Sources, given: str) -> Iterator[None]:
 def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: bool = True) -> Iterator[str]:
     """A db file: the named one, that of a stopped member's data dir, or a restore point. Raises Problem.
 
-    `when` is a time or a revision.
+    Its checksum has been verified. `when` is a time or a revision.
     """
     given, name = name, name.removeprefix("file:").removeprefix("backup:")
     sources.output.result["backup"] = name
@@ -332,10 +332,12 @@ def is_file(given: str) -> bool:
 
 @contextmanager
 def _checked_file(sources: Sources, name: str) -> Iterator[str]:
-    with opened_snapshot(db_path(name)) as path:
+    file = db_path(name)
+    with opened_snapshot(file) as path:
         with reading(name):
             open_db(real_env().disk, path).close()
-        check_hash(path, name)
+        if path == file:  # an unpacked one has been checked
+            check_hash(path, name)
         report_log_beside(sources, name)
         yield path
 

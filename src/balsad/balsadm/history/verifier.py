@@ -1,9 +1,10 @@
 """The checks that every source of a restore or rollback passes before a member is stopped or a key is written.
 
-    verify_source    checksum -> page structure -> an embedded member starts on a copy
-    prepared_source  the same, then a compacted and defragmented copy that must fit the quota
+    verify_source    page structure -> an embedded member starts on it
+    compact_source   no history, few free pages, and it must fit the quota
 
-Both take a plain db file: `snapshot_file.opened_snapshot` unpacks, and `history.sources` assembles backups.
+Both take a plain db file whose checksum has been verified: `history.sources.snapshot_file` provides one. Neither
+copies it to work on it: see `CopyOnWriteDisk`.
 """
 
 from __future__ import annotations
@@ -11,77 +12,106 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import shutil
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.snapshot_file import check_hash
+from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
+from balsad.balsadm.output.progress import stage
 from balsad.errors import RequestError
 from balsad.server.config import StartError
-from balsad.server.env.real import UnsyncedDisk
+from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
-from balsad.server.offline.restore import RestoreOptions, snapshot_restore
+from balsad.server.offline.restore import trial_member
+from balsad.server.offline.scan_disk import CopyOnWriteDisk
 from balsad.server.storage import StorageError
 
 MEMBER_ERRORS: Final = (OpsError, StorageError, StartError, RequestError, ValueError)
 """How restoring or starting an embedded member fails on invalid data."""
-_SECTOR_BYTES: Final = 512
+_HARMLESS_QUOTA_SHARE: Final = 0.75
 
 
 def verify_source(path: str, name: str) -> None:
     """Check a db file; `name` is what the user called it. Raises Problem."""
-    with _refusing(name), scratch_dir(os.environ, "restores") as scratch:
-        check_hash(path, name)
-        require_space(scratch, os.path.getsize(path))
+    with _refusing(name), scratch_dir(os.environ, "restores") as scratch, ExitStack() as files:
+        require_space(scratch, 0)
         data_dir = os.path.join(scratch, "data")
-        restore_single_member(path, data_dir)
-        run_member(data_dir)
+        with stage("progress.check-pages", os.path.getsize(path)) as advance:
+            disk = files.enter_context(trial_member(path, data_dir, check_it=True, advance=advance))
+        run_member(data_dir, disk)
+
+
+def compact_source(path: str, name: str, target: str, quota_bytes: int, *, moves_it: bool) -> None:
+    """Write a verified db file to `target` without its history. `quota_bytes` is 0 if unknown. Raises Problem, OSError.
+
+    A new cluster marks all old revisions as compacted, so the history would only take up its quota. With `moves_it`,
+    `path` is no longer needed.
+    """
+    from balsad.server.offline.shrink import shrink
+
+    size = os.path.getsize(path)
+    with (
+        scratch_dir(os.environ, "restores") as scratch,
+        CopyOnWriteDisk(path, os.path.join(scratch, "db")) as disk,
+        ExitStack() as stages,
+    ):
+
+        def begin(text_id: str) -> None:
+            stages.close()
+            disk.reads.restart(stages.enter_context(stage(text_id, size)))
+
+        require_space(scratch, 2 * size)  # the pages that the compaction changes, and the result
+        begin("progress.compact")
+        with _refusing(name):
+            harmless_bytes = int(_HARMLESS_QUOTA_SHARE * quota_bytes)
+            shrink(disk.path, disk, harmless_bytes=harmless_bytes, on_rewrite=lambda: begin("progress.write"))
+        begin("progress.write")
+        disk.save(target, moves_source=moves_it)
+    trim(target)
+
+
+def require_quota(path: str, name: str, quota_bytes: int) -> None:
+    """Raises Problem if a cluster would be full from its start. `quota_bytes` is 0 if unknown."""
+    if 0 < quota_bytes <= os.path.getsize(path):
+        sizes = {"size": humanize_bytes(os.path.getsize(path)), "quota": humanize_bytes(quota_bytes)}
+        raise Problem("source-over-quota", code=REFUSED, name=name, **sizes)
 
 
 @contextmanager
 def prepared_source(path: str, name: str, quota_bytes: int = 0) -> Iterator[str]:
-    """A verified copy without history or free pages, for a new cluster. `quota_bytes` is 0 if unknown.
-
-    A new cluster marks all old revisions as compacted, so the history would only take up its quota. Raises Problem.
-    """
-    from balsad.server.offline.shrink import shrink
-
+    """A temporary db file for a new cluster, verified and compacted. Raises Problem."""
     verify_source(path, name)
     with scratch_dir(os.environ, "restores") as scratch:
-        copy, size = os.path.join(scratch, "source.db"), os.path.getsize(path)
-        require_space(scratch, 2 * size)
-        shutil.copyfile(path, copy)
-        os.truncate(copy, size - size % _SECTOR_BYTES)  # without the checksum
-        with _refusing(name):
-            shrink(copy)
-        if 0 < quota_bytes <= os.path.getsize(copy):
-            sizes = {"size": humanize_bytes(os.path.getsize(copy)), "quota": humanize_bytes(quota_bytes)}
-            raise Problem("source-over-quota", code=REFUSED, name=name, **sizes)
-        yield copy
+        target = os.path.join(scratch, "source.db")
+        compact_source(path, name, target, quota_bytes, moves_it=is_scratch_file(path))
+        require_quota(target, name, quota_bytes)
+        yield target
 
 
-def restore_single_member(path: str, data_dir: str) -> None:
-    """Check all pages of a db file and make a scratch data dir of it. Raises OpsError."""
-    options = RestoreOptions(snapshot_path=path, data_dir=data_dir, skip_hash_check=True)
-    snapshot_restore(options, disk=UnsyncedDisk())
+def trim(path: str) -> None:
+    """Remove the space that a db file has reserved after its last page."""
+    with open_view(path) as view:
+        size = view.high_water * view.page_size
+    os.truncate(path, size)
 
 
-def run_member(data_dir: str) -> None:
+def run_member(data_dir: str, disk: CopyOnWriteDisk) -> None:
     """Start an embedded member, let it apply its whole log, and stop it. Raises one of MEMBER_ERRORS."""
     from balsad.server.embed import open_member
 
     async def start_and_stop() -> None:
         # It is ready once an entry of its own is applied, which follows all others.
-        async with open_member(data_dir):
+        async with open_member(data_dir, disk=disk):
             pass
 
     logging.getLogger("balsad").addHandler(logging.NullHandler())
-    asyncio.run(start_and_stop())
+    with stage("progress.load", os.path.getsize(disk.path)) as advance:
+        disk.reads.restart(advance)
+        asyncio.run(start_and_stop())
+    disk.reads.restart(int)
 
 
 @contextmanager

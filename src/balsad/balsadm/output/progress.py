@@ -1,10 +1,15 @@
-"""A progress line for long transfers: amount, rate and remaining time."""
+"""A progress line for long transfers: amount, rate and remaining time.
+
+Code that passes over much data declares a `stage`. A command shows those of its own thread.
+"""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from typing import Final
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from contextvars import ContextVar
+from typing import Final, TypeAlias
 
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.texts import Texts
@@ -13,6 +18,29 @@ _FIRST_S: Final = 1.0
 """A transfer that ends sooner shows nothing."""
 _REFRESH_S: Final = 0.25
 _CLEAR_LINE: Final = "\r\x1b[K"
+
+Advance: TypeAlias = Callable[[int], object]
+"""Receives the number of bytes that were processed since its last call."""
+_Display: TypeAlias = Callable[[str, int], AbstractContextManager["ProgressMeter"]]
+_display: Final[ContextVar[_Display | None]] = ContextVar("display", default=None)
+
+
+@contextmanager
+def showing_stages(display: _Display) -> Iterator[None]:
+    token = _display.set(display)
+    try:
+        yield
+    finally:
+        _display.reset(token)
+
+
+@contextmanager
+def stage(text_id: str, total_bytes: int) -> Iterator[Advance]:
+    if (display := _display.get()) is None:
+        yield int
+        return
+    with display(text_id, total_bytes) as meter:
+        yield meter.advance
 
 
 class ProgressMeter:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import Final
 
 from balsad.client import Client
@@ -12,6 +13,7 @@ from balsad.server.api import register_concurrency, register_services
 from balsad.server.api.loopback import Loopback, LoopbackChannel
 from balsad.server.config import ServerConfig, parse_urls
 from balsad.server.core.member import Member
+from balsad.server.env import Disk
 from balsad.server.env.real import real_env
 from balsad.server.mvcc import temporary_store
 from balsad.server.transport import Limits, RpcServer
@@ -29,12 +31,14 @@ async def open_member(
     expires: bool = False,
     sync: bool = False,
     stands_alone: bool = False,
+    disk: Disk | None = None,
 ) -> AsyncIterator[Client]:
     """Run the only member of a cluster on `data_dir`, which is created if it is missing, and return a client of it.
 
     expires: whether leases expire. Programs that only read the data must not cause keys to be deleted.
     sync: whether writes wait for the disk; without it a power cut may lose them.
     stands_alone: whether the data is from a cluster with more members, which are removed first.
+    disk: replaces the operating system's.
 
     Raises: StartError, StorageError, also while the client is in use.
     """
@@ -65,7 +69,8 @@ async def open_member(
 
     with temporary_store():
         server = RpcServer(limits=Limits(), scheduler=loop)
-        member = Member(config, real_env(), failed, flush=server.flush, expires=expires)
+        env = real_env() if disk is None else replace(real_env(), disk=disk)
+        member = Member(config, env, failed, flush=server.flush, expires=expires)
         register_services(server, member.service)
         register_concurrency(server)
         try:

@@ -17,7 +17,8 @@ from typing import Final
 
 from google.protobuf.message import DecodeError
 
-from balsad.server.env.real import UnsyncedDisk
+from balsad.server.env.protocols import Mapping
+from balsad.server.offline.scan_disk import ScanDisk, ScratchDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import Backend, StorageError, schema
 from balsad.server.storage.bolt import View, check
@@ -54,9 +55,9 @@ class PartialCopy:
 
 
 class DamagedDb:
-    """A db file, mapped without any check."""
+    """A db file, opened without any check."""
 
-    def __init__(self, path: str, mapping: mmap.mmap) -> None:
+    def __init__(self, path: str, mapping: Mapping) -> None:
         self.path = path
         self._mapping = mapping
         decoded = (decode_meta(mapping[offset : offset + _META_BYTES]) for offset in (0, *_PAGE_SIZES))
@@ -85,7 +86,7 @@ class DamagedDb:
     def copy_readable(self, view: View | None, target: str) -> PartialCopy:
         """Write a new db file with all readable rows of a state; without a state, with the rows of stray pages."""
         result = PartialCopy()
-        with closing(Backend.open(UnsyncedDisk(), target, sync=False)) as backend:
+        with closing(Backend.open(ScratchDisk(), target, sync=False)) as backend:
             schema.create_all_buckets(backend)
             if view is None:
                 result.holes += [Hole(bucket, b"", None) for bucket in schema.ALL_BUCKETS]
@@ -101,7 +102,7 @@ class DamagedDb:
         """Rows of the bucket `key` within the holes, from any leaf page in the file."""
         size = self.metas[0].page_size if self.metas else mmap.PAGESIZE
         for page_id in range(2, len(self._mapping) // size):
-            found_id, flags, _, overflow = HEADER.unpack_from(self._mapping, page_id * size)
+            found_id, flags, _, overflow = HEADER.unpack(self._mapping[page_id * size : page_id * size + HEADER.size])
             if found_id != page_id or flags != LEAF:
                 continue
             try:
@@ -110,18 +111,18 @@ class DamagedDb:
                 continue
             for key, value in zip(keys, values, strict=True):
                 is_missing = any(hole.covers(key) for hole in holes) and backend.get(schema.KEY, key) is None
-                if is_missing and _is_key_row(key, value):
+                if is_missing and key_row(key, value) is not None:
                     yield key, value
 
 
 @contextmanager
-def open_damaged(path: str) -> Iterator[DamagedDb | None]:
+def open_damaged(path: str, disk: ScanDisk | None = None) -> Iterator[DamagedDb | None]:
     """None if the file is missing or empty. Raises: OSError."""
     if not os.path.isfile(path) or not os.path.getsize(path):
         yield None
         return
-    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as mapping:
-        yield DamagedDb(path, mapping)
+    with open(path, "rb") as file:
+        yield DamagedDb(path, (disk or ScanDisk()).map(file.fileno(), os.fstat(file.fileno()).st_size))
 
 
 def readable_rows(view: View, bucket: bytes, holes: list[Hole]) -> Iterator[Row]:
@@ -139,7 +140,7 @@ def readable_rows(view: View, bucket: bytes, holes: list[Hole]) -> Iterator[Row]
                 rows = list(zip(*decode_leaf(page), strict=True))
                 valid = [row for row in rows if row[0] and span.covers(row[0])]
                 if bucket == schema.KEY:
-                    valid = [row for row in valid if _is_key_row(*row)]
+                    valid = [row for row in valid if key_row(*row) is not None]
                 if len(valid) < len(rows):
                     holes.append(span)
                 yield from valid
@@ -155,14 +156,15 @@ def readable_rows(view: View, bucket: bytes, holes: list[Hole]) -> Iterator[Row]
         stack += reversed([(child, Hole(bucket, low, high)) for child, low, high in bounds])
 
 
-def _is_key_row(key: bytes, value: bytes) -> bool:
+def key_row(key: bytes, value: bytes) -> KeyValue | None:
+    """The content of a row of the bucket `key`; None if it is invalid."""
     try:
         revision, _, is_tombstone = schema.decode_revision(key)
         stored = KeyValue.FromString(value)
     except (ValueError, DecodeError):
-        return False
+        return None
     # An empty value is the mark of a restore with --bump-revision.
-    return not value or (bool(stored.key) and (is_tombstone or stored.mod_revision == revision))
+    return stored if not value or (stored.key and (is_tombstone or stored.mod_revision == revision)) else None
 
 
 def _put_all(backend: Backend, bucket: bytes, rows: Iterator[Row]) -> int:

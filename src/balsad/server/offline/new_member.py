@@ -67,24 +67,29 @@ def found_cluster(options: RestoreOptions, resolve: Callable[[str], str] | None)
     return cluster
 
 
-def write_member(disk: Disk, cluster: Cluster, staging: UnpublishedDir, bump_revision: int, *, check_it: bool) -> int:
+def write_member(
+    disk: Disk, cluster: Cluster, staging: UnpublishedDir, bump_revision: int, *, check_it: bool | None
+) -> int:
     """Write the member's other files, adapt its db, and verify the result; returns the revision.
 
     Raises: OpsError, StorageError, OSError.
     """
-    revision = _rewrite_db(disk, cluster, staging.db, bump_revision, check_it=check_it)
-    _write_log(disk, cluster, staging)
-    _verify(disk, staging, len(cluster.member_ids()))
+    revision = rewrite_db(disk, cluster, staging.db, bump_revision, check_it=check_it)
+    write_log(disk, cluster, staging)
+    verify_member(disk, staging, len(cluster.member_ids()))
     return revision
 
 
-def _rewrite_db(disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, check_it: bool) -> int:
-    """Replace the old members with the new ones; returns the revision of the restored store."""
+def rewrite_db(disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, check_it: bool | None) -> int:
+    """Replace the old members with the new ones; returns the revision. The result is the same for each of them.
+
+    `check_it`: whether all pages are checked, or only the tree; None if the caller has checked the file.
+    """
     with closing(Backend.open(disk, path, appends=True)) as backend:
         view = backend.database.view
         if check_it:
             check_pages(view)
-        else:
+        elif check_it is not None:
             # The hash only proves that the file is what the member sent. Like bbolt, walk the tree when opening it.
             unreachable_pages(view)
         revision = last_revision(view)
@@ -109,7 +114,7 @@ def _rewrite_db(disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, 
     return revision
 
 
-def _write_log(disk: Disk, cluster: Cluster, staging: UnpublishedDir) -> None:
+def write_log(disk: Disk, cluster: Cluster, staging: UnpublishedDir) -> None:
     """The log of a cluster whose members were all added by committed entries, and the snapshot after them."""
     tree = V2Store()
     entries: list[Entry] = []
@@ -135,7 +140,7 @@ def _write_log(disk: Disk, cluster: Cluster, staging: UnpublishedDir) -> None:
     write_first_log(disk, staging, metadata, HardState(_TERM, ids[0], len(entries)), snapshot, entries)
 
 
-def _verify(disk: Disk, staging: UnpublishedDir, count: int) -> None:
+def verify_member(disk: Disk, staging: UnpublishedDir, count: int) -> None:
     """Read back what was written, as a starting member will; `count` is the number of members."""
     known = valid_snapshot_entries(disk, staging.wal)
     snapshot = Snapshotter(disk, staging.snap).load_newest(known)

@@ -13,9 +13,9 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from threading import Event
 from typing import TYPE_CHECKING, Final
@@ -24,6 +24,7 @@ from balsad.base.go.quote import quote_go
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_copy import copy_pages
 from balsad.server.offline.errors import OpsError, go_error
+from balsad.server.offline.scan_disk import CopyOnWriteDisk
 from balsad.server.offline.unpublished_dir import UnpublishedDir, unpublished_dir
 from balsad.server.storage import DataDir, StorageError
 
@@ -110,6 +111,36 @@ def snapshot_restore(
         cluster_id=cluster.cluster_id,
         revision=revision,
     )
+
+
+@contextmanager
+def trial_member(
+    source: str, data_dir: str, *, check_it: bool | None, head: bytes = b"", advance: Callable[[int], object] = int
+) -> Iterator[CopyOnWriteDisk]:
+    """Restore a single member without copying its db. The data dir is valid only through the disk, and in the block.
+
+    `check_it`: see `rewrite_db`. `advance` gets the progress of that check. `head` replaces the first pages.
+    Raises: OpsError.
+    """
+    from balsad.server.offline.new_member import found_cluster, write_member
+
+    target = DataDir(data_dir)
+    with ExitStack() as files:
+        try:
+            os.makedirs(target.snap, mode=0o700)
+            if os.path.getsize(source) < _SECTOR_BYTES:
+                raise OpsError("invalid database")
+            disk = files.enter_context(CopyOnWriteDisk(source, target.db))
+            disk.replace_head(head)
+            disk.reads.restart(advance)
+            cluster = found_cluster(RestoreOptions(snapshot_path=source), None)
+            write_member(disk, cluster, UnpublishedDir(target.snap, target.db, target.wal), 0, check_it=check_it)
+        except StorageError as error:
+            raise OpsError(str(error)) from error
+        except OSError as error:
+            raise OpsError(f"restore: {error.strerror or error}".lower()) from error
+        disk.reads.restart(int)
+        yield disk
 
 
 def _new_dir(disk: Disk, target: DataDir, wal_dir: str) -> AbstractContextManager[UnpublishedDir]:

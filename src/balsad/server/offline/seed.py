@@ -17,10 +17,11 @@ from balsad.server.env import Disk
 from balsad.server.env.real import real_env
 from balsad.server.membership import Cluster, Version
 from balsad.server.offline.db_copy import copy_pages
+from balsad.server.offline.db_store import FileBuckets, open_buckets
 from balsad.server.offline.errors import OpsError, go_error
 from balsad.server.offline.unpublished_dir import UnpublishedDir
 from balsad.server.raft.messages import ConfState, Entry, HardState, Snapshot
-from balsad.server.storage import Backend, DataDir, Snapshotter, StorageError, Wal, WalOptions, WalSnapshot, schema
+from balsad.server.storage import DataDir, Snapshotter, StorageError, Wal, WalOptions, WalSnapshot, schema
 from balsad.server.storage.wal import INLINE, encode_metadata
 from balsad.server.v2store import Store as V2Store
 from balsad.server.v2store import save as save_tree
@@ -55,12 +56,30 @@ def seed_member(
         _copy(disk, snapshot_path, place.db)
     except OSError as error:
         raise go_error("copy", error.filename or snapshot_path, error) from error
+    return seed_log(disk, place.db, place, member_id, cluster_id, term_of=term_of)
+
+
+def seed_log(
+    disk: Disk,
+    db_path: str,
+    place: DataDir,
+    member_id: int,
+    cluster_id: int,
+    *,
+    term_of: Callable[[int], int] | None = None,
+    is_listed: bool = True,
+) -> int:
+    """Write the log and the .snap file that belong to a db file, which is not changed; returns its index.
+
+    Without `is_listed`, the db may be from before `member add`. The member then learns of its own addition from the
+    leader's log, as every member does that joins without data. Raises: OpsError; NotYetMemberError.
+    """
     try:
-        with closing(Backend.open(disk, place.db)) as backend:
-            index, term = schema.read_consistent_index(backend)
-            cluster = _cluster(backend)
-            voters = schema.read_conf_state(backend) or _conf_state(cluster)
-            if member_id not in (*voters.voters, *voters.learners):
+        with open_buckets(db_path, disk) as buckets:
+            index, term = schema.read_consistent_index(buckets)
+            cluster = _cluster(buckets)
+            voters = schema.read_conf_state(buckets) or _conf_state(cluster)
+            if is_listed and member_id not in (*voters.voters, *voters.learners):
                 raise NotYetMemberError(f"the snapshot does not list member {member_id:x}")
             if not term and term_of is not None:
                 term = term_of(index)
@@ -69,6 +88,7 @@ def seed_member(
             tree = V2Store()
             cluster.copy_to(tree)
         snapshot, hard_state = Snapshot(index, term, voters, save_tree(tree)), HardState(term, 0, index)
+        disk.makedirs(place.snap)
         write_first_log(disk, place, encode_metadata(member_id, cluster_id), hard_state, snapshot)
     except StorageError as error:
         raise OpsError(str(error)) from error
@@ -107,7 +127,7 @@ def _conf_state(cluster: Cluster) -> ConfState:
     return ConfState(voters=tuple(member.id for member in cluster.voters()), learners=learners)
 
 
-def _cluster(backend: Backend) -> Cluster:
+def _cluster(backend: FileBuckets) -> Cluster:
     """The members of the db."""
     text = backend.get(schema.CLUSTER, schema.CLUSTER_VERSION) or b"3.5.0"
     cluster = Cluster(server_version=Version.parse(text.decode()))

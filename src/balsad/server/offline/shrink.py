@@ -2,31 +2,39 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import closing
 from typing import Final
 
-from balsad.server.env.real import UnsyncedDisk
+from balsad.server.env import Disk
 from balsad.server.mvcc import NoLeases, Store, temporary_store
 from balsad.server.offline.errors import OpsError
+from balsad.server.offline.scan_disk import ScratchDisk
 from balsad.server.storage import Backend, StorageError, defragment, schema
 
 _NOSPACE: Final = 1
 _DELETES_PER_COMMIT: Final = 2000
+_NEGLIGIBLE_SHARE: Final = 0.05
 
 
-def shrink(path: str) -> None:
+def shrink(
+    path: str, disk: Disk | None = None, *, harmless_bytes: int = 0, on_rewrite: Callable[[], object] = int
+) -> None:
     """Drop all history, release the free pages, and clear the NOSPACE alarms. The file is not synced.
 
-    A member raises the alarm again if the file is still too large. Raises: OpsError.
+    A file below `harmless_bytes` is not rewritten if that would hardly shrink it. A member raises the alarm again if
+    the file is still too large. Raises: OpsError.
     """
     try:
-        with closing(Backend.open(UnsyncedDisk(), path, sync=False)) as backend, temporary_store():
+        backend = Backend.open(disk or ScratchDisk(), path, sync=False, free_pages_later=True)
+        with closing(backend), temporary_store():
             schema.create_all_buckets(backend)
             store = Store(backend, leases=NoLeases(), cache_bytes_max=0)
             store.restore()
             if store.current_revision > max(store.compact_revision, 1):
                 store.compact(store.current_revision)
-            for job in list(store.compactions):
+            jobs = list(store.compactions)
+            for job in jobs:
                 while not job.step():
                     if backend.pending_ops > _DELETES_PER_COMMIT:
                         backend.commit()
@@ -34,6 +42,12 @@ def shrink(path: str) -> None:
                 if alarm == _NOSPACE:
                     schema.delete_alarm(backend, member_id, alarm)
             backend.commit()
-            defragment(backend)
+            backend.find_free_pages()
+            # Deleted rows also leave partly filled pages, which do not count as free.
+            is_dense = sum(job.deleted for job in jobs) <= _NEGLIGIBLE_SHARE * store.key_count
+            is_dense &= backend.size - backend.size_in_use <= _NEGLIGIBLE_SHARE * backend.size
+            if not is_dense or backend.size >= harmless_bytes:
+                on_rewrite()
+                defragment(backend)
     except (StorageError, ValueError) as error:
         raise OpsError(str(error)) from error

@@ -14,11 +14,11 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage, salvage_all
-from balsad.balsadm.history.verifier import restore_single_member
 from balsad.balsadm.operations.recover.new_data import membership_in
 from balsad.server.embed import open_member
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.db_file import open_view
+from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.server.storage import Backend, schema
 from tests.kit.balsadm.damage import PAGE_BYTES, flip_byte, zero_pages
 
@@ -54,7 +54,8 @@ def data(original: Path, tmp_path: Path) -> Path:
 @pytest.fixture
 def restored(original: Path, tmp_path: Path) -> Path:
     """A data dir whose keys are in no log entry."""
-    restore_single_member(str(original / "data" / DB), str(tmp_path / "restored"))
+    snapshot, data_dir = str(original / "data" / DB), str(tmp_path / "restored")
+    snapshot_restore(RestoreOptions(snapshot_path=snapshot, data_dir=data_dir, skip_hash_check=True))
     write(tmp_path / "restored", [])
     return tmp_path / "restored"
 

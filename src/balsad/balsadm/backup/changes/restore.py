@@ -25,9 +25,9 @@ from balsad.balsadm.backup.timelines.anchor import overlap_start
 from balsad.balsadm.backup.verify import fetch
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem, reason
-from balsad.server.env.real import UnsyncedDisk
 from balsad.server.lease.lessor import Lease, decode_lease, encode_lease, lease_key
 from balsad.server.offline.db_file import compacted_revision, open_view
+from balsad.server.offline.scan_disk import ScratchDisk
 from balsad.server.storage import Backend, StorageError, schema
 
 UNKNOWN_TTL_S: Final = 60
@@ -114,7 +114,7 @@ def _editing(path: str) -> Iterator[Backend]:
     """Open a snapshot for writing, which removes its checksum. Raises Problem."""
     try:
         os.truncate(path, os.path.getsize(path) // _SECTOR_BYTES * _SECTOR_BYTES)
-        with closing(Backend.open(UnsyncedDisk(), path, sync=False)) as backend:
+        with closing(Backend.open(ScratchDisk(), path, sync=False)) as backend:
             yield backend
     except (StorageError, OSError) as error:
         why = reason(error) if isinstance(error, OSError) else str(error)
