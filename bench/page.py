@@ -123,7 +123,7 @@ def _conditions(rows_by_build: dict[str, Row]) -> Row:
     return conditions
 
 
-def _table(heading: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def markdown_table(heading: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [f"| {' | '.join(cells)} |" for cells in (heading, *rows)]
     return "\n".join([lines[0], "|---" * len(heading) + "|", *lines[1:]])
 
@@ -133,7 +133,7 @@ def _ratio_table(run: Run, title: str, lines: Sequence[Line]) -> str:
         pairs = zip(run.ratios(line, "per_s"), run.ratios(line, "cpu_us"), strict=True)
         return [line.label, *(f"{throughput:.1f}x, {cpu:.2f}x" for throughput, cpu in pairs)]
 
-    return _table([title, "Uncompiled", "Compiled"], map(cells, lines))
+    return markdown_table([title, "Uncompiled", "Compiled"], map(cells, lines))
 
 
 def _value_table(table: Table) -> str:
@@ -148,7 +148,7 @@ def _value_table(table: Table) -> str:
         return [comparison.label, *values, "" if compiled["ratio"] is None else f"{compiled['ratio']:.2f}x"]
 
     columns = ["Uncompiled", "Compiled", ETCD] if has_both else ["Compiled", ETCD, "Ratio"]
-    return _table([table.title, *columns], map(cells, table.comparisons))
+    return markdown_table([table.title, *columns], map(cells, table.comparisons))
 
 
 def _etcd_ahead(tables: Iterable[Table]) -> str:
@@ -158,7 +158,7 @@ def _etcd_ahead(tables: Iterable[Table]) -> str:
             for build in filter(comparison.is_etcd_ahead, comparison.rows_by_build):
                 result = comparison.result(build)
                 rows.append([f"{title}: {comparison.label}", build, _number(result["ours"]), _number(result[ETCD])])
-    return _table(["Figure", "Build", "balsad", ETCD], rows) if rows else "etcd was ahead in no figure of this run."
+    return markdown_table(["Figure", "Build", "balsad", ETCD], rows) if rows else "etcd was ahead in no figure of this run."
 
 
 def _number(value: float) -> str:

@@ -1,0 +1,260 @@
+"""The recovery benchmark: balsadm beside the guide's procedure as a script. `python -m bench.recovery --help`.
+
+Both repair the same failure of three members of real etcd on systemd hosts, over real ssh. The clock stops when every
+affected member serves the last key; for a backup, when the command ends. Each result is printed as soon as it is
+known: as a line of JSON on standard output, and as text on standard error. It needs root, systemd and sshd.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import asdict, dataclass
+from datetime import date
+from pathlib import Path
+from typing import Final
+
+from bench import contenders
+from bench.connection import LoadError
+from bench.contenders import COMPILED, ROOT, UNCOMPILED
+from bench.recovery_site import DATA_DIR, Site, open_site, serves, write_snapshot
+from tests.judges import newest
+from tests.kit.hosts.systemd_hosts import SystemdHost
+from tests.kit.processes import sandbox
+
+ROWS: Final = ("backup", "member", "restore-backup", "restore-file", "quorum")
+"""In the order in which they run."""
+_MAIN: Final = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
+_POLL_S: Final = 0.1
+_SERVICE_S: Final = 600.0
+_CONNECTED_S: Final = 6.0
+"""etcd accepts a change of members only after its peers have been connected for 5 s."""
+
+
+@dataclass(slots=True)
+class Cost:
+    """Memory, disk and CPU time are those of the operator's machine. Traffic is that between all machines."""
+
+    service_s: float = 0.0
+    end_s: float = 0.0
+    sent_until_service_bytes: int = 0
+    sent_bytes: int = 0
+    memory_bytes: int = 0
+    disk_bytes: int = 0
+    cpu_s: float = 0.0
+
+
+class Benchmark:
+    """All rows at one size. Each leaves a healthy cluster for the next. All methods raise LoadError."""
+
+    def __init__(self, site: Site, balsadm: Sequence[str], snapshot: Path) -> None:
+        self._site, self._balsadm, self._snapshot = site, balsadm, snapshot
+        self._work, self._target = site.directory / "operator", site.directory / "target"
+        self._has_backup = False
+        self._target.mkdir()
+        self._restore_by_hand = self._by_hand(site.hosts, "restore", str(snapshot))
+
+    def measure(self, row: str) -> tuple[Cost, Cost]:
+        """By hand, and with balsadm."""
+        hosts, target = self._site.hosts, f"--target={self._target}"
+        if row == "backup":
+            self._has_backup = True
+            return self._by_hand((), "backup"), self._with_balsadm((), "backup", "run", target)
+        if row == "member":
+            return self._by_hand(hosts[2:], "member"), self._with_balsadm(hosts[2:], "recover", "member", "m3", "--yes")
+        if row == "quorum":
+            return self._by_hand(hosts[1:], "quorum"), self._with_balsadm(hosts[1:], "recover", "quorum", "--yes")
+        if row == "restore-file":
+            return self._restore_by_hand, self._with_balsadm(hosts, "restore", str(self._snapshot), "--yes")
+        if not self._has_backup:
+            self._with_balsadm((), "backup", "run", target)
+        return self._restore_by_hand, self._with_balsadm(hosts, "restore", "latest", target, "--yes")
+
+    def _by_hand(self, lost: Sequence[SystemdHost], *arguments: str) -> Cost:
+        self._clean()
+        return self._time(["sh", str(ROOT / "bench" / "recovery_by_hand.sh"), *arguments], lost)
+
+    def _with_balsadm(self, lost: Sequence[SystemdHost], *arguments: str) -> Cost:
+        self._clean()
+        endpoints = json.dumps([f"http://{host.address}:2379" for host in self._site.hosts])
+        (self._work / "clusters.toml").write_text(f'default = "prod"\n[clusters.prod]\nendpoints = {endpoints}\n')
+        # It records the members, as any earlier command would have.
+        subprocess.run([*self._balsadm, "status"], env=self._environment(), capture_output=True)
+        return self._time([*self._balsadm, *arguments], lost)
+
+    def _clean(self) -> None:
+        self._site.remove_leftovers()
+        shutil.rmtree(self._work, ignore_errors=True)
+        self._work.mkdir()
+
+    def _environment(self) -> dict[str, str]:
+        kept = {name: value for name, value in os.environ.items() if name in ("PATH", "PYTHONPATH")}
+        return kept | {
+            "HOME": str(self._work),
+            "BALSAD_CONFIG": str(self._work / "clusters.toml"),
+            "BALSAD_STATE_DIR": str(self._work / "state"),
+            "ADDRESSES": " ".join(host.address for host in self._site.hosts),
+            "INITIAL_CLUSTER": self._site.initial_cluster,
+            "DATA_DIR": DATA_DIR,
+        }
+
+    def _time(self, command: Sequence[str], lost: Sequence[SystemdHost]) -> Cost:
+        if len(lost) == 1:
+            time.sleep(_CONNECTED_S)
+        self._site.erase(lost)
+        os.sync()
+        cost, log = Cost(), self._site.directory / "command.log"
+        sent_before, began = _sent_bytes(), time.monotonic()
+        with log.open("wb") as output, ThreadPoolExecutor(1) as pool:
+            process = subprocess.Popen(
+                command, cwd=self._work, env=self._environment(), stdin=subprocess.DEVNULL, stdout=output, stderr=output
+            )
+
+            def await_service() -> None:
+                while not all(map(serves, self._site.hosts if len(lost) > 1 else lost)):
+                    if process.returncode or (cost.end_s and time.monotonic() > began + cost.end_s + _SERVICE_S):
+                        raise LoadError(f"the members do not serve after {shlex.join(command)}:\n{log.read_text()}")
+                    time.sleep(_POLL_S)
+                cost.service_s, cost.sent_until_service_bytes = time.monotonic() - began, _sent_bytes() - sent_before
+
+            service = pool.submit(await_service)
+            while not (ended := os.wait4(process.pid, os.WNOHANG))[0]:
+                cost.memory_bytes = max(cost.memory_bytes, _resident_bytes(process.pid))
+                cost.disk_bytes = max(cost.disk_bytes, _allocated_bytes(self._work))
+                time.sleep(_POLL_S)
+            process.returncode = os.waitstatus_to_exitcode(ended[1])
+            cost.end_s, cost.cpu_s = time.monotonic() - began, ended[2].ru_utime + ended[2].ru_stime
+            service.result()
+        if process.returncode:
+            raise LoadError(f"{shlex.join(command)} failed with exit code {process.returncode}:\n{log.read_text()}")
+        with (self._site.directory.parent / "commands.log").open("a") as logs:
+            logs.write(f"$ {shlex.join(command)}\n{log.read_text()}")
+        cost.sent_bytes = _sent_bytes() - sent_before
+        if not lost:
+            cost.service_s, cost.sent_until_service_bytes = cost.end_s, cost.sent_bytes
+        return cost
+
+
+def _sent_bytes() -> int:
+    """What the operator's machine has sent to the bridge, and what the bridge has received from the hosts."""
+    total = 0
+    for line in Path("/proc/self/net/dev").read_text().splitlines()[2:]:
+        device, *counters = line.replace(":", " ").split()
+        if device == "bridge0":
+            total += int(counters[8])
+        elif device.startswith("far-"):
+            total += int(counters[0])
+    return total
+
+
+def _resident_bytes(pid: int) -> int:
+    """Of a process and all its descendants."""
+    with suppress(OSError):  # it has exited
+        own = int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+        lists = [path.read_text() for path in Path(f"/proc/{pid}/task").glob("*/children")]
+        return own + sum(_resident_bytes(int(child)) for child in " ".join(lists).split())
+    return 0
+
+
+def _allocated_bytes(directory: Path) -> int:
+    total = 0
+    for above, _, names in os.walk(directory):
+        for name in names:
+            with suppress(OSError):  # it has been removed
+                total += 512 * os.lstat(os.path.join(above, name)).st_blocks
+    return total
+
+
+def is_within_bound(by_hand_s: float, balsadm_s: float) -> bool:
+    return balsadm_s <= 1.5 * by_hand_s + 5
+
+
+def _describe(cost: Cost) -> str:
+    return (
+        f"serves after {cost.service_s:.1f} s, ends after {cost.end_s:.1f} s, {cost.cpu_s:.1f} s of CPU,"
+        f" sent {cost.sent_until_service_bytes >> 20} MiB until service and {cost.sent_bytes >> 20} MiB in all,"
+        f" memory {cost.memory_bytes >> 20} MiB, disk {cost.disk_bytes >> 20} MiB"
+    )
+
+
+def _run_size(options: argparse.Namespace) -> None:
+    """Inside the sandbox. Raises LoadError."""
+    (gib,), directory, etcd = options.gib, Path(options.inside), Path(newest("etcd") or "").parent
+    os.environ["PATH"] = f"{etcd}:{os.environ['PATH']}"
+    snapshot = directory / "snapshot.db"
+    write_snapshot(snapshot, int(gib * 2**30))
+    commit = subprocess.run(["git", "-C", ROOT, "rev-parse", "--short=8", "HEAD"], capture_output=True, text=True)
+    conditions = {"commit": commit.stdout.strip(), "date": f"{date.today()}", "etcd": etcd.name}
+    with open_site(directory, etcd, max(2 << 30, int(gib * 2**31))) as site:
+        benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot)
+        for row in (row for row in ROWS if row in (options.row or ROWS)):
+            by_hand, ours = benchmark.measure(row)
+            result = {"row": row, "gib": gib, "build": options.build, "by_hand": asdict(by_hand), "ours": asdict(ours)}
+            print(json.dumps(result | {"conditions": conditions}), flush=True)
+            bound = "within" if is_within_bound(by_hand.service_s, ours.service_s) else "OUTSIDE"
+            lines = (
+                f"{row}, {gib:g} GiB, {options.build}: {ours.service_s / by_hand.service_s:.2f}x, {bound} the bound",
+                f"  by hand: {_describe(by_hand)}",
+                f"  balsadm: {_describe(ours)}",
+            )
+            print("\n".join(lines), file=sys.stderr, flush=True)
+
+
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m bench.recovery", description=__doc__)
+    parser.add_argument("--gib", type=float, action="append", help="database size; repeatable (default: 0.4 and 4)")
+    parser.add_argument("--row", choices=ROWS, action="append", help="repeatable (default: all)")
+    parser.add_argument("--build", default=COMPILED, help=f"{COMPILED}, {UNCOMPILED}, or the label of --balsadm")
+    parser.add_argument("--balsadm", help="the command of an installed balsadm, in place of the checkout's")
+    parser.add_argument("--directory", help="needs ten times the database size (default: the temporary directory)")
+    parser.add_argument("--log", help="a file for the output of the measured commands")
+    parser.add_argument("--inside", help=argparse.SUPPRESS)
+    return parser.parse_args(arguments)
+
+
+def _run(options: argparse.Namespace) -> int:
+    """Each size gets its own sandbox. Raises LoadError."""
+    if reason := sandbox.why_not() or ("" if newest("etcd") else "no etcd is built; run `make etcds`"):
+        raise LoadError(reason)
+    if options.balsadm is None and options.build not in (COMPILED, UNCOMPILED):
+        raise LoadError(f"--build {options.build} needs --balsadm")
+    balsadm = options.balsadm or shlex.join([*contenders.balsad(options.build).program.command[:-2], "-c", _MAIN])
+    for gib in options.gib or (0.4, 4.0):
+        with tempfile.TemporaryDirectory(prefix="recovery-", dir=options.directory) as directory:
+            site, log = Path(directory, "site").absolute(), Path(directory, "commands.log")
+            site.mkdir()
+            flags = [f"--inside={site}", f"--gib={gib}", f"--build={options.build}", f"--balsadm={balsadm}"]
+            flags += [f"--row={row}" for row in options.row or ()]
+            code = subprocess.run([*sandbox.INTO, sys.executable, "-m", "bench.recovery", *flags], cwd=ROOT).returncode
+            if options.log and log.exists():
+                with open(options.log, "a") as file:
+                    file.write(log.read_text())
+        if code:
+            return code
+    return 0
+
+
+def main(arguments: Sequence[str]) -> int:
+    options = _parse(arguments)
+    try:
+        if options.inside is None:
+            return _run(options)
+        _run_size(options)
+    except LoadError as error:
+        print(f"bench.recovery: {error}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

@@ -1,0 +1,141 @@
+"""The site of the recovery benchmark: three systemd hosts with etcd and sshd, and an operator's machine.
+
+    10.0.0.31 m1 --+                  each host   etcd.service, with its data on the real disk
+    10.0.0.32 m2 --+-- 10.0.0.254     operator    balsadm, or the guide's procedure as a script
+    10.0.0.33 m3 --+
+
+It exists only inside a sandbox of the test kit.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import random
+import shutil
+import subprocess
+from base64 import b64encode
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import dataclass
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from typing import Final
+
+from balsad.balsadm.history.verifier import trim
+from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
+from tests.kit.processes.large_store import key_of, write_db
+
+DATA_DIR: Final = "/srv/etcd"
+LAST_KEY: Final = b"/registry/last"
+_ROW_BYTES: Final = 10_320
+"""What one key takes in the db file."""
+_UNIT: Final = """[Service]
+Type=notify
+TimeoutStartSec=0
+Restart=on-failure
+EnvironmentFile=/etc/etcd.env
+ExecStart=/usr/local/bin/etcd
+"""
+_SSHD: Final = """HostKey {keys}/host
+AuthorizedKeysFile {keys}/user.pub
+StrictModes no
+UsePAM no
+PasswordAuthentication no
+PermitRootLogin yes
+"""
+_SSH: Final = """User root
+IdentityFile {keys}/user
+IdentitiesOnly yes
+IdentityAgent none
+UserKnownHostsFile {keys}/known_hosts
+GlobalKnownHostsFile /dev/null
+BatchMode yes
+"""
+
+
+class _Host(SystemdHost):
+    BOOT = SystemdHost.BOOT.replace("{mounts}", "mkdir -p srv ../srv; mount --bind ../srv srv\n{mounts}")
+    SSH = f'#!/bin/sh\nexec {shutil.which("ssh")} -F {{folder}}/keys/ssh_config "$@"\n'
+
+
+@dataclass(frozen=True, slots=True)
+class Site:
+    hosts: Sequence[SystemdHost]
+    directory: Path
+
+    @property
+    def initial_cluster(self) -> str:
+        return ",".join(f"{host.name}=http://{host.address}:2380" for host in self.hosts)
+
+    def erase(self, hosts: Sequence[SystemdHost]) -> None:
+        """The members die, and their disks are replaced."""
+        for host in hosts:
+            host.run(f"systemctl kill -s KILL etcd; systemctl stop etcd; rm -rf {DATA_DIR}/*", timeout_s=600)
+
+    def remove_leftovers(self) -> None:
+        for host in self.hosts:
+            host.run(f"rm -rf {DATA_DIR}/member.* {DATA_DIR}.old", timeout_s=600)
+
+
+def serves(host: SystemdHost) -> bool:
+    """Whether a linearizable read at the member finds the last key."""
+    try:
+        with closing(HTTPConnection(host.address, 2379, timeout=2)) as connection:
+            connection.request("POST", "/v3/kv/range", json.dumps({"key": b64encode(LAST_KEY).decode()}))
+            return b'"kvs"' in connection.getresponse().read()
+    except (OSError, HTTPException):
+        return False
+
+
+def write_snapshot(path: Path, size_bytes: int) -> None:
+    """A snapshot of about this size, with values of 10 kB that compress about as well as pods do."""
+    chance = random.Random(1)
+    words = [chance.randbytes(6).hex() for _ in range(3000)]
+    texts = [" ".join(chance.choices(words, k=700)).encode() for _ in range(500)]
+
+    def changes() -> Iterator[tuple[bytes, bytes]]:
+        for number in range(size_bytes // _ROW_BYTES):
+            yield key_of(number), chance.randbytes(400).hex().encode() + texts[number % len(texts)]
+        yield LAST_KEY, b"1"
+
+    write_db(path, changes())
+    trim(str(path))
+    with path.open("r+b") as file:
+        file.write(hashlib.file_digest(file, "sha256").digest())
+
+
+@contextmanager
+def open_site(directory: Path, etcd: Path, quota_bytes: int) -> Iterator[Site]:
+    """`etcd` is the directory of a release. The members have no data yet."""
+    keys = directory / "keys"
+    keys.mkdir()
+    for name in ("host", "user"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", keys / name], check=True)
+    (keys / "known_hosts").write_text(f"10.0.0.* {(keys / 'host.pub').read_text()}")
+    (keys / "ssh_config").write_text(_SSH.format(keys=keys))
+    (keys / "sshd_config").write_text(_SSHD.format(keys=keys))
+    with systemd_hosts(directory, [str(keys), str(etcd)], kind=_Host) as hosts:
+        site = Site(hosts, directory)
+        for host in hosts:
+            client, peer = f"http://{host.address}:2379", f"http://{host.address}:2380"
+            settings = {
+                "NAME": host.name,
+                "DATA_DIR": DATA_DIR,
+                "LISTEN_CLIENT_URLS": client,
+                "ADVERTISE_CLIENT_URLS": client,
+                "LISTEN_PEER_URLS": peer,
+                "INITIAL_ADVERTISE_PEER_URLS": peer,
+                "INITIAL_CLUSTER": site.initial_cluster,
+                "QUOTA_BACKEND_BYTES": quota_bytes,
+            }
+            host.write("/etc/etcd.env", "".join(f"ETCD_{name}={value}\n" for name, value in settings.items()))
+            host.write("/etc/systemd/system/etcd.service", _UNIT)
+            # The operator's own profile would slow down each login.
+            host.run(
+                f"rm -f /root/.bashrc; mkdir -p /run/sshd {DATA_DIR}; ln -sf {etcd}/etcd {etcd}/etcdutl /usr/local/bin"
+                f" && systemctl daemon-reload && /usr/sbin/sshd -f {keys}/sshd_config"
+            )
+        os.sync()
+        yield site
