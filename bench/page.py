@@ -158,7 +158,11 @@ def _etcd_ahead(tables: Iterable[Table]) -> str:
             for build in filter(comparison.is_etcd_ahead, comparison.rows_by_build):
                 result = comparison.result(build)
                 rows.append([f"{title}: {comparison.label}", build, _number(result["ours"]), _number(result[ETCD])])
-    return markdown_table(["Figure", "Build", "balsad", ETCD], rows) if rows else "etcd was ahead in no figure of this run."
+    return (
+        markdown_table(["Figure", "Build", "balsad", ETCD], rows)
+        if rows
+        else "etcd was ahead in no figure of this run."
+    )
 
 
 def _number(value: float) -> str:

@@ -30,9 +30,9 @@ HEADLINES: Final = {
         " {restore[1]:.0f} s and {member[1]:.0f} s ([details](docs/PERFORMANCE.md#recovery))."
     ),
     "README.zh.md": (
-        "在三个 etcd 成员、{gib:g} GiB 数据的集群上，包含全部检查，`balsadm restore` 用 {restore[0]:.0f} 秒恢复服务，"  # noqa: RUF001
-        "`recover member` 用 {member[0]:.0f} 秒。\n同样的步骤写成不做检查的脚本，分别需要 {restore[1]:.0f} 秒和"  # noqa: RUF001
-        " {member[1]:.0f} 秒（[详情](docs/PERFORMANCE.md#recovery)）。"  # noqa: RUF001
+        "在三个 etcd 成员、{gib:g} GiB 数据的集群上，包含全部检查，`balsadm restore` 用 {restore[0]:.0f} 秒恢复服务，"
+        "`recover member` 用 {member[0]:.0f} 秒。\n同样的步骤写成不做检查的脚本，分别需要 {restore[1]:.0f} 秒和"
+        " {member[1]:.0f} 秒（[详情](docs/PERFORMANCE.md#recovery)）。"
     ),
 }
 _COLUMNS: Final = ("Until service, s", "Ratio", "Until the command ends, s", "Traffic, GiB", "Memory, MiB", "Disk, GiB")

@@ -227,7 +227,7 @@ def print_hosts(context: Context, path: str) -> None:
     reached = reached_revision(session, context.output, cluster, _origin(context))
     with prepared_source(path, str(context.output.result.get("backup", path))) as source:
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        restored = write_archives(source, hosts, directory, f"restored-{stamp}", reached)
+        restored = write_archives(source, hosts, directory, f"restored-{stamp}", reached, includes_db=True)
     for host in hosts:
         write_script(host, directory, stamp)
     context.output.result.update(

@@ -16,13 +16,13 @@ PAGE_BYTES: Final = 8 << 20
 PAGE_KEYS_MAX: Final = 4096
 
 
-def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int) -> int:
-    """The number of keys for the next page, so that it has about PAGE_BYTES.
+def next_page_keys(page_keys: int, page: Iterable[KeyValue], keys_max: int, page_bytes: int = PAGE_BYTES) -> int:
+    """The number of keys for the next page, so that it has about `page_bytes`.
 
     etcd reports no sizes without the values, so the largest value of the previous page is the estimate.
     """
     largest = max((len(kv.key) + len(kv.value) for kv in page), default=1)
-    return max(1, min(2 * page_keys, keys_max, PAGE_BYTES // largest))
+    return max(1, min(2 * page_keys, keys_max, page_bytes // largest))
 
 
 def is_too_large(error: Exception) -> bool:

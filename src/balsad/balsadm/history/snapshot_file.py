@@ -13,7 +13,6 @@ from __future__ import annotations
 import bz2
 import gzip
 import hashlib
-import io
 import lzma
 import os
 import posixpath
@@ -32,7 +31,7 @@ from balsad.balsadm.base.files import private_opener
 from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, extra_package, os_errors_as, reason
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.data_dir import db_of_data_dir
-from balsad.balsadm.output.progress import Advance, stage
+from balsad.balsadm.output.progress import counted_file, stage
 from balsad.server.storage.bolt.meta import Meta, decode_meta
 
 LAYERS_MAX: Final = 4
@@ -147,22 +146,11 @@ def _unpack(path: str, scratch: str) -> str:
     return found
 
 
-class _ReportedFile(io.FileIO):
-    advance: Advance = int
-
-    def readinto(self, buffer: Any, /) -> int:
-        count = super().readinto(buffer) or 0
-        self.advance(count)
-        return count
-
-
 @contextmanager
 def _reported(path: str) -> Iterator[IO[bytes]]:
     """A packed file whose reading shows as progress. The unpacked size is unknown."""
-    with stage("progress.unpack", os.path.getsize(path)) as advance, _ReportedFile(path) as raw:
-        raw.advance = advance
-        with io.BufferedReader(raw, _PIECE_BYTES) as file:
-            yield file
+    with stage("progress.unpack", os.path.getsize(path)) as advance, counted_file(path, advance) as file:
+        yield file
 
 
 def _write_layer(pieces: Iterator[bytes], target: str, given: str) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import shutil
 from contextlib import suppress
 from dataclasses import dataclass
@@ -12,21 +11,14 @@ from typing import Final
 from balsad.balsadm.base.disk_space import check_space, require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.host_script import archive_name, write_script
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import ArchiveBroken, FilesInUse, machine_of
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, ArchiveBroken, FilesInUse, machine_of
+from balsad.balsadm.hosts.transport.script import load_script
+from balsad.balsadm.output.progress import Advance, stage
 
-# A log is a large file with little in it: where tar can leave out the holes, it does.
-# Its exit code 1 only says that a file grew meanwhile. Links are followed: here they would lead to other data.
-_PACK: Final = """test -d {source} || {{ echo "no such directory: "{source} >&2; exit 1; }}
-s=; tar --help 2>&1 | grep -q -e --sparse && s=S
-tar -C {source} -ch${{s}}f - . || test $? = 1"""
-# BusyBox would send the zeros of the last segment, and of the preallocated next one, through the API server.
-_PACK_IN_POD: Final = """cd {source} 2> /dev/null || {{ echo "no such directory: "{source} >&2; exit 1; }}
-files=$(find . -follow -type f ! -name '[01].tmp')
-tar -ch{z}f - ${{files:-.}} || test $? = 1"""
-_FREE_KIB: Final = """p={path}; while [ ! -e "$p" ]; do p=$(dirname "$p"); done
-df -Pk "$p" 2> /dev/null | awk 'NR == 2 {{ print $4 }}'; true"""
+_SCRIPT: Final = load_script(__name__, "data_transfer.sh")
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +59,16 @@ class HostWork:
                 return
         self.stop()
 
+    def can_stage(self) -> bool:
+        """Whether files can be sent to the member's disk now, before it is stopped."""
+        return not supervisor_of(self.host).has_files_in_use()
+
+    def is_ready_for_staging(self) -> bool:
+        """For the step that places the data: False once the old data has been moved aside."""
+        if not self.can_stage():  # an eviction has started the pod again
+            self.stop_again()
+        return not supervisor_of(self.host).is_moved_aside(self.stamp)
+
     def serves_at(self) -> tuple[str, ...]:
         """The client URLs of its etcd, by the process that runs; empty until it does."""
         process = supervisor_of(self.host).running()
@@ -80,38 +82,37 @@ class HostWork:
             shutil.copyfileobj(source, copy)
         write_script(self.host, directory, self.stamp)
 
-    def fetch(self, below: str, directory: str) -> None:
+    def fetch(self, below: str, directory: str, advance: Advance = int) -> None:
         """Copy a path below its `member` directory ("wal" or ".") into a local directory."""
         wal = self.host.wal_dir
         source = wal if wal and below == "wal" else f"{self.host.data_dir}/member/{below}"
         os.makedirs(directory, mode=0o700, exist_ok=True)
         is_gzipped = bool(self.host.pod) and below == "wal"
-        script = (_PACK_IN_POD if self.host.pod else _PACK).format(
-            source=shlex.quote(source), z="z" if is_gzipped else ""
-        )
+        script = _SCRIPT.call("pack_files" if self.host.pod else "pack_sparse", source, *(["z"] if is_gzipped else []))
+        machine = machine_of(self.host)
         try:
-            machine_of(self.host).fetch(script, directory, is_gzipped=is_gzipped)
+            machine.fetch(script, directory, is_gzipped=is_gzipped, advance=advance)
         except ArchiveBroken:
             # BusyBox's tar stops at a file that shrinks, and etcd briefly truncates its WAL at each start.
-            machine_of(self.host).fetch(script, directory, is_gzipped=is_gzipped)
+            machine.fetch(script, directory, is_gzipped=is_gzipped, advance=advance)
         if wal and below == ".":
             shutil.rmtree(os.path.join(directory, "wal"), ignore_errors=True)
-            if machine_of(self.host).run(f"test ! -d {shlex.quote(wal)} || echo present"):
-                self.fetch("wal", os.path.join(directory, "wal"))
+            if machine.run(_SCRIPT.call("has_directory", wal)):
+                self.fetch("wal", os.path.join(directory, "wal"), advance)
 
     def fetch_data_dir(self, data_dir: str) -> None:
         """Replace a local directory with a copy of the member's data dir."""
         shutil.rmtree(data_dir, ignore_errors=True)
-        directories = shlex.join(filter(None, (f"{self.host.data_dir}/member/", self.host.wal_dir)))
-        sizes_kib = machine_of(self.host).run(f"du -sk {directories} 2> /dev/null | cut -f 1").split()
-        require_space(data_dir, 1024 * sum(int(size) for size in sizes_kib if size.isdecimal()))
-        self.fetch(".", os.path.join(data_dir, "member"))
+        directories = filter(None, (f"{self.host.data_dir}/member/", self.host.wal_dir))
+        sizes_kib = machine_of(self.host).run(_SCRIPT.call("used_kib", *directories), timeout_s=DISK_WORK_S).split()
+        size_bytes = 1024 * sum(int(size) for size in sizes_kib if size.isdecimal())
+        require_space(data_dir, size_bytes)
+        with stage("progress.fetch", size_bytes) as advance:
+            self.fetch(".", os.path.join(data_dir, "member"), advance)
 
     def require_space(self, db_bytes: int) -> None:
-        """Raises Problem unless the host has space for the archive of a db of this size and for its content."""
-        try:
-            free_kib = machine_of(self.host).run(_FREE_KIB.format(path=shlex.quote(self.host.data_dir)))
-        except FilesInUse:
-            return  # all new data is written before any is moved
-        if free_kib.isdecimal():  # without `df`, the script still writes everything before it moves anything
-            check_space(self.place, self.host.data_dir, 2 * db_bytes, 1024 * int(free_kib))
+        """Raises Problem unless the host has space for a db of this size beside its present data."""
+        # If the free space is unknown, all new data is still written before any is moved.
+        with suppress(FilesInUse):
+            if (free := free_bytes(machine_of(self.host), self.host.data_dir)) is not None:
+                check_space(self.place, self.host.data_dir, db_bytes, free)

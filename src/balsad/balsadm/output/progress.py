@@ -5,11 +5,12 @@ Code that passes over much data declares a `stage`. A command shows those of its
 
 from __future__ import annotations
 
+import io
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
-from typing import Final, TypeAlias
+from typing import IO, Any, Final, TypeAlias
 
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.texts import Texts
@@ -41,6 +42,22 @@ def stage(text_id: str, total_bytes: int) -> Iterator[Advance]:
         return
     with display(text_id, total_bytes) as meter:
         yield meter.advance
+
+
+class _CountedFile(io.FileIO):
+    advance: Advance = int
+
+    def readinto(self, buffer: Any, /) -> int:
+        count = super().readinto(buffer) or 0
+        self.advance(count)
+        return count
+
+
+def counted_file(path: str, advance: Advance) -> IO[bytes]:
+    """Open a file for a library that reads it without reporting its progress."""
+    raw = _CountedFile(path)
+    raw.advance = advance
+    return io.BufferedReader(raw, 1 << 16)
 
 
 class ProgressMeter:

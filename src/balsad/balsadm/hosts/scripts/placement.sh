@@ -158,6 +158,15 @@ place_linked() {
     ln -sfn "$target.$stamp" "$aside/$1"
 }
 
+# An archive without a db names one that staging.sh has received, and the size of its log.
+link_staged() {
+    if [ ! -f "$new/staged" ]; then return; fi
+    read -r staged log_bytes < "$new/staged"
+    ln "db.$staged" "$new/snap/db" 2> /dev/null || cp "db.$staged" "$new/snap/db"
+    for segment in "$new"/wal/*.wal; do dd if=/dev/null of="$segment" bs=1 seek="$log_bytes" 2> /dev/null; done
+    rm "$new/staged"
+}
+
 place_data() {
     # An earlier run may still be at work here, whose connection broke.
     if command -v flock > /dev/null; then
@@ -179,6 +188,7 @@ place_data() {
         rm -rf "$new"
         mkdir -m 700 "$new"
         tar -xzf "$archive" -C "$new"
+        link_staged
         owner=$(new_owner)
         # A data dir that was lost is recreated, and the disk below may be new, too.
         if [ -z "${runs_as_member:-}" ] && is_user "$owner" && [ ! -e "$data/member/snap" ]; then

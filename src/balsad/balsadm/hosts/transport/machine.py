@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 from dataclasses import dataclass, replace
-from typing import IO, Final, TypeVar
+from typing import IO, Final, TypeVar, cast
 from urllib.parse import urlsplit
 
 from balsad.balsadm.hosts.model.host import MemberHost, place_of
@@ -36,6 +36,19 @@ _CONNECT: Final = load_script(__name__, "connect.sh")
 
 class ArchiveBroken(HostFailed):
     """A command has succeeded, but its archive is incomplete."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Counted:
+    """A stream that reports how much is read from it."""
+
+    _read: Callable[[int], bytes]
+    _advance: Callable[[int], object]
+
+    def read(self, count: int) -> bytes:
+        block = self._read(count)
+        self._advance(len(block))
+        return block
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +113,9 @@ class Machine:
             raise transport.failure(completed)
         return completed.output
 
-    def fetch(self, command: str, directory: str, *, is_gzipped: bool = False) -> None:
+    def fetch(
+        self, command: str, directory: str, *, is_gzipped: bool = False, advance: Callable[[int], object] = int
+    ) -> None:
         """Unpack the tar archive that a command prints into a directory here.
 
         Raises OSError if the local directory cannot be written, which is not a fault of the remote machine.
@@ -113,7 +128,9 @@ class Machine:
                 with (
                     # tarfile would expand all zeros of a WAL segment at once, and copy them again for each block.
                     gzip.GzipFile(fileobj=stream, mode="rb") if is_gzipped else nullcontext(stream) as plain,
-                    tarfile.open(fileobj=plain, mode="r|", bufsize=BLOCK_BYTES) as archive,
+                    tarfile.open(
+                        fileobj=cast(IO[bytes], _Counted(plain.read, advance)), mode="r|", bufsize=BLOCK_BYTES
+                    ) as archive,
                 ):
                     archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # from Python 3.11.4 on
                     # With the default, each read of 16 KiB copies the rest of the block.

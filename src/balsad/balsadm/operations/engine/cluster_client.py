@@ -34,16 +34,19 @@ from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Texts
+from balsad.balsadm.output.progress import stage
 from balsad.client.client import Client
 from balsad.client.kv import compare, delete_request
 from balsad.client.loops import SmallLoop, sleep
 from balsad.errors import NoSpaceError, PermissionDeniedError, RequestError, UserEmptyError
+from balsad.server.env.real import real_env
 
 T = TypeVar("T")
 _CONNECT_S: Final = 1.5
 _RESPONSE_S: Final = 3.0
 _PROBE_KEY_BYTES: Final = 256
 _PROBE_TTL_S: Final = 60
+_WRITE_AHEAD_BYTES: Final = 32 << 20
 LONG_S: Final = 1800.0
 """Defragmenting and hashing take as long as the file is large."""
 
@@ -286,13 +289,25 @@ class ClusterClient(BlockingClient):
 
         return self.until("catch-up", check, member=name or f"{member_id:x}")
 
-    def save(self, seen: MemberStatus, path: str) -> None:
-        """Write a member's snapshot, synced. Raises OSError, too."""
-        require_space(path, 0 if seen.status is None else seen.status.dbSize)
-        Source(self.client, self._loop, self.timeout_s).save(seen, path + ".part")
-        with open(path + ".part", "rb") as file:
+    def save(self, seen: MemberStatus, path: str, receive: Callable[[bytes], object] = len) -> None:
+        """Write a member's snapshot, synced. `receive` gets each piece as well. Raises OSError, too."""
+        size_bytes, part = 0 if seen.status is None else seen.status.dbSize, f"{path}.part"
+        require_space(path, size_bytes)
+        with stage("backup.progress-download", size_bytes) as advance, open(part, "wb") as file:
+            started = received = 0
+
+            def receive_piece(piece: bytes) -> None:
+                nonlocal started, received
+                receive(piece)
+                advance(len(piece))
+                received += len(piece)
+                if received - started > _WRITE_AHEAD_BYTES:  # so that the sync has little left to do
+                    real_env().disk.begin_write(file.fileno(), started, received - started)
+                    started = received
+
+            Source(self.client, self._loop, self.timeout_s).save(seen, part, receive_piece)
             os.fsync(file.fileno())
-        os.rename(path + ".part", path)
+        os.rename(part, path)
 
 
 def connect(session: ClusterSession, *, may_be_down: bool = False) -> ClusterClient:

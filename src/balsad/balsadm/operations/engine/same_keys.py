@@ -8,23 +8,27 @@ both.
 from __future__ import annotations
 
 import hashlib
+import os
 from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.cluster.paging import get_page
+from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
+from balsad.balsadm.output.progress import Advance, stage
 from balsad.client.client import Client
 from balsad.client.messages import HashKVResponse, KeyValue
 from balsad.errors import CompactedError
-from balsad.server.offline.db_store import FileBuckets
+from balsad.server.offline.db_file import open_view
+from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue as StoredKeyValue
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import View
 
 _QUIET_S: Final = 5.0
 """Time to wait for a write, which makes hashes comparable."""
-_PAGE_KEYS: Final = 1000
+_PAGE_KEYS_MAX: Final = 20_000
+_PAGE_BYTES: Final = 32 << 20
+"""Pages are large, because etcd counts all remaining keys for each of them."""
 
 
 def check_same_keys(cluster: ClusterClient, one: MemberStatus) -> None:
@@ -71,27 +75,28 @@ def _hash(cluster: ClusterClient, seen: MemberStatus, revision: int) -> HashKVRe
     return cluster.at(seen.endpoint, lambda client: client.maintenance.hash_kv(revision, timeout=LONG_S))
 
 
-async def read_digest(client: Client, revision: int) -> str:
+async def read_digest(client: Client, revision: int, advance: Advance = int) -> str:
     """A hash of all keys with their values, revisions and leases. Raises CompactedError."""
-    total, key, more = 0, b"\0", True
+    total, key, more, limit = 0, b"\0", True, FIRST_PAGE_KEYS
     while more:
-        page = await get_page(client, key, b"\0", _PAGE_KEYS, revision=revision, serializable=True, timeout_s=LONG_S)
+        page = await get_page(client, key, b"\0", limit, revision=revision, serializable=True, timeout_s=LONG_S)
         total += sum(map(_key_digest, page.kvs))
-        more = page.more
+        advance(sum(len(kv.key) + len(kv.value) for kv in page.kvs))
+        more, limit = page.more, next_page_keys(limit, page.kvs, _PAGE_KEYS_MAX, _PAGE_BYTES)
         key = page.kvs[-1].key + b"\0" if page.kvs else key
     return f"{total:x}"
 
 
-def file_digest(view: View) -> str:
-    """What `read_digest` returns for the newest revision of a db file."""
+def file_digest(path: str) -> str:
+    """What `read_digest` returns for the newest revision of a db file. Raises OpsError."""
     digests: dict[bytes, int] = {}
-    buckets, start = FileBuckets("", view), b""
-    while rows := buckets.scan(schema.KEY, start, None, _PAGE_KEYS):
-        for row, value in rows:
-            if value:  # a restore marks its new revision with an empty row
-                stored = StoredKeyValue.FromString(value)
-                digests[stored.key] = 0 if schema.decode_revision(row)[2] else _key_digest(stored)
-        start = rows[-1][0] + b"\0"
+    with stage("progress.source-keys", os.path.getsize(path)) as advance, open_view(path, ScanDisk(advance)) as view:
+        for data, at, key_sizes, value_sizes in view.stretches(schema.KEY):
+            for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
+                row, at = data[at : at + key_size], at + key_size + value_size
+                if value_size:  # a restore marks its new revision with an empty row
+                    stored = StoredKeyValue.FromString(data[at - value_size : at])
+                    digests[stored.key] = 0 if schema.decode_revision(row)[2] else _key_digest(stored)
     return f"{sum(digests.values()):x}"
 
 

@@ -69,7 +69,7 @@ class MemberPlanner:
         refuse_host_of_another(host, old, others)
         report_data_dir(self._output, host)
         db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
-        require_space(journal.directory, 4 * db_bytes)  # the backup, the seed, its data dir and its archive
+        require_space(journal.directory, (3 if script_dir else 1) * db_bytes)  # --print also writes archives
         if not script_dir:
             HostWork(host, journal.stamp).require_space(db_bytes)
         plan = MemberPlan(

@@ -1,8 +1,11 @@
 """One new cluster out of one source: the files of the most advanced survivor, or a snapshot.
 
-    a survivor   stop all -> fetch its data -> apply its whole log -> a data dir for each member, with a new token
-    a snapshot   a data dir for each member, with a new token -> stop all
-                 -> old data aside, new data there, start -> all members have the keys of the source
+    planning     verify the source -> one db for all members, and a log for each, with a new token
+    steps        send the db to all hosts -> stop all -> old data aside, new data there, start
+                 -> all members have the keys of the source
+
+A survivor's data is copied while planning, and its whole log is applied. If a log has grown by the time all members
+have stopped, the data is copied, made and sent again.
 
 The new token gives the members new IDs, so a forgotten old member cannot join. Revisions continue far above the old
 ones.
@@ -16,13 +19,17 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from google.protobuf.message import DecodeError
+
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.state_dir import is_scratch_file
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.history.verifier import prepared_source
+from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
+from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name
@@ -35,7 +42,7 @@ from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
 from balsad.balsadm.operations.engine.lost_writes import Kept, KeptLog, KeptSnapshot, SnapshotMark
-from balsad.balsadm.operations.engine.positions import DataPosition, read_copy, read_positions
+from balsad.balsadm.operations.engine.positions import DataPosition, has_same_history, read_copy, read_positions
 from balsad.balsadm.operations.engine.same_keys import file_digest
 from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
@@ -50,14 +57,14 @@ from balsad.balsadm.operations.recover.new_data import (
 )
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import start_timeline
-from balsad.balsadm.operations.recover.survivors import choose, db_of, survey
+from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, db_of, survey
 from balsad.balsadm.texts import Note
 from balsad.errors import AuthFailedError, RequestError
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import find_v2_content
 
-SNAPSHOT: Final = "source.db"
+NEW_DB: Final = "new.db"
 SALVAGED: Final = "salvaged.db"
 _NEWEST: Final = "newest_member"
 """The journal fact with the member that has acknowledged writes after the source was copied."""
@@ -90,7 +97,13 @@ class ClusterPlan:
     """The highest release series that the members ran, or that their old data or the source records."""
     source_mark: SnapshotMark | None = None
     source_digest: str = ""
-    """Of all keys of the source."""
+    """Of all keys of the source. It is computed once the members serve."""
+    db_id: str = ""
+    """Of the members' db file, once it is made. Earlier releases put a copy into each member's archive instead."""
+    stages_first: bool = False
+    """Whether the db is sent to the hosts before any member stops."""
+    applied_log: tuple[int, int] = (0, 0)
+    """The term and index of the last entry of the survivor's log that the db contains."""
     made_id: str = ""
     """The id of the new cluster, once its data is made."""
     new_cluster_id: str = ""
@@ -110,22 +123,42 @@ class ClusterPlan:
         return self.source_mark or SnapshotMark(revision=known or self.revision % REVISIONS_AHEAD)
 
 
-def make_data(plan: ClusterPlan, snapshot: str, name: str, directory: str, *, is_partial: bool = False) -> ClusterPlan:
-    """Verify a source and write an archive for each new member; returns the updated plan. Raises Problem."""
-    hosts = [host for host in plan.hosts if host.name in plan.members]
+def make_data(
+    plan: ClusterPlan, snapshot: str, name: str, directory: str, *, is_partial: bool = False, is_salvaged: bool = False
+) -> ClusterPlan:
+    """Verify a source, and write the db and each new member's archive; returns the updated plan. Raises Problem.
+
+    `is_salvaged`: `salvage` has just written the file, and so has checked its pages and started a member on it. Such a
+    file is used up, like a temporary one.
+    """
+    hosts, db = [host for host in plan.hosts if host.name in plan.members], os.path.join(directory, NEW_DB)
     quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=0)
-    # A survivor's data was within reach of the quota before; a full cluster is better than none.
-    with prepared_source(snapshot, name, 0 if plan.source else quota_bytes) as source:
-        plan = replace(plan, data_version=storage_version(snapshot))
-        with open_view(snapshot) as original, open_view(source) as compacted:
-            mark = SnapshotMark.of(original, is_partial=is_partial)
-            plan = replace(plan, source_mark=mark, source_digest=file_digest(compacted))
-            plan = replace(plan, former_version=max(plan.former_version, cluster_series(original), key=series_of))
-        if plan.origin is not None and plan.origin.is_member:
-            plan = replace(plan, origin=replace(plan.origin, revision=revision_of(source)))
-        on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(source)))
-        restored = write_archives(source, hosts, directory, plan.token, plan.reached)
-    return replace(plan, revision=restored.revision, made_id=f"{restored.cluster_id:x}")
+    if not is_salvaged:
+        verify_source(snapshot, name)
+    with open_view(snapshot) as original:
+        plan = replace(plan, source_mark=SnapshotMark.of(original, is_partial=is_partial), source_digest="")
+        plan = replace(plan, former_version=max(plan.former_version, cluster_series(original), key=series_of))
+    plan = replace(plan, data_version=storage_version(snapshot))
+    with os_errors_as("system", path=db):
+        compact_source(snapshot, name, db, quota_bytes, moves_it=is_salvaged or is_scratch_file(snapshot))
+    if not plan.source:  # A survivor's data was within reach of the quota before; a full cluster is better than none.
+        require_quota(db, name, quota_bytes)
+    if plan.origin is not None and plan.origin.is_member:
+        plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
+    on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(db)))
+    data = write_archives(db, hosts, directory, plan.token, plan.reached, includes_db=False)
+    return replace(plan, revision=data.revision, made_id=f"{data.cluster_id:x}", db_id=data.db_id)
+
+
+def with_applied_log(plan: ClusterPlan, directory: str, tail: int) -> ClusterPlan:
+    """The plan once the log of the copy in `directory` has been applied."""
+    copy = os.path.join(directory, COPY)
+    try:
+        has_v2_keys = bool(find_v2_content(copy).problem)
+    except OpsError:  # a damaged .snap file, which the v3 data does not need
+        has_v2_keys = False
+    position = read_copy(plan.source, copy)
+    return replace(plan, tail=tail, has_v2_keys=has_v2_keys, applied_log=(position.term, position.index))
 
 
 class NewCluster(Operation[ClusterPlan]):
@@ -173,11 +206,11 @@ class NewCluster(Operation[ClusterPlan]):
         return kept.compared(hosts, positions, lambda sample: compare_with_host(sample, host))
 
     def _compare_with_copy(self, sample: Sample) -> bool | None:
-        return compare_with_data_dir(sample, self.journal.path("copy"))
+        return compare_with_data_dir(sample, self.journal.path(COPY))
 
     @property
     def _copy(self) -> DataPosition:
-        return read_copy(self.plan.source, self.journal.path("copy"))
+        return read_copy(self.plan.source, self.journal.path(COPY))
 
     def outdated_steps(self) -> Sequence[str]:
         """Members that were started on their old data meanwhile may have acknowledged more writes."""
@@ -215,12 +248,14 @@ class NewCluster(Operation[ClusterPlan]):
         plan = self.plan
         moved_dirs = ", ".join(dict.fromkeys(host.old_data_dir for host in self._all))
         make = [
-            Step("fetch-source", self._fetch, {"member": plan.source, "path": self.journal.path("copy")}),
+            Step("fetch-source", self._fetch, {"member": plan.source, "path": self.journal.path(COPY)}),
             Step("apply-log", self._apply, {"member": plan.source}),
             Step("make-all", self._make, {"members": ", ".join(plan.members)}),
         ]
+        stage = Step("stage-all", self._stage, {"members": ", ".join(plan.members)})
         return [
             *plan.relocation.steps_before_stop(self.journal),
+            *([stage] if plan.stages_first else []),
             Step("stop-all", self._stop, {"hosts": ", ".join(dict.fromkeys(host.place for host in self._all))}),
             *(make if plan.source else []),
             *plan.relocation.steps_after_stop(plan.stamp),
@@ -236,7 +271,7 @@ class NewCluster(Operation[ClusterPlan]):
             result |= {"source": plan.source, "tail": plan.tail}
             sentences.append(Note("rebuild.tail", {"member": plan.source, "count": plan.tail}))
         if plan.has_v2_keys:
-            copy = {"path": self.journal.path("copy")}
+            copy = {"path": self.journal.path(COPY)}
             findings.append(Finding(id="v2-left", severity="info", about=plan.source, remedy="", facts=copy))
         if plan.was_corrupt:
             findings.append(Finding(id="source-was-corrupt", remedy="balsadm diff --from backup:latest"))
@@ -255,13 +290,23 @@ class NewCluster(Operation[ClusterPlan]):
             known=(*plan.known, *plan.relocation.former),
         )
 
+    def _stage(self) -> None:
+        reachable = on_all(self._hosts, HostWork.can_stage)
+        self._send([work.host for work, can_stage in zip(self._hosts, reachable, strict=True) if can_stage])
+        displacement = self.displacement()
+        assert displacement is not None
+        self.runtime.data_gate.require_unchanged(displacement)  # the cluster may have come back during the transfer
+
+    def _send(self, hosts: Sequence[MemberHost]) -> None:
+        if self.plan.db_id:
+            staging.ensure_staged(hosts, self.plan.stamp, self.journal.path(NEW_DB), self.plan.db_id)
+
     def _stop(self) -> None:
         on_all(self._all, lambda host: host.stop())
 
     def _fetch(self) -> ClusterPlan:
         """The whole data dir of the best survivor. A log may have grown until its member stopped."""
         plan, source = self.plan, self.plan.source
-        self.journal.discard(SNAPSHOT, *map(archive_name, plan.members))  # of an earlier copy
         if not plan.is_fixed:
             survivors = survey(self._all, self.journal.directory)
             # The best log that was known must still be readable: another one may lack what was acknowledged.
@@ -270,22 +315,37 @@ class NewCluster(Operation[ClusterPlan]):
                 key=lambda survivor: survivor.name != plan.source
             )  # of equal logs, keep the one that was verified
             source = choose(survivors, "", plan.cluster_id).name
-        next(host for host in self._all if host.name == source).fetch_data_dir(self.journal.path("copy"))
-        return replace(plan, source=source)
+        work = next(host for host in self._all if host.name == source)
+        if source == plan.source and self._has_data_of(work.host):
+            return plan
+        self.journal.discard(NEW_DB, SNAPSHOT, *map(archive_name, plan.members))  # of an earlier copy
+        on_all(self._hosts, lambda member: staging.discard(member.host, plan.stamp))
+        work.fetch_data_dir(self.journal.path(COPY))
+        return replace(plan, source=source, db_id="")
+
+    def _has_data_of(self, host: MemberHost) -> bool:
+        """Whether the db that was made earlier has everything that the stopped member has now."""
+        if not self.plan.db_id or not os.path.exists(self.journal.path(NEW_DB)):
+            return False
+        (log,), copy = read_positions([host]), self._copy
+        has_same_end = (log.term, log.index) == (copy.term, copy.index) == self.plan.applied_log
+        return has_same_end and not log.reason and has_same_history(copy, log) and log.db_revision <= copy.revision
 
     def _apply(self) -> ClusterPlan:
-        copy = self.journal.path("copy")
+        if self.plan.db_id:
+            return self.plan
         with self._ending_on_broken_source():
-            tail = db_of(copy, self.journal.path("work"), self.journal.path(SNAPSHOT))
-        try:
-            has_v2_keys = bool(find_v2_content(copy).problem)
-        except OpsError:  # a damaged .snap file, which the v3 data does not need
-            has_v2_keys = False
-        return replace(self.plan, tail=tail, has_v2_keys=has_v2_keys)
+            tail = db_of(self.journal.path(COPY), self.journal.path("work"), self.journal.path(SNAPSHOT))
+        return with_applied_log(self.plan, self.journal.directory, tail)
 
     def _make(self) -> ClusterPlan:
+        plan, snapshot = self.plan, self.journal.path(SNAPSHOT)
+        if plan.db_id:
+            return plan
+        if not os.path.exists(snapshot):  # an interrupted run has used it up
+            plan = self._apply()
         with self._ending_on_broken_source():
-            return make_data(self.plan, self.journal.path(SNAPSHOT), self.plan.source, self.journal.directory)
+            return make_data(plan, snapshot, plan.source, self.journal.directory, is_salvaged=True)
 
     @contextmanager
     def _ending_on_broken_source(self) -> Iterator[None]:
@@ -300,9 +360,11 @@ class NewCluster(Operation[ClusterPlan]):
             ) from problem
 
     def _place(self) -> None:
-        verification.require_silent(self.cluster, self.plan.gone)  # the last moment at which there is only one cluster
         plan, displacement = self.plan, self.displacement()
         assert displacement is not None
+        are_ready = on_all(self._hosts, HostWork.is_ready_for_staging)
+        self._send([work.host for work, is_ready in zip(self._hosts, are_ready, strict=True) if is_ready])
+        verification.require_silent(self.cluster, plan.gone)  # the last moment at which there is only one cluster
         archives = {name: self.journal.path(archive_name(name)) for name in plan.members}
         # No member starts before all have their data: a StatefulSet creates a missing pod once the lower ones run.
         self.runtime.data_gate.set_aside(displacement, archives, self._start_timeline)
@@ -348,5 +410,14 @@ class NewCluster(Operation[ClusterPlan]):
         # The source brought its alarms along. All have its keys, so this one would only refuse every write.
         was_corrupt = cluster.has_alarm("CORRUPT")
         cluster.clear_alarm("CORRUPT")
-        self.journal.discard(SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))
+        if self.plan.db_id and not self.plan.source_digest:
+            self.journal.write("compare-all", StepState.BEGUN, source_digest=self._read_digest())
+        self.journal.discard(NEW_DB, SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))
         return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}", was_corrupt=was_corrupt)
+
+    def _read_digest(self) -> str:
+        path = self.journal.path(NEW_DB)
+        try:
+            return file_digest(path)
+        except (OpsError, ValueError, DecodeError) as error:
+            raise Problem("local-copy-damaged", path=path) from error

@@ -1,4 +1,4 @@
-"""Data of a new cluster out of one snapshot: for each host an archive with its data dir.
+"""Data of a new cluster out of one snapshot: one db file for all members, and an archive for each with its log.
 
 All members start as one new cluster, with their names and peer URLs. Revisions continue far above the old ones, which
 count as compacted, so a client that holds an old revision must read again and cannot mistake stale data for current
@@ -12,25 +12,30 @@ import shutil
 import tarfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.history.verifier import trim
+from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.balsadm.operations.engine.positions import stored_members
 from balsad.balsadm.operations.engine.remote_db import read_db
-from balsad.server.env.real import UnsyncedDisk, real_env
+from balsad.balsadm.output.progress import counted_file, stage
 from balsad.server.offline.db_file import last_revision, open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets, open_buckets
 from balsad.server.offline.errors import OpsError
-from balsad.server.offline.restore import Restored, RestoreOptions, snapshot_restore
-from balsad.server.storage import Backend, schema
+from balsad.server.offline.new_member import found_cluster, rewrite_db, verify_member, write_log
+from balsad.server.offline.restore import RestoreOptions
+from balsad.server.offline.scan_disk import SECTOR_BYTES, ScanDisk, ScratchDisk
+from balsad.server.offline.unpublished_dir import UnpublishedDir
+from balsad.server.storage import Backend, DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
 
 REVISIONS_AHEAD: Final = 1_000_000_000
@@ -83,7 +88,7 @@ def remove_locks(path: str) -> None:
     with open_buckets(path) as buckets:
         keys = [key for key, _ in buckets.scan(schema.LEASE, first, end)]
     if keys:
-        with closing(Backend.open(real_env().disk, path)) as backend:
+        with closing(Backend.open(ScanDisk(), path, appends=True)) as backend:
             for key in keys:
                 backend.delete(schema.LEASE, key)
             backend.commit()
@@ -107,45 +112,67 @@ def revision_bump(revision: int, reached: int) -> int:
     return REVISIONS_AHEAD * max(1, (reached - revision + REVISIONS_AHEAD // 2) // REVISIONS_AHEAD + 1)
 
 
+@dataclass(frozen=True, slots=True)
+class NewData:
+    cluster_id: int
+    revision: int
+    db_id: str
+    """See `staging.identify`; empty if the archives contain the db."""
+
+
 def write_archives(
-    snapshot: str, hosts: Sequence[MemberHost], directory: str, token: str, reached: int = 0
-) -> Restored:
-    """Write an archive for each host into `directory`; returns what the new cluster is. Raises Problem.
+    db: str, hosts: Sequence[MemberHost], directory: str, token: str, reached: int = 0, *, includes_db: bool
+) -> NewData:
+    """Turn a verified db file into that of a new cluster, and write an archive for each host. Raises Problem.
 
     `reached` is the highest revision that the old cluster is known to have had.
     """
-    members = {host.name: host.peer_urls for host in hosts}
-    remove_locks(snapshot)
-    require_space(directory, (len(hosts) + 1) * os.path.getsize(snapshot))
+    members, disk = {host.name: host.peer_urls for host in hosts}, ScratchDisk()
+    remove_locks(db)
+    require_space(directory, len(hosts) * os.path.getsize(db) if includes_db else 0)
     try:
-        with open_view(snapshot) as view:
+        with open_view(db) as view:
             bump = revision_bump(last_revision(view), reached)
-        for name in members:
-            with packed(os.path.join(directory, archive_name(name))) as data_dir:
-                options = restore_options(snapshot, name, members, data_dir)
-                options = replace(options, initial_cluster_token=token, bump_revision=bump, mark_compacted=True)
-                done = snapshot_restore(options, disk=UnsyncedDisk())
+        options = [replace(restore_options(db, name, members, ""), initial_cluster_token=token) for name in members]
+        clusters = [found_cluster(own, None) for own in options]
+        revision = rewrite_db(disk, clusters[0], db, bump, check_it=None)
+        trim(db)
+        db_id = "" if includes_db else staging.identify(db)
+        for name, cluster in zip(members, clusters, strict=True):
+            with packed(os.path.join(directory, archive_name(name)), db, db_id) as place:
+                files = UnpublishedDir(place.snap, db, place.wal)
+                write_log(disk, cluster, files)
+                verify_member(disk, files, len(members))
     except OSError as error:
         raise Problem("system", path=error.filename or directory, reason=reason(error)) from error
-    except OpsError as error:
-        raise Problem("does-not-restore", member=snapshot, reason=str(error)) from error
-    return done
+    except (OpsError, StorageError) as error:
+        raise Problem("does-not-restore", member=db, reason=str(error)) from error
+    return NewData(clusters[0].cluster_id, revision, db_id)
 
 
 @contextmanager
-def packed(archive: str) -> Iterator[str]:
-    """A path for a data dir, which the block makes; it is packed then, and removed."""
-    data_dir = f"{archive}.data"
-    shutil.rmtree(data_dir, ignore_errors=True)  # of a run that was killed
+def packed(archive: str, db: str, db_id: str) -> Iterator[DataDir]:
+    """A data dir, in which the block writes all but the db; it is packed then, and removed.
+
+    With a `db_id`, the archive refers to the db that is staged on the host. Otherwise it contains `db`.
+    """
+    place = DataDir(f"{archive}.data")
+    shutil.rmtree(place.path, ignore_errors=True)  # of a run that was killed
     try:
-        yield data_dir
-        pack(data_dir, archive)
+        ScratchDisk().makedirs(place.snap)
+        yield place
+        if db_id:
+            staging.refer_to_staged(place.member, db_id)
+        pack(place.path, archive, "" if db_id else db)
     finally:
-        shutil.rmtree(data_dir, ignore_errors=True)
+        shutil.rmtree(place.path, ignore_errors=True)
 
 
-def pack(data_dir: str, path: str) -> None:
-    """Pack a data dir, its files without an owner: the script gives them to the owner of the old ones."""
+def pack(data_dir: str, path: str, db: str = "") -> None:
+    """Pack a data dir, its files without an owner: the script gives them to the owner of the old ones.
+
+    `db` is a db file or a snapshot that is added as its db.
+    """
 
     def anonymous(info: tarfile.TarInfo) -> tarfile.TarInfo:
         info.uid = info.gid = 0
@@ -157,3 +184,8 @@ def pack(data_dir: str, path: str) -> None:
         tarfile.open(fileobj=file, mode="w:gz", compresslevel=1) as archive,
     ):
         archive.add(os.path.join(data_dir, "member"), ".", filter=anonymous)
+        if db:
+            info = anonymous(archive.gettarinfo(db, "./snap/db"))
+            info.size, info.mode = info.size - info.size % SECTOR_BYTES, 0o600
+            with stage("progress.pack", info.size) as advance, counted_file(db, advance) as source:
+                archive.addfile(info, source)

@@ -35,11 +35,12 @@ from balsad.balsadm.operations.engine.member_hosts import has_data, report_data_
 from balsad.balsadm.operations.engine.roster import Roster, take_roster
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation
-from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data
+from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data, with_applied_log
 from balsad.balsadm.operations.recover.new_data import series_on_host
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.source_choice import show_logs, verified_survivor
 from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
+from balsad.balsadm.operations.recover.survivors import SNAPSHOT
 from balsad.balsadm.output.printer import Output
 from balsad.client.messages import Member
 from balsad.errors import RequestError
@@ -138,10 +139,14 @@ class RebuildPlanner:
         if request.needs_outage and has_majority and not plan.relocation.changes:
             commands = dict.fromkeys(supervisor_of(host).start_command() for host in plan.hosts if host.name in intact)
             self.output.say("quorum.startable", members=", ".join(intact), command="; ".join(commands))
-        # Its data is copied after the stop, which would destroy a file that only its process still has.
+        # Its data may be copied again after the stop, which would destroy a file that only its process still has.
         require_intact_files(reinspect(next(host for host in plan.hosts if host.name == chosen.name)))
         plan = replace(plan, cluster_id=f"{chosen.cluster_id:x}", data_version=search.data_versions[chosen.name])
-        return replace(plan, source=chosen.name, is_fixed=bool(request.source))
+        plan = replace(plan, source=chosen.name, is_fixed=bool(request.source))
+        if chosen.name not in search.tails:
+            return plan  # its files are changing
+        plan = with_applied_log(plan, self.journal.directory, search.tails[chosen.name])
+        return self._make_data(plan, self.journal.path(SNAPSHOT), chosen.name, is_salvaged=True)
 
     def from_damaged_data(self) -> ClusterPlan:
         known = self.find_members()
@@ -154,8 +159,11 @@ class RebuildPlanner:
         if not self.cluster.serving(self.cluster.client.endpoints):
             plan = replace(plan, reached=max(plan.reached, revision_on_hosts(self.output, plan.hosts)))
         self.output.say("rebuild.snapshot", backup=name)
+        return self._make_data(plan, path, name)
+
+    def _make_data(self, plan: ClusterPlan, path: str, name: str, **options: bool) -> ClusterPlan:
         try:
-            return make_data(plan, path, name, self.journal.directory)
+            return make_data(replace(plan, stages_first=True), path, name, self.journal.directory, **options)
         except Problem as problem:
             problem.code = REFUSED  # nothing was changed yet
             raise
@@ -198,7 +206,7 @@ class RebuildPlanner:
         if host is None:
             raise Problem("no-such-member", code=USAGE, name=wanted, known=names)
         path, is_complete = self.salvage(HostWork(host, plan.stamp))
-        return make_data(plan, path, host.name, self.journal.directory, is_partial=not is_complete)
+        return self._make_data(plan, path, host.name, is_partial=not is_complete, is_salvaged=True)
 
     def _refuse_if_repair_is_wrong(self, known: Membership) -> None:
         """Members that were not among the endpoints may serve, or have expired certificates."""

@@ -10,6 +10,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, read_digest
+from balsad.balsadm.output.progress import stage
 from balsad.errors import CompactedError
 
 if TYPE_CHECKING:
@@ -51,10 +52,12 @@ def _require_source(survey: Survey, member: MemberStatus, plan: ClusterPlan) -> 
     """Clients may have written since the start, so the keys are read at the cluster's first revision."""
     if member.revision < plan.revision:
         raise Problem("goal-other-data", member=member.name)
-    if not plan.source_digest:  # an earlier release has made the data
+    if not plan.source_digest and not plan.db_id:  # an earlier release has made the data
         return
+    assert member.status is not None
     try:
-        digest = survey.cluster.at(member.endpoint, lambda client: read_digest(client, plan.revision))
+        with stage("progress.member-keys", member.status.dbSizeInUse) as advance:
+            digest = survey.cluster.at(member.endpoint, lambda client: read_digest(client, plan.revision, advance))
     except CompactedError:
         survey.output.find("source-not-compared", revision=plan.revision)
         return

@@ -1,7 +1,9 @@
 """Replace one member: it comes back under its name and address, with the flags it always had.
 
-backup -> stop -> member remove -> member add -> a data dir out of a snapshot that knows the new member
+backup, sent to the host as it arrives -> stop -> member remove -> member add -> a log with the new member's ID
     -> old data aside, new data there, start -> the same keys as the leader's
+
+The backup becomes the member's db, and the leader sends it the entries since then, with its own addition.
 
 One that no member list knows is added with its peer URL, as a learner that is promoted once it has all keys: a voter
 that does not respond yet would take the quorum from a cluster of one.
@@ -13,16 +15,18 @@ import os
 import re
 import shlex
 import shutil
+import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
@@ -35,15 +39,17 @@ from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.member_hosts import select_member
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
-from balsad.balsadm.operations.recover.new_data import packed
+from balsad.balsadm.operations.recover.new_data import membership_in, packed
 from balsad.balsadm.operations.recover.survivors import term_at
+from balsad.balsadm.output.progress import stage
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotFoundError, MemberNotLearnerError
 from balsad.server.env.real import real_env
 from balsad.server.offline.errors import OpsError
-from balsad.server.offline.seed import NotYetMemberError, seed_member
-from balsad.server.storage import StorageError
+from balsad.server.offline.scan_disk import CopyOnWriteDisk, ScratchDisk
+from balsad.server.offline.seed import NotYetMemberError, seed_log
+from balsad.server.storage import Backend, StorageError
 
 BACKUP: Final = "before.db"
 _SEED: Final = "seed.db"
@@ -118,6 +124,11 @@ class MemberPlan:
     """The version to which an upgrade has switched it, ahead of the others."""
     new_id: int = 0
     """The id of the new member, once it is added."""
+    db_id: str = ""
+    """Of the snapshot that becomes its db. Empty where the archive contains the db: with --print, and in earlier
+    releases."""
+    has_own_seed: bool = False
+    """Whether that is a second snapshot, and not the backup."""
 
     @property
     def peer_urls(self) -> tuple[str, ...]:
@@ -236,11 +247,23 @@ class ReplaceMember(Operation[MemberPlan]):
             result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.old_data_dir}, sentences=(done,)
         )
 
-    def _back_up(self) -> None:
-        members = self.runtime.pass_gate(Disruption(name=self.plan.member, member_id=self.plan.old_id))
-        others = [member for member in members if self.plan.old_id != member.member.ID and not member.member.isLearner]
-        source = min(filter(is_in_quorum, others), key=lambda member: (not member.is_healthy, member.role == "leader"))
-        self.cluster.save(source, self.journal.path(BACKUP))
+    def _back_up(self) -> MemberPlan:
+        plan = self.plan
+        members = self.runtime.pass_gate(Disruption(name=plan.member, member_id=plan.old_id))
+        others = [member for member in members if plan.old_id != member.member.ID and not member.member.isLearner]
+        source = min(filter(is_in_quorum, others), key=lambda member: (not member.is_healthy, member.role != "leader"))
+        if plan.print or plan.old_hosts:
+            self.cluster.save(source, self.journal.path(BACKUP))
+            return plan
+        return replace(plan, db_id=self._save_and_stage(source, BACKUP))
+
+    def _save_and_stage(self, source: MemberStatus, name: str) -> str:
+        """Returns the ID of the file."""
+        path = self.journal.path(name)
+        with staging.uploading([self.plan.host] if self._host.can_stage() else [], self.plan.stamp) as upload:
+            self.cluster.save(source, path, upload.write)
+            upload.commit(path)
+            return upload.db_id
 
     def _stop(self) -> None:
         """What could not be checked while the member ran is checked before it is removed."""
@@ -284,24 +307,52 @@ class ReplaceMember(Operation[MemberPlan]):
         cluster.until("member remove", remove)
         return replace(self.plan, new_id=cluster.until("member add", add))
 
-    def _make_data(self) -> None:
-        """A data dir out of the leader's snapshot, packed."""
-        snapshot = self.journal.path(_SEED)
+    def _make_data(self) -> MemberPlan:
+        """The member's archive. A second snapshot is taken if the backup cannot be its db."""
+        plan = self.plan
 
-        def make() -> int | None:
-            leader = self.cluster.leader()
-            self.cluster.save(leader, snapshot)
+        def from_backup() -> MemberPlan:
+            self._pack(self.cluster.leader(), BACKUP, plan.db_id)
+            return plan
+
+        def from_new_snapshot() -> MemberPlan | None:
+            leader, db_id = self.cluster.leader(), ""
+            if plan.print:
+                self.cluster.save(leader, self.journal.path(_SEED))
+            else:
+                db_id = self._save_and_stage(leader, _SEED)
             try:
-                with packed(self._archive) as data_dir:
-                    term_of = partial(self._read_term, leader.name)
-                    return seed_member(snapshot, data_dir, self.plan.new_id, leader.cluster_id, term_of=term_of)
+                self._pack(leader, _SEED, db_id)
             except NotYetMemberError:
                 return None
-            except OpsError as error:
-                raise Problem("does-not-restore", member=leader.name, reason=str(error)) from error
+            if plan.print:
+                self.journal.discard(_SEED)
+            return replace(plan, db_id=db_id, has_own_seed=True)
 
-        self.cluster.until("snapshot", make)
-        self.journal.discard(_SEED)
+        is_usable = bool(plan.db_id) and self.cluster.until("members", self._has_same_peers)
+        return from_backup() if is_usable else self.cluster.until("snapshot", from_new_snapshot)
+
+    def _has_same_peers(self) -> bool:
+        """Whether the backup has the other members as they are now, so that the new one knows where they are."""
+        own = (f"{self.plan.old_id:x}", f"{self.plan.new_id:x}")
+        with ignored("does-not-restore"):
+            saved = {(member.id, member.peer_urls) for member in membership_in(self.journal.path(BACKUP)).members}
+            listed = {(f"{member.ID:x}", tuple(member.peerURLs)) for member in self._members() if member.name}
+            return all(member_id in own for member_id, _ in saved ^ listed)
+        return False
+
+    def _pack(self, leader: MemberStatus, name: str, db_id: str) -> None:
+        """Raises NotYetMemberError."""
+        snapshot, term_of = self.journal.path(name), partial(self._read_term, leader.name)
+        try:
+            _check_tree(snapshot)
+            with packed(self._archive, snapshot, db_id) as place:
+                new_id, cluster_id, is_listed = self.plan.new_id, leader.cluster_id, name == _SEED
+                seed_log(ScratchDisk(), snapshot, place, new_id, cluster_id, term_of=term_of, is_listed=is_listed)
+        except NotYetMemberError:
+            raise
+        except (OpsError, StorageError) as error:
+            raise Problem("does-not-restore", member=leader.name, reason=str(error)) from error
 
     def _read_term(self, leader: str, index: int) -> int:
         """The term of an entry, from the log on the leader's host; 0 where that host is not known."""
@@ -320,6 +371,10 @@ class ReplaceMember(Operation[MemberPlan]):
     def _place(self) -> None:
         displacement = self.displacement()
         assert displacement is not None
+        plan = self.plan
+        if plan.db_id and self._host.is_ready_for_staging():
+            snapshot = self.journal.path(_SEED if plan.has_own_seed else BACKUP)
+            staging.ensure_staged([plan.host], plan.stamp, snapshot, plan.db_id)
         self.runtime.data_gate.set_aside(displacement, {self.plan.host.name: self._archive})
         supervisor_of(self.plan.host).start()
 
@@ -339,4 +394,15 @@ class ReplaceMember(Operation[MemberPlan]):
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
         self.cluster.clear_alarm("CORRUPT", 0, self.plan.old_id)
-        self.journal.discard(archive_name(self.plan.member))
+        self.journal.discard(_SEED, archive_name(self.plan.member))
+
+
+def _check_tree(path: str) -> None:
+    """Open a db file as a member does. Its checksum only proves that it is what the leader sent."""
+    with (
+        tempfile.TemporaryDirectory(dir=os.path.dirname(path)) as scratch,
+        CopyOnWriteDisk(path, os.path.join(scratch, "db")) as disk,
+        stage("progress.check-pages", os.path.getsize(path)) as advance,
+    ):
+        disk.reads.restart(advance)
+        Backend.open(disk, disk.path).close()

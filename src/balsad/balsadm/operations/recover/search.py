@@ -7,20 +7,21 @@ data is not at the member's own place, both places are named, and nothing is don
 from __future__ import annotations
 
 import os
-import tempfile
+import shutil
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import Membership, former_addresses, newest
-from balsad.balsadm.history.salvage import salvage_all
+from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import find_any_data
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.recover.new_data import storage_version
-from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
+from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, Survivor, choose, db_of, survey
 
 HostSettings = Callable[[str], Mapping[str, str]]
 
@@ -36,19 +37,30 @@ class HostSearch:
     settings: HostSettings
     data_versions: dict[str, str] = field(default_factory=dict)
     """By member: the storage version of the data that was found intact."""
+    tails: dict[str, int] = field(default_factory=dict)
+    """For the member whose data `directory` has, as COPY and SNAPSHOT: the entries above its commit index."""
 
     def damage_of(self, work: HostWork) -> str:
         """Why a member's data cannot be the source of a cluster; empty if it can. Raises Problem."""
-        with tempfile.TemporaryDirectory(dir=self.directory) as directory:
-            copy, scratch, path = (os.path.join(directory, name) for name in ("copy", "work", "db"))
+        copy, scratch, path = (os.path.join(self.directory, name) for name in (COPY, "work", SNAPSHOT))
+        before = placement.fingerprint(work.host)
+        self.tails.clear()
+        try:
             work.fetch_data_dir(copy)
-            try:
-                salvage_all(copy, scratch, path)
-                self.data_versions[work.name] = storage_version(path)
-            except Problem as problem:
-                if problem.id != "does-not-restore":
-                    raise
-                return str(problem.facts["reason"]).replace(f"{copy}/", "")
+            # A copy of files that change may mix two states, without any damage that shows.
+            is_consistent = placement.fingerprint(work.host) == before
+            tail = db_of(copy, scratch, path)
+            self.data_versions[work.name] = storage_version(path)
+            if is_consistent:
+                self.tails[work.name] = tail
+        except Problem as problem:
+            if problem.id != "does-not-restore":
+                raise
+            return str(problem.facts["reason"]).replace(f"{copy}/", "")
+        finally:
+            if not self.tails:
+                shutil.rmtree(copy, ignore_errors=True)
+                Path(path).unlink(missing_ok=True)
         return ""
 
     def refuse_newer_elsewhere(

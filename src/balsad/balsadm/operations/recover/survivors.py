@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import closing
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.history.salvage import salvage_all
@@ -23,6 +23,9 @@ from balsad.server.storage import Wal, WalOptions, WalSnapshot
 from balsad.server.storage.wal import INLINE, read_log, valid_snapshot_entries
 
 Survivor: TypeAlias = DataPosition
+COPY: Final = "copy"
+SNAPSHOT: Final = "source.db"
+"""Beside the journal: the copy of a survivor's data dir, and the db file with its log applied."""
 
 
 def survey(hosts: Sequence[HostWork], directory: str, or_ask: ClusterClient | None = None) -> list[Survivor]:

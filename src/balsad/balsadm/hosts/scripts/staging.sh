@@ -1,0 +1,39 @@
+# shellcheck shell=sh
+# shellcheck disable=SC2154 # the caller sets the variables
+# Receives a db file beside a member's data. It is named db.ID once it is complete, verified and synced.
+set -eu
+umask 077
+work="${side:-$data}/repair.$stamp"
+
+# ID. Prints "staged", or else the checksum programs of the host.
+survey_staged() {
+    if [ -f "$work/db.$1" ]; then echo staged; return; fi
+    for program in cksum md5sum; do
+        if command -v "$program" > /dev/null; then echo "$program"; fi
+    done
+}
+
+discard_staged() { rm -f "$work"/db.*; }
+
+# PART PROGRAM. Prints the checksum of what has arrived: a connection that breaks ends the input too.
+receive_db() {
+    make_private "$data"
+    mkdir -p "$work"
+    discard_staged
+    part="$work/db.$1"
+    : > "$part"
+    # The disk writes while the rest arrives, and a member that runs on it is spared one long flush.
+    (while sleep 1 && [ -e "$part.open" ] && kill -0 $$; do sync "$part"; done) < /dev/null > /dev/null 2>&1 &
+    : > "$part.open"
+    cat > "$part" || { discard_staged; return 1; }
+    rm "$part.open"
+    "$2" < "$part"
+}
+
+# PART ID SIZE. SIZE leaves out the checksum of a snapshot.
+commit_db() {
+    test -f "$work/db.$1"
+    dd if=/dev/null of="$work/db.$1" bs=1 seek="$3" 2> /dev/null
+    sync "$work/db.$1" 2> /dev/null || sync
+    mv "$work/db.$1" "$work/db.$2"
+}
