@@ -25,9 +25,9 @@ LABELS: Final = {
 }
 HEADLINES: Final = {
     "README.md": (
-        "With {gib:g} GiB on three members of etcd, `balsadm restore` brings the service back in {restore[0]:.0f} s, and"
-        " `recover member` in {member[0]:.0f} s,\nwith all checks. The same procedures as a script without checks take"
-        " {restore[1]:.0f} s and {member[1]:.0f} s ([details](docs/PERFORMANCE.md#recovery))."
+        "With {gib:g} GiB on three members of etcd, `balsadm restore` brings the service back in {restore[0]:.0f} s,"
+        " and `recover member`\nin {member[0]:.0f} s, with all checks. The same procedures as a script without checks"
+        " take {restore[1]:.0f} s and {member[1]:.0f} s ([details](docs/PERFORMANCE.md#recovery))."
     ),
     "README.zh.md": (
         "在三个 etcd 成员、{gib:g} GiB 数据的集群上，包含全部检查，`balsadm restore` 用 {restore[0]:.0f} 秒恢复服务，"

@@ -90,7 +90,7 @@ def serves(host: SystemdHost) -> bool:
 
 
 def write_snapshot(path: Path, size_bytes: int) -> None:
-    """A snapshot of about this size, with values of 10 kB that compress about as well as pods do."""
+    """A snapshot of about this size, with values of 10 kB that compress to about a quarter."""
     chance = random.Random(1)
     words = [chance.randbytes(6).hex() for _ in range(3000)]
     texts = [" ".join(chance.choices(words, k=700)).encode() for _ in range(500)]

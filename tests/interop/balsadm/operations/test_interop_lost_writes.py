@@ -19,7 +19,6 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import journal
 from balsad.balsadm.operations.engine.timing import TIMING
-from balsad.balsadm.operations.recover import new_cluster
 from balsad.client.sync import Client
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.storage import Backend, schema
@@ -351,10 +350,15 @@ def test_two_restores_that_begin_at_the_same_time_both_install_their_data(single
 
 
 def test_a_restore_that_installs_other_keys_fails(single, monkeypatch):
-    other = save_snapshot(single, "a.db")
-    single.put("key", "value")
-    write_archives = new_cluster.write_archives
-    monkeypatch.setattr(new_cluster, "write_archives", lambda source, *rest: write_archives(str(other), *rest))
+    single.put("key", "original")
+    place = placement.place
+
+    def place_other_keys(host, *arguments):
+        (staged,) = single[0].data_dir.glob("repair.*/db.*")
+        staged.write_bytes(staged.read_bytes().replace(b"original", b"replaced"))
+        place(host, *arguments)
+
+    monkeypatch.setattr(placement, "place", place_other_keys)
 
     run(f"restore {save_snapshot(single, 'b.db')} --yes", 1, "goal-other-data")
 
