@@ -37,6 +37,8 @@ ROWS: Final = ("backup", "member", "restore-backup", "restore-file", "quorum")
 _MAIN: Final = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
 _POLL_S: Final = 0.1
 _SERVICE_S: Final = 600.0
+_NOTICED_S: Final = 3.0
+"""Until the other members have noticed a failure."""
 _CONNECTED_S: Final = 6.0
 """etcd accepts a change of members only after its peers have been connected for 5 s."""
 
@@ -112,7 +114,11 @@ class Benchmark:
         if len(lost) == 1:
             time.sleep(_CONNECTED_S)
         self._site.erase(lost)
+        if 0 < len(lost) < len(self._site.hosts):
+            time.sleep(_NOTICED_S)
         os.sync()
+        # A read that waits at a survivor would delay its stop, so the lost members are asked first.
+        affected = self._site.hosts[::-1] if len(lost) > 1 else lost
         cost, log = Cost(), self._site.directory / "command.log"
         sent_before, began = _sent_bytes(), time.monotonic()
         with log.open("wb") as output, ThreadPoolExecutor(1) as pool:
@@ -121,7 +127,7 @@ class Benchmark:
             )
 
             def await_service() -> None:
-                while not all(map(serves, self._site.hosts if len(lost) > 1 else lost)):
+                while not all(map(serves, affected)):
                     if process.returncode or (cost.end_s and time.monotonic() > began + cost.end_s + _SERVICE_S):
                         raise LoadError(f"the members do not serve after {shlex.join(command)}:\n{log.read_text()}")
                     time.sleep(_POLL_S)

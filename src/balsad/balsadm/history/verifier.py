@@ -63,11 +63,14 @@ def compact_source(path: str, name: str, target: str, quota_bytes: int, *, moves
             stages.close()
             disk.reads.restart(stages.enter_context(stage(text_id, size)))
 
-        require_space(scratch, 2 * size)  # the pages that the compaction changes, and the result
+        def begin_copy() -> None:
+            require_space(scratch, size)
+            begin("progress.write")
+
+        require_space(scratch, size)  # for the pages that the compaction changes
         begin("progress.compact")
         with _refusing(name):
-            harmless_bytes = int(_HARMLESS_QUOTA_SHARE * quota_bytes)
-            shrink(disk.path, disk, harmless_bytes=harmless_bytes, on_rewrite=lambda: begin("progress.write"))
+            shrink(disk.path, disk, harmless_bytes=int(_HARMLESS_QUOTA_SHARE * quota_bytes), on_rewrite=begin_copy)
         begin("progress.write")
         disk.save(target, moves_source=moves_it)
     trim(target)

@@ -306,8 +306,19 @@ def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
     endpoints = cluster.client.endpoints
     if session.recorded_id and (empty := _restarted_empty(session, cluster, cluster.memberships(endpoints))):
         cluster.follow([endpoint for endpoint in endpoints if endpoint not in empty])
-    if cluster.has_quorum():
+    if (cluster.serving(cluster.client.endpoints) or _may_elect(cluster)) and cluster.has_quorum():
         raise _has_quorum(session.connection.title)
+
+
+def _may_elect(cluster: ClusterClient) -> bool:
+    """Whether a majority responds, so that it is worth waiting for an election."""
+    responses = cluster.memberships(cluster.client.endpoints)
+    listed = [member for response in responses for member in response.members]
+    urls = [url for member in listed for url in routes.member_urls(member.client_urls)]
+    responses += cluster.memberships([url for url in urls if url not in cluster.client.endpoints])
+    responding = {response.told_by for response in responses}
+    voters = ([member.id for member in response.members if not member.is_learner] for response in responses)
+    return any(2 * len(responding.intersection(ids)) > len(ids) for ids in voters)
 
 
 def _restarted_empty(session: ClusterSession, cluster: ClusterClient, responses: Sequence[Membership]) -> list[str]:

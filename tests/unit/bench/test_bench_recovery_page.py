@@ -1,0 +1,35 @@
+"""The recovery benchmark's table and headline come from one complete run."""
+
+import json
+from dataclasses import asdict
+
+import pytest
+
+from bench import recovery, recovery_page
+from bench.contenders import ROOT
+from bench.page import PAGE, READMES, RunError
+
+
+def result(row: str, gib: float = 4.0, commit: str = "abc") -> str:
+    ours = recovery.Cost(service_s=77, end_s=90, sent_bytes=16 << 30, memory_bytes=300 << 20, disk_bytes=4 << 30)
+    by_hand = recovery.Cost(service_s=88, end_s=80, sent_bytes=12 << 30, memory_bytes=30 << 20)
+    fields = {"row": row, "gib": gib, "build": "compiled", "ours": asdict(ours), "by_hand": asdict(by_hand)}
+    return json.dumps(fields | {"conditions": {"commit": commit, "date": "2026-01-01", "etcd": "3.7.5"}})
+
+
+def test_page_and_readmes_show_the_run() -> None:
+    files = recovery_page.render(recovery_page.read_results(map(result, recovery.ROWS)), ROOT)
+
+    line = "| 77.0 (88.0) | 0.88x | 90.0 (80.0) | 16.0 (12.0) | 300 (30) | 4.0 (0.0) |"
+    assert files[PAGE].count(line) == len(recovery.ROWS)
+    for name in READMES:
+        headline = files[name].partition("<!-- bench-recovery -->")[2].partition("<!-- end -->")[0]
+        assert (headline.count(" 77 "), headline.count(" 88 ")) == (2, 2)
+
+
+@pytest.mark.parametrize(("last", "reason"), [({"gib": 0.4}, "all rows"), ({"commit": "other"}, "several commits")])
+def test_a_mixed_run_is_refused(last: dict, reason: str) -> None:
+    lines = [*map(result, recovery.ROWS[:-1]), result(recovery.ROWS[-1], **last)]
+
+    with pytest.raises(RunError, match=reason):
+        recovery_page.render(recovery_page.read_results(lines), ROOT)
