@@ -1,10 +1,11 @@
 """The restore test: a db file is restored and opened by a member without ports, and its contents are compared.
 
 It runs in its own process (`python -m balsad.balsadm.backup.drill`), so that the upload continues meanwhile and the
-member's memory is released afterwards. The two requests and the response are lines of JSON:
+member's memory is released afterwards. The two requests, the progress and the response are lines of JSON:
 
     {"path": ..., "revision": ..., "expect": {...}, "pages": ..., "read_all": ...}
     48100000      the compaction revision of a running member, once it is known; 0 without one
+    ["progress.load", 4096]      a stage begins, and has this size; a number is its progress
     {"hash": ..., "compacted": ..., "keys": ..., "missing": {...}, "contents": {...}} or {"problem": ...}
 """
 
@@ -19,14 +20,15 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Mapping
-from contextlib import AsyncExitStack, closing, suppress
+from contextlib import AsyncExitStack, ExitStack, closing, nullcontext, suppress
 from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.backup.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.spool import DRILL
 from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.output.progress import Advance, showing_stages, stage
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.source import LiveHash
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
 
 PAGE_KEYS: Final = 2000
 PREFIXES_MAX: Final = 2000
+_STEPS: Final = 200
 _EVERYTHING: Final = b"\0"
 _FULL: Final = os.strerror(errno.ENOSPC).lower()
 
@@ -82,13 +85,26 @@ class Drill:
         self._send({"path": path, "revision": revision, "expect": dict(expect), "pages": pages, "read_all": read_all})
         live = ask_live()
         self._send(0 if live is None else live.compacted)
-        lines = self._process.communicate()[0].splitlines()
-        response = json.loads(lines[-1]) if lines else {"problem": f"exit code {self._process.returncode}"}
+        response = self._await_response()
         if _FULL in response.get("problem", "").lower():  # says nothing about the file
             raise Problem("system", path=os.path.dirname(path), reason=_FULL)
         if "problem" in response:
             raise Problem("does-not-restore", member=path, reason=response["problem"])
         return Verdict(**response)
+
+    def _await_response(self) -> dict[str, Any]:
+        assert self._process.stdout is not None
+        advance: Advance = int
+        with ExitStack() as stages:
+            for message in map(json.loads, self._process.stdout):
+                if isinstance(message, dict):
+                    return message
+                if isinstance(message, list):
+                    stages.close()
+                    advance = stages.enter_context(stage(*message))
+                else:
+                    advance(message)
+        return {"problem": f"exit code {self._process.wait()}"}
 
     def _send(self, line: object) -> None:
         assert self._process.stdin is not None
@@ -102,6 +118,20 @@ class Drill:
 
 
 # ---- in the other process
+
+
+class _ReportedStage:
+    """Prints its progress in steps, so that the pipe does not fill while the parent waits for a member's hash."""
+
+    def __init__(self, text_id: str, total_bytes: int) -> None:
+        print(json.dumps([text_id, total_bytes]), flush=True)
+        self._step_bytes, self._unreported = total_bytes // _STEPS, 0
+
+    def advance(self, count_bytes: int) -> None:
+        self._unreported += count_bytes
+        if self._unreported > self._step_bytes:
+            print(self._unreported, flush=True)
+            self._unreported = 0
 
 
 def main() -> None:
@@ -119,7 +149,10 @@ def main() -> None:
     request = json.loads(line)
     try:
         beside = os.path.dirname(request["path"])
-        with tempfile.TemporaryDirectory(prefix=DRILL, dir=beside, ignore_cleanup_errors=True) as scratch:
+        with (
+            tempfile.TemporaryDirectory(prefix=DRILL, dir=beside, ignore_cleanup_errors=True) as scratch,
+            showing_stages(lambda *about: nullcontext(_ReportedStage(*about))),
+        ):
             response = asdict(asyncio.run(examine(scratch, _read_compacted, **request)))
     except Exception as error:
         # A file that makes a member fail in any way is not a usable backup.
@@ -149,13 +182,17 @@ async def examine(
     from balsad.server.embed import open_member
     from balsad.server.offline.restore import trial_member
 
-    data = f"{scratch}/data"
+    data, size = f"{scratch}/data", os.path.getsize(path)
     if not pages:
         _check_hash(path)
     async with AsyncExitStack() as stack:
-        disk = stack.enter_context(trial_member(path, data, check_it=pages))
+        with stage("progress.check-pages", size) as advance:
+            disk = stack.enter_context(trial_member(path, data, check_it=pages, advance=advance))
         _disable_auth(disk, disk.path)
-        client = await stack.enter_async_context(open_member(data, disk=disk))
+        with stage("progress.load", size) as advance:
+            disk.reads.restart(advance)
+            client = await stack.enter_async_context(open_member(data, disk=disk))
+        disk.reads.restart(stack.enter_context(stage("progress.source-keys", size)))
         count = (await client.kv.get(_EVERYTHING, _EVERYTHING, count_only=True)).count
         missing = {}
         for prefix, wanted in expect.items():
@@ -197,9 +234,10 @@ def restore(path: str, data_dir: str, *, pages: bool) -> str:
 def _check_hash(path: str) -> None:
     """Raises ValueError unless the file ends with its checksum."""
     digest = SnapshotDigest()
-    with open(path, "rb", buffering=0) as file:
+    with open(path, "rb", buffering=0) as file, stage("progress.checksum", os.path.getsize(path)) as advance:
         while piece := file.read(1 << 20):
             digest.update(piece)
+            advance(len(piece))
     if not digest.ends_with_checksum:
         raise ValueError("the snapshot does not end with its sha256 checksum")
 

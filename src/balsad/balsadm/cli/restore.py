@@ -18,6 +18,7 @@ from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options
+from balsad.balsadm.output.progress import stage
 from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import snapshot_restore
@@ -87,7 +88,8 @@ def _to_dir(context: Context, path: str) -> None:
     verify_source(path, str(context.output.result.get("backup", path)))
     require_space(data_dir, os.path.getsize(path))
     try:
-        restored = snapshot_restore(restore_options(path, name, members, data_dir), disk=ScanDisk())
+        with stage("progress.write", os.path.getsize(path)) as advance:
+            restored = snapshot_restore(restore_options(path, name, members, data_dir), disk=ScanDisk(advance))
         remove_locks(DataDir(data_dir).db)
     except OpsError as error:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error

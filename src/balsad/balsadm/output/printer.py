@@ -54,7 +54,8 @@ class Output:
         self._session = session
         self._is_terminal = console.is_terminal
         self._has_color = wants_color(self._is_terminal, os.environ)
-        self._meter: ProgressMeter | None = None
+        self._meters: list[ProgressMeter] = []
+        """Stages may overlap. Only the one that began last is drawn."""
 
     def say(self, text_id: str, /, **facts: object) -> None:
         """Print a line of the result. With `-w json` nothing is printed, because `result` has the same content."""
@@ -110,13 +111,19 @@ class Output:
         """A progress line on standard error, if that is a terminal. Pass `meter.advance` to the code that transfers."""
         is_shown = self.format != "json" and self.console.is_error_terminal and os.environ.get("TERM") != "dumb"
         label = printable(redact(self.text(text_id, **facts)), keep="")
-        outer = self._meter
-        self._meter = ProgressMeter(label, total_bytes, self.text, self.console.write_error if is_shown else None)
+
+        def draw(line: str) -> None:
+            if meter in self._meters[-1:]:
+                self.console.write_error(line)
+
+        meter = ProgressMeter(label, total_bytes, self.text, draw if is_shown else None)
+        self._clear_progress()
+        self._meters.append(meter)
         try:
-            yield self._meter
+            yield meter
         finally:
-            self._clear_progress()
-            self._meter = outer
+            meter.clear()
+            self._meters.remove(meter)
 
     def _cell(self, cell: str) -> str:
         return self._paint(printable(cell, keep=""), cell.color if isinstance(cell, Colored) else None)
@@ -131,8 +138,8 @@ class Output:
             self.console.flush()
 
     def _clear_progress(self) -> None:
-        if self._meter is not None:
-            self._meter.clear()
+        for meter in self._meters[-1:]:
+            meter.clear()
 
     def find(
         self, finding: str, /, *, severity: str = "warning", about: str = "", remedy: str = "", **facts: object

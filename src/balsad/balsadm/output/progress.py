@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
-from typing import IO, Any, Final, TypeAlias
+from typing import IO, Any, Final, Protocol, TypeAlias
 
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.texts import Texts
@@ -22,7 +22,13 @@ _CLEAR_LINE: Final = "\r\x1b[K"
 
 Advance: TypeAlias = Callable[[int], object]
 """Receives the number of bytes that were processed since its last call."""
-_Display: TypeAlias = Callable[[str, int], AbstractContextManager["ProgressMeter"]]
+
+
+class Meter(Protocol):
+    def advance(self, count_bytes: int) -> None: ...
+
+
+_Display: TypeAlias = Callable[[str, int], AbstractContextManager[Meter]]
 _display: Final[ContextVar[_Display | None]] = ContextVar("display", default=None)
 
 

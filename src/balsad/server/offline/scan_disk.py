@@ -68,6 +68,9 @@ class ScanDisk(RealDisk):
     def __init__(self, advance: Callable[[int], object] = int) -> None:
         self.reads = ReadCounter(advance)
 
+    def pread(self, fd: int, count: int, offset: int, /) -> bytes:
+        return self.reads.read(fd, count, offset)
+
     def map(self, fd: int, length: int) -> Mapping:
         return FileSlices(partial(self.reads.read, fd), length)
 

@@ -158,7 +158,7 @@ def test_an_older_source_is_announced_with_the_number_of_lost_writes(cluster):
 
 def test_a_resumed_recovery_keeps_the_writes_since_its_interruption(single):
     single[0].kill()
-    kill_before_step(5, "recover quorum")
+    kill_before_step(6, "recover quorum")
     single[0].start()
     single.wait()
     single.put("key", "later")
@@ -171,7 +171,7 @@ def test_a_resumed_recovery_keeps_the_writes_since_its_interruption(single):
 
 def test_a_resumed_restore_asks_before_it_loses_more_writes(single):
     single.put("key", "snapshot")
-    kill_before_step(2, f"restore {save_snapshot(single, 'a.db')}")
+    kill_before_step(3, f"restore {save_snapshot(single, 'a.db')}")
     single[0].start()
     single.wait()
     single.put("key", "live")
@@ -308,7 +308,7 @@ def test_a_snapshot_is_not_taken_to_contain_writes_that_are_only_in_the_log(sing
 
 def test_a_recovery_is_not_resumed_without_a_member_that_was_added_meanwhile(single):
     single[0].kill()
-    kill_before_step(5, "recover quorum")
+    kill_before_step(6, "recover quorum")
     single[0].start()
     single.wait()
     with Client([single[0].client_url], timeout=60) as client:
@@ -410,7 +410,7 @@ def test_cleaning_during_an_interrupted_restore_removes_only_the_data_of_earlier
     run(f"restore {snapshot} --yes")
     (earlier,) = data_dir.glob("member.*")
     (data_dir / "member.20201101-120000").mkdir()
-    kill_before_step(3, f"restore {snapshot}")
+    kill_before_step(4, f"restore {snapshot}")
     before = set(data_dir.glob("member.*"))
     single[0].kill()
 

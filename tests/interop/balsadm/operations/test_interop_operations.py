@@ -235,7 +235,7 @@ def test_members_that_return_at_the_prompt_stop_a_rebuild(cluster, before, comma
 
     assert len(cluster.hashes()) == 1
     assert locks(cluster) == []
-    assert run("recover reset --dry-run")["result"]["plan"][0].count("localhost") == 1
+    assert run("recover reset --dry-run")["result"]["plan"][1].count("localhost") == 1
 
 
 def test_no_cluster_is_restored_on_other_hosts_while_the_old_one_serves(single, before):
