@@ -18,7 +18,7 @@ discard_staged() { rm -f "$work"/db.*; }
 # PART PROGRAM. Prints the checksum of what has arrived: a connection that breaks ends the input too.
 receive_db() {
     make_private "$data"
-    mkdir -p "$work"
+    make_private "$work"
     discard_staged
     part="$work/db.$1"
     : > "$part"

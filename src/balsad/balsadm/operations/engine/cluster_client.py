@@ -33,8 +33,8 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.texts import Texts
 from balsad.balsadm.output.progress import stage
+from balsad.balsadm.texts import Texts
 from balsad.client.client import Client
 from balsad.client.kv import compare, delete_request
 from balsad.client.loops import SmallLoop, sleep
