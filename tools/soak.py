@@ -154,6 +154,7 @@ PARTS: Final = (
     Part("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 40, (
         "tests/operator/test_operator_installations.py",
         "tests/operator/test_operator_host_model.py",
+        "tests/operator/test_operator_supervisors.py",
     ), workers=1),
     Part("operator", "random commands, unseen changes and faults: 1,000 seeds on thread hosts, 10 on real ones", 90, (
         "tests/operator/test_operator_random.py",

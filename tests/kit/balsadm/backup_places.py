@@ -15,7 +15,7 @@ import shutil
 import socket
 import subprocess
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from email.utils import formatdate
 from pathlib import Path
@@ -57,7 +57,8 @@ def s3(scratch: Path) -> Iterator[Place]:
 
 
 @contextmanager
-def sftp(scratch: Path) -> Iterator[Place]:
+def sftp(scratch: Path, launcher: Sequence[str] = ()) -> Iterator[Place]:
+    """`launcher` is a command that runs the server."""
     sshd = shutil.which("sshd", path="/usr/sbin:/usr/local/sbin:/sbin")
     if sshd is None or shutil.which("ssh-keygen") is None:
         pytest.skip("OpenSSH's server is not installed (package openssh-server)")
@@ -76,7 +77,7 @@ def sftp(scratch: Path) -> Iterator[Place]:
     known.write_text(f"[127.0.0.1]:{port.number} {(scratch / 'host.pub').read_text()}")
     (scratch / "backups").mkdir()
     with open(scratch / "sshd.log", "wb") as log:
-        server = subprocess.Popen([sshd, "-D", "-e", "-f", config], stdin=subprocess.DEVNULL, stderr=log)
+        server = subprocess.Popen([*launcher, sshd, "-D", "-e", "-f", config], stdin=subprocess.DEVNULL, stderr=log)
     try:
         log = scratch / "sshd.log"
         wait_until(lambda: "Server listening" in log.read_text(), log.read_text, process=server)

@@ -13,6 +13,7 @@ import pytest
 
 from balsad.base.ports import HeldPort
 from tests.kit.balsadm.backup_places import sftp
+from tests.kit.processes import sandbox
 
 HOST = "etcd-host"
 SILENT_HOST = "silent-host"
@@ -30,13 +31,28 @@ _CONFIG = """Host {host}
 """
 
 
+def _with_login_shell(scratch: Path, name: str) -> list[str]:
+    """A launcher under which root has this shell, and start files that print on both streams."""
+    if reason := sandbox.why_not():
+        pytest.skip(reason)
+    if (shell := shutil.which(name, path="/usr/bin:/bin:/usr/sbin")) is None:
+        pytest.skip(f"{name} is not installed")
+    home = scratch / "home"
+    (home / ".config/fish").mkdir(parents=True)
+    for path in (".bashrc", ".zshenv", ".tcshrc", ".config/fish/config.fish"):
+        (home / path).write_text("printf 'Welcome'\nls /no-such-file\n")
+    others = Path("/etc/passwd").read_text()
+    (scratch / "passwd").write_text(f"root:x:0:0::{home}:{shell}\n{others}")
+    return ["unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/passwd && exec "$@"', str(scratch / "passwd")]
+
+
 @contextmanager
-def ssh_hosts(scratch: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+def ssh_hosts(scratch: Path, monkeypatch: pytest.MonkeyPatch, login_shell: str = "") -> Iterator[None]:
     """Put an `ssh` first on the PATH that ignores the user's configuration, keys and agent."""
     ssh = shutil.which("ssh")
     if ssh is None:
         pytest.skip("OpenSSH's client is not installed (package openssh-client)")
-    with sftp(scratch) as (url, settings):
+    with sftp(scratch, _with_login_shell(scratch, login_shell) if login_shell else ()) as (url, settings):
         place, unused_port = urlsplit(url), HeldPort()
         texts = {"host": HOST, "user": place.username, "port": place.port}
         texts |= {"key": settings["ssh-key"], "known": settings["known-hosts"]}
