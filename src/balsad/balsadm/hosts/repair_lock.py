@@ -12,13 +12,14 @@ import re
 import shlex
 from typing import Final, NamedTuple, Protocol
 
+from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
 MISSING: Final = "missing"
 """In place of a holder: there is nowhere to store the lock."""
-_SCRIPT: Final = load_script(__name__, "repair_lock.sh")
+_SCRIPT: Final = PATHS + load_script(__name__, "repair_lock.sh")
 
 
 class LockState(NamedTuple):

@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # shellcheck disable=SC2154
-# The lock in the directory $directory. repair_lock.py describes it.
+# The lock in the directory $directory. repair_lock.py describes it. Needs paths.sh.
 
 lock="$directory/repair.lock"
 
@@ -11,8 +11,7 @@ read_lock() {
 
 # TEXT EXPIRED_TEXT CREATES. Prints the text of another holder. The last `ln` reports why there can be no link.
 take_lock() {
-    # shellcheck disable=SC2174
-    if [ -n "$3" ]; then mkdir -m 700 -p "$directory" || return; fi
+    if [ -n "$3" ]; then make_private "$directory" || return; fi
     test -d "$directory" || { echo missing; return; }
     if [ -L "$lock" ] && [ "$(readlink "$lock")" = "$2" ]; then rm -f "$lock"; fi
     ln -s "$1" "$lock" 2> /dev/null || readlink "$lock" || ln -s "$1" "$lock"

@@ -118,6 +118,9 @@ class CommandSupervisor(ShellSupervisor):
         if self.host.start and not self.runs_image:  # nothing shows that it starts the unit that would be edited
             raise Problem("upgrade-no-unit", code=REFUSED, member=member.name, command=self.host.start)
 
+    def lacks_image(self, image: str, running: EtcdServer | None) -> bool:
+        return self._detected.lacks_image(image, running)
+
     def pull_command(self, image: str) -> str:
         return self._detected.pull_command(image)
 

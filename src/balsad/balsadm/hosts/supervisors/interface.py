@@ -358,8 +358,8 @@ class Supervisor(ABC):
         """The release of a program file on the host; None if it is missing or is not a server."""
         return release_of_service(machine_of(self.host), program)
 
-    def has_image(self, image: str) -> bool:
-        """Whether the member could start from this image without a download."""
+    def lacks_image(self, image: str, running: EtcdServer | None) -> bool:
+        """Whether the member would have to download an image before it could start from it."""
         return False
 
     def stopped_dependents(self) -> list[str]:

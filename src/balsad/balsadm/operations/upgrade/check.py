@@ -152,7 +152,7 @@ class UpgradeCheck:
                 program.require_installable(host, os.path.join(self.scratch, program.ARCHIVE))
             except Problem as problem:
                 yield _error(problem.id, member.name, "", **problem.facts)
-        elif image and (running is None or running.container_id) and not supervisor_of(host).has_image(image):
+        elif image and supervisor_of(host).lacks_image(image, running):
             remedy = supervisor_of(host).pull_command(image)
             yield _error("upgrade-image-missing", member.name, remedy, image=image, host=host.place)
 

@@ -27,7 +27,6 @@ from balsad.balsadm.hosts.processes import Process
 from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, STOP_WAIT_S, MemberState, Scan
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
-from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, assign, load_script
 
@@ -127,8 +126,10 @@ class StaticPodSupervisor(ShellSupervisor):
     def pull_command(self, image: str) -> str:
         return self.host.command_from_here(f"crictl pull {quote(image)}")
 
-    def has_image(self, image: str) -> bool:
-        return bool(machine_of(self.host).run(_KUBELET.call("has_image", image)))
+    def lacks_image(self, image: str, running: EtcdServer | None) -> bool:
+        if running is not None and not running.container_id:  # no container runtime runs it
+            return False
+        return not self._machine.run(_KUBELET.call("has_image", image))
 
 
 def read_pods(probe: Probe) -> list[EtcdServer]:
