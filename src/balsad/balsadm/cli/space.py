@@ -121,4 +121,5 @@ def _stopped_sole_member(session: ClusterSession) -> tuple[MemberHost, int] | No
     if installation.running is not None or installation.problem is not None:
         return None
     host = installation.host
-    return host, file_size(machine_of(host), f"{host.data_dir}/member/snap/db")
+    size = file_size(machine_of(host), f"{host.data_dir}/member/snap/db")
+    return (host, size) if size else None

@@ -64,7 +64,13 @@ def are_missing(machine: Machine, paths: Sequence[str]) -> bool:
 
 
 def file_size(machine: Machine, path: str) -> int:
-    return int(machine.run(_SCRIPT.call("stat", "-L", "-c", "%s", path)))
+    """0 for a file that does not exist."""
+    return int(machine.run(_SCRIPT.call("file_size", path)))
+
+
+def read_blocks(machine: Machine, path: str, block_bytes: int, first: int, count: int) -> bytes:
+    """Fewer at the end of the file."""
+    return bytes.fromhex(machine.run(_SCRIPT.call("read_blocks", path, block_bytes, first, count)))
 
 
 def file_access(machine: Machine, path: str) -> tuple[int, int, int]:

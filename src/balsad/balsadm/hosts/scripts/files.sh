@@ -13,6 +13,11 @@ existing_files() {
 # shellcheck disable=SC2010
 count_missing() { LC_ALL=C ls -dL -- "$@" 2>&1 | grep -c 'No such file' || :; }
 
+file_size() { if [ -e "$1" ]; then stat -L -c %s "$1"; else echo 0; fi; }
+
+# PATH BLOCK-BYTES FIRST COUNT
+read_blocks() { dd if="$1" bs="$2" skip="$3" count="$4" 2> /dev/null | od -An -v -tx1; }
+
 # PATH USER USER-WITH-THE-GROUP
 set_owner() { chown "$2:$(id -g "$3")" "$1"; }
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 import struct
 from collections.abc import Callable
 from typing import Final, TypeVar
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.files import file_size, read_blocks
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.server.offline.db_file import store_revision
@@ -29,18 +29,17 @@ class _RemoteFile:
 
     def __init__(self, machine: Machine, path: str) -> None:
         self._machine = machine
-        self._path = shlex.quote(path)
-        self._size = int(machine.run(f"if [ -e {self._path} ]; then stat -L -c %s {self._path}; else echo 0; fi"))
-        self._slices: dict[str, bytes] = {}
+        self._path = path
+        self._size = file_size(machine, path)
+        self._slices: dict[tuple[int, int], bytes] = {}
 
     def __len__(self) -> int:
         return self._size
 
     def __getitem__(self, index: slice, /) -> bytes:
-        blocks = f"skip={index.start // _BLOCK_BYTES} count={(index.stop - index.start) // _BLOCK_BYTES}"
+        blocks = (index.start // _BLOCK_BYTES, (index.stop - index.start) // _BLOCK_BYTES)
         if blocks not in self._slices:
-            command = f"dd if={self._path} bs={_BLOCK_BYTES} {blocks} 2> /dev/null | od -An -v -tx1"
-            self._slices[blocks] = bytes.fromhex(self._machine.run(command))
+            self._slices[blocks] = read_blocks(self._machine, self._path, _BLOCK_BYTES, *blocks)
         return self._slices[blocks]
 
     def close(self) -> None:
