@@ -223,10 +223,14 @@ class PodCluster:
         print(f"{done.stderr}exit code {done.returncode} after {time.monotonic() - began:.0f} s")
         assert code in (None, done.returncode) and "Traceback" not in done.stderr, done.stdout
         output = json.loads(done.stdout)
-        announced = {finding["about"] for finding in output["findings"] if finding["id"] == "mounts-running-volume"}
-        allowed = announced if "--yes" in arguments else set()
-        assert set(self.mounted_beside_members) <= allowed, f"mounted: {self.mounted_beside_members}"
+        self.check_mounts(arguments, output)
         return output
+
+    def check_mounts(self, arguments, output, excused=()):
+        """`excused`: pods that Kubernetes may have started just as a helper was created."""
+        findings = output.get("findings", ()) if "--yes" in arguments and "--dry-run" not in arguments else ()
+        announced = {finding["about"] for finding in findings if finding["id"] == "mounts-running-volume"}
+        assert set(self.mounted_beside_members) <= {*announced, *excused}, f"mounted: {self.mounted_beside_members}"
 
     def add(self, **options):
         flags = (f"--kubernetes={self.namespace}/etcd", f"--helper-image={HELPER_IMAGE}")

@@ -153,9 +153,11 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
 def _report_progress(report):
     confirm, write, create_action = Context.confirm, Journal.write, Action.__init__
 
-    def confirm_and_report(context, *arguments, **options):
-        confirm(context, *arguments, **options)
-        report("prompt")
+    def confirm_and_report(context, steps):
+        confirm(context, steps)
+        # The plan follows the question about a running pod's volume.
+        if not "".join(steps).startswith(context.text("step.mount-running", members="")):
+            report("prompt")
 
     def write_and_report(journal, step, state, **facts):
         write(journal, step, state, **facts)

@@ -86,7 +86,10 @@ class PodOperator(RandomOperator):
 
     def _run(self, arguments):
         self._begun.clear()
+        self.cluster.mounted_beside_members.clear()
         result = super()._run(arguments)
+        if result.code != KILLED:
+            self.cluster.check_mounts(arguments, result.output, excused=self.unreliable)
         if {"resume", "abandon"} & set(arguments) and result.code not in (3, 4, KILLED):
             assert not self.cluster.leftovers(), f"left behind: {self.cluster.leftovers()}"
         return result
