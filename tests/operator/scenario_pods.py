@@ -5,9 +5,15 @@ import os
 import signal
 import subprocess
 import sys
+import tomllib
 from functools import partial
 from pathlib import Path
 
+from tests.kit.hosts.supervisor_contract import check_supervisor
+
+from balsad.balsadm.cluster import routes
+from balsad.balsadm.hosts.inspection import find_host
+from balsad.balsadm.hosts.supervisors.statefulset.hold import PodSupervisor
 from balsad.client.sync import Client
 from balsad.errors import RequestError
 from tests.kit.pods.cluster import QUOTA_BYTES, pod_cluster
@@ -102,6 +108,17 @@ def missing_pod(cluster):
     cluster.pods["etcd-1"].lose_volume()
     assert cluster.pods["etcd-1"].resource is None
     repair(cluster, "recover", "quorum")
+
+
+def contract(cluster):
+    settings = tomllib.loads(cluster.config.read_text())["clusters"]["prod"]["kubernetes"]
+    routes.select(routes.open_statefulset(settings))
+    try:
+        host = find_host("etcd-2", [PodSupervisor.defined_peer_url("etcd-2")], {})
+        check_supervisor(host, lambda: wait_until(lambda: not cluster.oracle.defect(), interval_s=1))
+    finally:
+        routes.close()
+    assert not cluster.leftovers() and not cluster.mounted_beside_members
 
 
 def helpers_apart(cluster):

@@ -14,8 +14,8 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
 
 
 @pytest.mark.timeout(1200)
-def test_a_lost_volume_is_repaired_and_helpers_are_kept_apart(tmp_path):
-    run_on_node(tmp_path, REPAIRS, "tls,lost_volume+helpers_apart")
+def test_a_repair_the_supervisor_contract_and_the_placement_of_helpers(tmp_path):
+    run_on_node(tmp_path, REPAIRS, "tls,lost_volume+contract+helpers_apart")
 
 
 @soak
@@ -31,7 +31,7 @@ def test_a_running_member_is_mounted_only_if_the_plan_says_so(tmp_path):
 @soak
 @pytest.mark.parametrize("shape", [*SHAPES, "balsad"])
 def test_one_command_repairs_each_disaster(shape, tmp_path):
-    run_on_node(tmp_path, REPAIRS, f"{shape},{DISASTERS}+restart")
+    run_on_node(tmp_path, REPAIRS, f"{shape},{DISASTERS}+restart+contract")
 
 
 @soak

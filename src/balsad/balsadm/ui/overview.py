@@ -45,7 +45,7 @@ async def page(visit: Visit) -> Page:
         sub(texts(f"ui.state-more.{status.state}", **facts)),
         _findings(visit, checked),
         tag("div", await _cards(visit, seen, checked, has_leader=bool(status.leader)), class_="cards"),
-        _members(visit, seen),
+        _members(visit, seen, checked),
     )
     is_whole = visit.source is None or checked is not None
     return Page(texts("ui.tab.overview"), body, renew_s=RENEW_S if is_whole else SOON_S)
@@ -177,9 +177,11 @@ async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
 # ---- members
 
 
-def _members(visit: Visit, seen: Sequence[MemberStatus]) -> Markup:
+def _members(visit: Visit, seen: Sequence[MemberStatus], checked: Checked | None) -> Markup:
+    found = () if checked is None else (*checked.findings, *checked.symptoms)
+    crashing = {finding.about for finding in found if finding.facts.get("state") == "crash-loop"}
     columns = ("member", "health", "role", "version", "db-size", "in-use", "endpoint")
-    return _titled(visit.texts, columns, [_row(visit, member) for member in seen])
+    return _titled(visit.texts, columns, [_row(visit, member, is_crashing=member.name in crashing) for member in seen])
 
 
 def _health_kind(member: MemberStatus) -> str:
@@ -188,11 +190,11 @@ def _health_kind(member: MemberStatus) -> str:
     return "warn" if member.health in (Health.LAGGING, Health.UNREACHABLE, Health.UNSTARTED) else "bad"
 
 
-def _row(visit: Visit, member: MemberStatus) -> list[Child]:
+def _row(visit: Visit, member: MemberStatus, *, is_crashing: bool) -> list[Child]:
     texts, status = visit.texts, member.status
     health = tag(
         "span",
-        texts(f"health.{member.health.value}"),
+        texts("health.crash-loop" if is_crashing and status is None else f"health.{member.health.value}"),
         class_=f"badge {_health_kind(member)}",
         title=member.error or None,
     )
