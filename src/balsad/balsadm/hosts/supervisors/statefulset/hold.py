@@ -29,7 +29,7 @@ from balsad.balsadm.hosts.supervisors.statefulset.installation import describe_p
 from balsad.balsadm.hosts.supervisors.statefulset.replicas import with_all_replicas
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, Machine
 from balsad.balsadm.hosts.transport.pods.exec import locate_pod
-from balsad.balsadm.hosts.transport.pods.held import hold_patch, is_held, release_patch
+from balsad.balsadm.hosts.transport.pods.held import held_at, hold_patch, is_held, release_patch
 from balsad.balsadm.hosts.transport.pods.helper import PULL_ERRORS, Helpers, VolumeUnreachable, helpers_for, node_lost
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.hosts.transport.script import Script
@@ -37,6 +37,7 @@ from balsad.balsadm.kubectl.api import Resource
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 
 _POLL_S: Final = 1.0
+_observed_holds: Final[set[tuple[str, str]]] = set()
 
 
 class PodSupervisor(Supervisor):
@@ -240,11 +241,17 @@ class PodSupervisor(Supervisor):
         return self._statefulset.pod(self._pod_name)
 
     def _has_stopped(self, pod: Resource) -> bool:
-        """A failed pull shows that the kubelet knows of the hold. A crashed container could be about to restart."""
-        if not is_held(pod) or "deletionTimestamp" in pod["metadata"]:
+        """A failed pull shows that the kubelet knows of the hold. A crashed container could be about to restart.
+
+        That is remembered, because the back-off of earlier crashes hides the failed pull for minutes at a time.
+        """
+        if not is_held(pod) or "deletionTimestamp" in pod["metadata"] or self._statefulset.running_container(pod):
             return False
         reason = self._statefulset.container_status(pod)["state"].get("waiting", {}).get("reason")
-        return reason in (*PULL_ERRORS, "RegistryUnavailable", "PodInitializing") or "nodeName" not in pod["spec"]
+        hold = (pod["metadata"]["uid"], held_at(pod))
+        if reason in (*PULL_ERRORS, "RegistryUnavailable", "PodInitializing") or "nodeName" not in pod["spec"]:
+            _observed_holds.add(hold)
+        return hold in _observed_holds
 
     def _would_be_recreated(self) -> bool:
         """With OrderedReady, all lower pods must become ready first, and readiness may require a quorum."""

@@ -20,6 +20,11 @@ def is_held(pod: Resource) -> bool:
     return has_tag and _IMAGE in pod["metadata"].get("annotations", {})
 
 
+def held_at(pod: Resource) -> str:
+    """Tells one hold of a pod from the next."""
+    return str(pod["metadata"]["annotations"].get(_HELD_AT, ""))
+
+
 def hold_patch(statefulset: StatefulSet, pod: Resource) -> Resource:
     """The repository stays the same, because admission policies often restrict it."""
     container = statefulset.container(pod)
