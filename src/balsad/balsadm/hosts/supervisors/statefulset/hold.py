@@ -33,7 +33,7 @@ from balsad.balsadm.hosts.transport.pods.held import held_at, hold_patch, is_hel
 from balsad.balsadm.hosts.transport.pods.helper import PULL_ERRORS, Helpers, VolumeUnreachable, helpers_for, node_lost
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.hosts.transport.script import Script
-from balsad.balsadm.kubectl.api import Resource
+from balsad.balsadm.kubectl.api import ApiError, Resource
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 
 _POLL_S: Final = 1.0
@@ -175,8 +175,7 @@ class PodSupervisor(Supervisor):
             if node := self._helpers.lost_node(pod):
                 raise node_lost(self._statefulset, self._pod_name, node)
             if time.monotonic() > deadline:
-                command = self._statefulset.kubectl.typed("describe", "pod", self._pod_name)
-                raise Problem("pod-not-stopped", pod=self._pod_name, seconds=int(timeout_s), command=command)
+                raise self._not_stopped(timeout_s)
             if not is_held(pod) and bitnami.has_hook(self.host, self._statefulset.container(pod)):
                 bitnami.disarm_hook(self.host)
             # Each change makes the kubelet report the state, which it would otherwise delay after a failed pull.
@@ -194,6 +193,14 @@ class PodSupervisor(Supervisor):
             return
         if self._would_be_recreated():
             self._statefulset.api.delete_pod(pod)
+        elif "deletionTimestamp" in pod["metadata"] or self._needs_new_pod(pod):
+            self._statefulset.api.delete_pod(pod)
+            deadline = time.monotonic() + STOP_WAIT_S
+            while self._statefulset.api.exists(pod):
+                if time.monotonic() > deadline:
+                    raise self._not_stopped(STOP_WAIT_S)
+                time.sleep(_POLL_S)
+            self._create_pod()
         else:
             self._restore_image(pod)
 
@@ -273,7 +280,21 @@ class PodSupervisor(Supervisor):
         lower = takewhile(lambda name: name != self._pod_name, statefulset.pod_names)
         return all(becomes_ready(statefulset.pod(name)) for name in lower)
 
-    def _create_pod(self) -> None:
+    def _not_stopped(self, timeout_s: float) -> Problem:
+        command = self._statefulset.kubectl.typed("describe", "pod", self._pod_name)
+        return Problem("pod-not-stopped", pod=self._pod_name, seconds=int(timeout_s), command=command)
+
+    def _needs_new_pod(self, pod: Resource) -> bool:
+        """With its own image again, a pod that has crashed would wait for up to five minutes."""
+        if not self._statefulset.container_status(pod).get("restartCount"):
+            return False
+        try:
+            self._create_pod(is_dry_run=True)
+        except ApiError:  # a policy allows that only to the StatefulSet's controller
+            return False
+        return True
+
+    def _create_pod(self, *, is_dry_run: bool = False) -> None:
         """The pod that the StatefulSet would create, which therefore keeps it."""
         member, resource = MemberPod(self._statefulset, self._pod_name), self._statefulset.read()
         template, owner = resource["spec"]["template"], {name: resource["metadata"][name] for name in ("name", "uid")}
@@ -289,7 +310,7 @@ class PodSupervisor(Supervisor):
         }
         identity = {"hostname": member.name, "subdomain": resource["spec"].get("serviceName", "")}
         spec = template["spec"] | identity | {"volumes": list(member.volumes.values())}
-        self._statefulset.api.create("pods", {"metadata": metadata, "spec": spec})
+        self._statefulset.api.create("pods?dryRun=All" if is_dry_run else "pods", {"metadata": metadata, "spec": spec})
 
     def _restore_image(self, pod: Resource) -> None:
         self._statefulset.api.patch_pod(pod, release_patch(self._statefulset, pod))
