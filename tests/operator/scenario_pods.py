@@ -9,11 +9,13 @@ import tomllib
 from functools import partial
 from pathlib import Path
 
+import pytest
 from tests.kit.hosts.supervisor_contract import check_supervisor
 
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.supervisors.statefulset.hold import PodSupervisor
+from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
 from balsad.client.sync import Client
 from balsad.errors import RequestError
 from tests.kit.pods.cluster import QUOTA_BYTES, pod_cluster
@@ -110,11 +112,24 @@ def missing_pod(cluster):
     repair(cluster, "recover", "quorum")
 
 
+def check_lock(host):
+    first, second = (HostLock(host, Owner.unique()) for _ in range(2))
+    assert first.take()
+    with pytest.raises(LockedError):
+        second.renew()
+    first.expire()
+    assert first.is_marked() and not is_overtaken([first])
+    assert second.take()
+    second.release()
+    assert is_overtaken([first])
+
+
 def contract(cluster):
     settings = tomllib.loads(cluster.config.read_text())["clusters"]["prod"]["kubernetes"]
     routes.select(routes.open_statefulset(settings))
     try:
         host = find_host("etcd-2", [PodSupervisor.defined_peer_url("etcd-2")], {})
+        check_lock(host)
         check_supervisor(host, lambda: wait_until(lambda: not cluster.oracle.defect(), interval_s=1))
     finally:
         routes.close()

@@ -11,6 +11,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import connection_of
 from balsad.balsadm.config.cluster_file import ClusterFile
 from balsad.balsadm.hosts.detection import configured_host
+from balsad.balsadm.hosts.supervisors.statefulset.claim_marks import ClaimMarks
 from balsad.balsadm.hosts.supervisors.statefulset.obstacles import require_forwardable
 from balsad.balsadm.hosts.transport.pods.held import hold_patch
 from balsad.balsadm.hosts.transport.pods.helper import helper_manifest
@@ -133,6 +134,31 @@ def test_a_helper_gets_only_the_requested_claims_and_no_token(statefulset, claim
     helper = helper_manifest(member(statefulset, volumes=[token], volumeMounts=mounts), "busybox", "1", claims)
 
     assert helper["spec"]["volumes"] == [{"name": "data", **source} for source in sources]
+
+
+STAMP, HOLDER = "20261218-151200_1a2b3c4d", "alice@ops1 2026-12-18 15:12:00 UTC #1a2b3c4d"
+
+
+@pytest.mark.parametrize(
+    ("annotations", "holder", "is_placed"),
+    [
+        ({}, "", None),
+        ({"balsad/lock": ""}, "", False),
+        ({"balsad/lock": f"1797606720 {HOLDER}", "balsad/data": "20261101-120000_00000001"}, HOLDER, False),
+        ({"balsad/lock": f"0 {HOLDER}", "balsad/data": f"{STAMP} begun"}, HOLDER, None),
+        ({"balsad/lock": "", "balsad/data": STAMP}, "", True),
+    ],
+)
+def test_the_annotations_of_a_claim_are_read(statefulset, annotations, holder, is_placed):
+    pod = member(statefulset, volumeMounts=[{"name": "data", "mountPath": "/data"}])
+    statefulset.api.find = {"persistentvolumeclaims/data-etcd-1": {"metadata": {"annotations": annotations}}}.get
+    marks = ClaimMarks(pod, "/data")
+
+    assert (marks.read().text, marks.read().has_history, marks.is_placed(STAMP)) == (
+        holder,
+        bool(annotations),
+        is_placed,
+    )
 
 
 def test_the_default_kubeconfig_is_the_one_that_kubectl_reads(tmp_path, monkeypatch):
