@@ -179,7 +179,7 @@ async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
 
 def _members(visit: Visit, seen: Sequence[MemberStatus], checked: Checked | None) -> Markup:
     found = () if checked is None else (*checked.findings, *checked.symptoms)
-    crashing = {finding.about for finding in found if finding.facts.get("state") == "crash-loop"}
+    crashing = {finding["about"] for finding in found if finding["facts"].get("state") == "crash-loop"}
     columns = ("member", "health", "role", "version", "db-size", "in-use", "endpoint")
     return _titled(visit.texts, columns, [_row(visit, member, is_crashing=member.name in crashing) for member in seen])
 
