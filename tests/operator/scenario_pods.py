@@ -10,7 +10,6 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from tests.kit.hosts.supervisor_contract import check_supervisor
 
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.inspection import find_host
@@ -18,6 +17,7 @@ from balsad.balsadm.hosts.supervisors.statefulset.hold import PodSupervisor
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
 from balsad.client.sync import Client
 from balsad.errors import RequestError
+from tests.kit.hosts.supervisor_contract import check_supervisor
 from tests.kit.pods.cluster import QUOTA_BYTES, pod_cluster
 from tests.kit.random_operator.ledger import Write
 from tests.kit.random_operator.oracle import RequestFailed, encode
