@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.changes.continuity import has_diverged
 from balsad.balsadm.backup.changes.member import read_log_position
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
 
-_BUFFER_BYTES: Final = 1 << 20
+_BLOCK_BYTES: Final = 1 << 20
 _CATCH_UP_S: Final = 2.0
 _PAUSE_S: Final = 0.1
 _HASH_S: Final = 120.0
@@ -145,21 +146,41 @@ class Source:
 
         `receive` gets each piece as well.
         """
-        with open(path, "wb", buffering=_BUFFER_BYTES) as file:
-            return self._loop.run(self._save(chosen, file, receive))
-
-    async def _save(self, chosen: MemberStatus, file: Any, receive: Callable[[bytes], object]) -> str:
         digest = SnapshotDigest()
+        with open(path, "wb") as file, ThreadPoolExecutor(1) as thread:
+            storing: Future[None] | None = None
+
+            def store(block: bytes) -> None:
+                file.write(block)
+                digest.update(block)
+
+            def take(block: bytes) -> None:
+                """A block is written and hashed while the next one arrives: both release the interpreter lock."""
+                nonlocal storing
+                if storing is not None:
+                    storing.result()
+                storing = thread.submit(store, block)
+                receive(block)
+
+            self._loop.run(self._download(chosen, take))
+            assert storing is not None
+            storing.result()
+        if not digest.ends_with_checksum:
+            raise Problem("snapshot-torn", member=chosen.name)
+        return digest.hexdigest()
+
+    async def _download(self, chosen: MemberStatus, take: Callable[[bytes], None]) -> None:
+        pieces: list[bytes] = []
+        size = 0
         async with single_endpoint(self._client, chosen.endpoint) as client:
             # The stream has no time limit, so it would wait for ever for a member that has gone since it was chosen.
             await client.maintenance.status(timeout=self._timeout_s)
             async for response in client.maintenance.snapshot():
-                file.write(response.blob)
-                digest.update(response.blob)
-                receive(response.blob)
-        if not digest.ends_with_checksum:
-            raise Problem("snapshot-torn", member=chosen.name)
-        return digest.hexdigest()
+                pieces.append(response.blob)
+                if (size := size + len(response.blob)) >= _BLOCK_BYTES:
+                    take(b"".join(pieces))
+                    pieces, size = [], 0
+        take(b"".join(pieces))
 
     def hash_of_another(self, name: str, revision: int) -> LiveHash | None:
         """The hash of a member that is not `name`, a follower if there is one; of itself where it is alone."""

@@ -88,7 +88,7 @@ class HostWork:
         source = wal if wal and below == "wal" else f"{self.host.data_dir}/member/{below}"
         os.makedirs(directory, mode=0o700, exist_ok=True)
         is_gzipped = bool(self.host.pod) and below == "wal"
-        script = _SCRIPT.call("pack_files" if self.host.pod else "pack_sparse", source, *(["z"] if is_gzipped else []))
+        script = _SCRIPT.call("pack_files" if self.host.pod else "pack_sparse", source, below)
         machine = machine_of(self.host)
         try:
             machine.fetch(script, directory, is_gzipped=is_gzipped, advance=advance)

@@ -13,6 +13,8 @@ from balsad.server.env.real import real_env
 from balsad.server.offline.errors import OpsError, go_error
 from balsad.server.storage import StorageError, schema
 from balsad.server.storage.bolt import CorruptDatabaseError, Database, View, check
+from balsad.server.storage.bolt.page import LEAF, decode_leaf
+from balsad.server.storage.bolt.tree import DEPTH_MAX
 
 _PAGE_BYTES: Final = 4096
 # Error messages by the defect in the first meta page.
@@ -69,6 +71,8 @@ def last_revision(view: View) -> int:
     """The main revision of the last key of the `key` bucket, 0 when it is empty."""
     if schema.KEY not in view.buckets:
         return 0
+    if last := _last_key(view, view.buckets[schema.KEY].root):
+        return to_int64(int.from_bytes(last[:8].ljust(8, b"\0"), "big"))
     # The largest eight bytes with a key at or after them: 64 lookups instead of reading every leaf.
     low, high = -1, 1 << 64
     while high - low > 1:
@@ -78,6 +82,15 @@ def last_revision(view: View) -> int:
         else:
             high = middle
     return to_int64(max(low, 0))
+
+
+def _last_key(view: View, page_id: int) -> bytes:
+    """It reads one page of each level, which may be on another host. Empty for an inline bucket or an empty leaf."""
+    for _ in range(DEPTH_MAX if page_id else 0):
+        if (page := view.page(page_id))[8] == LEAF:
+            return max(decode_leaf(page)[0], default=b"")
+        page_id = view.branch(page_id).pages[-1]
+    return b""
 
 
 def store_revision(view: View) -> int:

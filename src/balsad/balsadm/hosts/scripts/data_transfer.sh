@@ -2,19 +2,28 @@
 # Reads a member's data dir. tar's exit code 1 only says that a file grew meanwhile. Links are followed: on the other
 # machine they would lead to other data.
 
-# DIRECTORY. A log is a large file with little in it: where tar can leave out the holes, it does.
+# DIRECTORY wal|.
+# A log is a large file with little in it: where tar can leave out the holes, it does.
 pack_sparse() {
     test -d "$1" || { echo "no such directory: $1" >&2; exit 1; }
-    if tar --help 2>&1 | grep -q -e --sparse; then set -- "$1" --sparse --blocking-factor=128; fi
+    case $2$(tar --help 2>&1) in
+        # Reserved space that was read once no longer shows as a hole, so a log is searched for zeros.
+        wal*--hole-detection*) set -- "$1" --sparse --blocking-factor=128 --hole-detection=raw ;;
+        *--sparse*) set -- "$1" --sparse --blocking-factor=128 ;;
+        *) set -- "$1" ;;
+    esac
     tar -chf - -C "$@" . || test $? = 1
 }
 
-# DIRECTORY [z]. BusyBox would send the zeros of the last segment, and of the preallocated next one.
+# DIRECTORY wal|.
+# BusyBox would send the zeros of the last segment, and of the preallocated next one.
 pack_files() {
     cd "$1" 2> /dev/null || { echo "no such directory: $1" >&2; exit 1; }
     files=$(find . -follow -type f ! -name '[01].tmp')
+    gzip=
+    if [ "$2" = wal ]; then gzip=z; fi
     # shellcheck disable=SC2086 # etcd's file names have no whitespace
-    tar "-ch${2:-}f" - ${files:-.} || test $? = 1
+    tar "-ch${gzip}f" - ${files:-.} || test $? = 1
 }
 
 has_directory() { test ! -d "$1" || echo present; }
