@@ -18,7 +18,8 @@ start_log() { find_log; tail -n "$1" "$log"; }
 
 run_stop_command() {
     if [ -n "$start_command" ]; then find_log; fi
-    (cd / && timeout "$wait_s" sh -ec "$stop_command") || {
+    # The host keeps the error output, so a connection that breaks does not end the command.
+    (cd / && timeout "$wait_s" sh -ec "$stop_command" >&2) || {
         code=$?
         case $code in 124 | 143) echo "the stop command did not finish within $wait_s s" >&2 ;; esac
         exit $code
