@@ -18,6 +18,15 @@ def findings(cluster, *arguments, code):
     return {finding["id"]: finding for finding in output["findings"]}
 
 
+def add_without_drop_in(cluster, host):
+    """The unit holds all settings in `Environment=` lines, and has none for `initial-cluster-state`."""
+    drop_ins = "/etc/systemd/system/etcd.service.d"
+    unit = "$(systemctl show --value -p FragmentPath etcd)"
+    host.run(f"""{{ echo '[Service]'; cat {drop_ins}/*.conf | grep -v CLUSTER_STATE; }} >> {unit}""")
+    host.run(f"rm -r {drop_ins} && systemctl daemon-reload && systemctl restart etcd")
+    add_and_remove(cluster, host)
+
+
 def stray_manifest(cluster, host):
     host.run(f"cp {MANIFEST} {MANIFEST}.bak")
     assert "manifest-duplicate" in findings(cluster, "restart", "--set", "max-wals=9", "--yes", code=3)

@@ -27,6 +27,13 @@ def test_membership_changes_on_a_hardened_host(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.long
+@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a minute: BALSAD_SOAK=1")
+def test_membership_changes_with_all_settings_in_the_unit(tmp_path):
+    run_in_sandbox("tests.operator.scenario_single_member", "contrib", "add_without_drop_in", tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.timeout(1500)
 @pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 def test_with_a_real_kubelet(tmp_path):
