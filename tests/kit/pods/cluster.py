@@ -126,7 +126,7 @@ class PodCluster:
         """The pods whose claims a new helper pod has mounted while their etcd ran."""
 
     def _watch_helpers(self):
-        """A member in a crash loop may start at any moment, so a restarted container counts once it has lasted."""
+        """A member may start just as its helper is created, so a container counts once it has lasted."""
         statuses = {}
         for change in changes(f"namespaces/{self.namespace}/pods"):
             pod = change["object"]
@@ -137,7 +137,7 @@ class PodCluster:
             for status in statuses.get(name, ()) if change["type"] == "ADDED" and has_claim else ():
                 if running := status["state"].get("running"):
                     age_s = time.time() - datetime.fromisoformat(running["startedAt"]).timestamp()
-                    if age_s > 10 or not status["restartCount"]:
+                    if age_s > 10:
                         self.mounted_beside_members.append(name)
 
     def install(self, quota_bytes=QUOTA_BYTES, edit=lambda statefulset: None):

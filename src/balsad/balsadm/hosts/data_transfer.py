@@ -61,7 +61,7 @@ class HostWork:
 
     def can_stage(self) -> bool:
         """Whether files can be sent to the member's disk now, before it is stopped."""
-        return not supervisor_of(self.host).has_files_in_use()
+        return supervisor_of(self.host).is_data_reachable_while_running
 
     def is_ready_for_staging(self) -> bool:
         """For the step that places the data: False once the old data has been moved aside."""

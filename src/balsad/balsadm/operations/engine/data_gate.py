@@ -102,7 +102,14 @@ class DataGate:
             return
         assessment = self._assess(displacement)
         has_returned = displacement.stops_cluster and assessment.is_serving and not self._was_serving
-        if has_returned or assessment.lost.beyond(self._announced):
+        # The files of a member that has started meanwhile are compared with the confirmed plan after its stop.
+        closed = {position.name for position in assessment.positions if position.closed_at}
+        lost = replace(
+            assessment.lost,
+            uncompared=tuple(name for name in assessment.lost.uncompared if name not in closed),
+            unexamined=tuple(name for name in assessment.lost.unexamined if name not in closed),
+        )
+        if has_returned or lost.beyond(self._announced):
             raise Problem("plan-changed", code=REFUSED)
 
     def set_aside(

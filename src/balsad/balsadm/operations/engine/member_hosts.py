@@ -10,12 +10,12 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.detection import configured_host, supervisor_of, survey_host
+from balsad.balsadm.hosts.detection import configured_host, survey_host
 from balsad.balsadm.hosts.files import is_directory
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.machine import machine_of, on_all
+from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.roster import take_roster
 from balsad.balsadm.output.printer import Output
@@ -100,4 +100,7 @@ def report_data_dir(output: Output, host: MemberHost) -> None:
 
 def has_data(host: MemberHost) -> bool:
     """Raises Problem."""
-    return supervisor_of(host).has_files_in_use() or is_directory(machine_of(host), f"{host.data_dir}/member")
+    try:
+        return is_directory(machine_of(host), f"{host.data_dir}/member")
+    except FilesInUse:
+        return True
