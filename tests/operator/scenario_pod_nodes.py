@@ -85,9 +85,10 @@ def lost_node(directory):
     with pod_cluster("plain", directory / "lost", edit=five_in_order) as cluster:
         cluster.add()
         node, lost = SimulatedNode("remote"), cluster.pods["etcd-0"]
-        kubectl("cordon", "node")  # helpers must run on a cordoned node too
+        kubectl("cordon", "node")
         lost.lose_volume()
         wait_until(lambda: (lost.resource or {}).get("spec", {}).get("nodeName") == node.name, interval_s=0.5)
+        kubectl("uncordon", "node")
         simulated_nodes.report_running(cluster.namespace, lost.name)
         node.lose()
         cluster.write("etcd-1")
@@ -111,7 +112,6 @@ def lost_node(directory):
         assert cluster.oracle.names() == sorted(cluster.pods)[1:]
 
         kubectl("delete", "node", node.name)
-        kubectl("uncordon", "node")
         cluster.kubectl("delete", "pvc/data-etcd-0", "pod/etcd-0", "--force")
         repair("member", lost.name)
         assert not cluster.oracle.defect() and cluster.oracle.names() == sorted(cluster.pods)

@@ -149,7 +149,7 @@ class Api:
         status, text = self._send("GET", path, None)
         if status == HTTPStatus.OK:
             return text
-        if status not in (HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
+        if status not in (HTTPStatus.NO_CONTENT, HTTPStatus.BAD_REQUEST, HTTPStatus.NOT_FOUND):
             self._parse(status, text)
         return ""
 

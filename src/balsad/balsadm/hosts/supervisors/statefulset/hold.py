@@ -200,7 +200,7 @@ class PodSupervisor(Supervisor):
                 if time.monotonic() > deadline:
                     raise self._not_stopped(STOP_WAIT_S)
                 time.sleep(_POLL_S)
-            self._create_pod()
+            self._create_pod(pod["spec"].get("nodeName", ""))  # even if that node is cordoned
         else:
             self._restore_image(pod)
 
@@ -294,7 +294,7 @@ class PodSupervisor(Supervisor):
             return False
         return True
 
-    def _create_pod(self, *, is_dry_run: bool = False) -> None:
+    def _create_pod(self, node: str = "", *, is_dry_run: bool = False) -> None:
         """The pod that the StatefulSet would create, which therefore keeps it."""
         member, resource = MemberPod(self._statefulset, self._pod_name), self._statefulset.read()
         template, owner = resource["spec"]["template"], {name: resource["metadata"][name] for name in ("name", "uid")}
@@ -309,7 +309,7 @@ class PodSupervisor(Supervisor):
             "ownerReferences": [{"apiVersion": "apps/v1", "kind": "StatefulSet", "controller": True, **owner}],
         }
         identity = {"hostname": member.name, "subdomain": resource["spec"].get("serviceName", "")}
-        spec = template["spec"] | identity | {"volumes": list(member.volumes.values())}
+        spec = template["spec"] | identity | {"nodeName": node, "volumes": list(member.volumes.values())}
         self._statefulset.api.create("pods?dryRun=All" if is_dry_run else "pods", {"metadata": metadata, "spec": spec})
 
     def _restore_image(self, pod: Resource) -> None:
