@@ -71,11 +71,10 @@ def create_storage_class():
 
 
 def report_running(namespace, name):
-    """What a kubelet would report for a healthy member."""
+    """What a kubelet would report for a healthy member, except an address."""
     container = {"name": "etcd", "image": "etcd", "imageID": "", "containerID": "simulated://1", "restartCount": 0}
     status = {
         "phase": "Running",
-        "podIP": "127.0.0.1",
         "conditions": [{"type": kind, "status": "True"} for kind in ("Ready", "ContainersReady")],
         "containerStatuses": [container | {"ready": True, "state": {"running": {"startedAt": now()}}}],
     }
