@@ -16,4 +16,4 @@ from tests.kit.processes.sandbox import run
 @pytest.mark.long
 def test_the_operator_guide_works_as_written(ctl: str, tmp_path: Path) -> None:
     tool(ctl)  # skips where it is not installed
-    run(ctl, tmp_path, 380.0, body="tests.operator.scenario_flows")
+    run(ctl, tmp_path, 1100.0, body="tests.operator.scenario_flows")

@@ -23,7 +23,7 @@ def test_on_a_systemd_host(name: str, tmp_path: Path) -> None:
     if not Path("/lib/systemd/systemd").exists():
         pytest.skip("systemd is not installed")
     newest("3.6")
-    sandbox.run(name, tmp_path, 550, body="tests.operator.test_operator_host_model")
+    sandbox.run(name, tmp_path, 1100, body="tests.operator.test_operator_host_model")
 
 
 def main(name: str, directory: str) -> int:

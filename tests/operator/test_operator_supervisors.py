@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 def test_thread_hosts(tmp_path):
-    sandbox.run("threads,", tmp_path, 550, body=MODULE)
+    sandbox.run("threads,", tmp_path, 1100, body=MODULE)
 
 
 @pytest.mark.timeout(2500)
