@@ -31,15 +31,20 @@ _LINE_CHARACTERS_MAX: Final = 20_000
 _FATAL: Final = re.compile(r'"level": ?"(?:fatal|panic)"|\bpanic: | C \| |\t(?:fatal|panic)\t', re.IGNORECASE)
 """In a JSON log, from the Go runtime, in a log of etcd 3.4, in the console format."""
 _NOT_STARTED: Final = re.compile(
-    r"failed to verify flags|flag provided but not defined|invalid (boolean )?value .* for |Failed at step "
+    r"failed to verify flags|flag provided but not defined|invalid (boolean )?value .* for "
 )
-"""etcd and systemd report these without a fatal level."""
+"""etcd reports these without a fatal level."""
+_GO_PANIC: Final = re.compile(r"(?:^|\s)panic: (.+?)(?: \[recovered.*)?$")
+_TRACE_LINES_MAX: Final = 100
+"""In the console format, a stack trace is between a fatal line and Go's repetition of it."""
+_SHUTDOWN: Final = re.compile(r"skipped leadership transfer|rejected connection.*use of closed network connection")
+"""Every orderly shutdown logs these."""
 _STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 _WITHOUT_DIGITS: Final = str.maketrans("", "", "0123456789")
 
-_EXITS: Final = frozenset({"member-removed", "out-of-memory"})
+_EXITS: Final = frozenset({"member-removed", "out-of-memory", "unit-not-started"})
 """These end the process without a fatal line."""
 _ALARMS: Final = frozenset({"no-space", "data-inconsistent", "corrupt"})
 """These last until they are disarmed, however long ago they were logged."""
@@ -121,14 +126,29 @@ def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | 
 
 
 def _search_backwards(text: str) -> Iterator[tuple[str, list[Message]]]:
-    """Each line with its messages, last line first. Lines that differ only in their numbers are searched once."""
+    """Each line with its messages, last line first. Lines that differ only in their numbers are searched once.
+
+    A panic that only repeats a fatal line is replaced by an empty line.
+    """
     searched: dict[str, list[Message]] = {}
-    for whole_line in reversed(text.splitlines()):
-        line = whole_line[:_LINE_CHARACTERS_MAX]
+    lines = text.splitlines()
+    for number in reversed(range(len(lines))):
+        line = lines[number][:_LINE_CHARACTERS_MAX]
+        if "panic: " in line and _repeats_fatal_line(line, lines[max(0, number - _TRACE_LINES_MAX) : number]):
+            yield "", []
+            continue
         shape = line.translate(_WITHOUT_DIGITS)
         if shape not in searched and (len(searched) < _DISTINCT_LINES_MAX or _FATAL.search(line)):
-            searched[shape] = found(line)
+            searched[shape] = [] if _SHUTDOWN.search(line) else found(line)
         yield line, searched.get(shape, [])
+
+
+def _repeats_fatal_line(line: str, earlier: Sequence[str]) -> bool:
+    """Go's panic repeats the message of a fatal line without its error, which is the part that names the cause."""
+    panic = _GO_PANIC.search(line)
+    return panic is not None and any(
+        panic[1] in other and _FATAL.search(other) and not _GO_PANIC.search(other) for other in earlier
+    )
 
 
 def _parse_time(line: str) -> datetime | None:

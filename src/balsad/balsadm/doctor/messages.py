@@ -24,9 +24,12 @@ _NEAR_WORDS_MAX: Final = 100
 
 _WRAPPERS: Final = frozenset({"write-failed", "log-broken", "log-missing", "database-broken"})
 _ENVIRONMENT: Final = frozenset(
-    {"disk-full", "data-dir-not-accessible", "file-locked", "too-many-files", "file-system-damaged"}
+    {"disk-full", "file-locked", "too-many-files", "file-system-damaged"}
+    | {"data-dir-not-accessible", "file-not-accessible"}
 )
 """etcd reports these inside messages such as "failed to open database". The data is then not damaged."""
+_DENIALS: Final = ("unit-not-started", "data-dir-not-accessible", "file-not-accessible", "permission-denied")
+"""All of these can say "permission denied". Only the first one that a text has is explained."""
 GENERIC: Final = frozenset({"start-failed", "internal-error"})
 """Explained only if the text has no other known message."""
 
@@ -89,6 +92,21 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "cannot write to WAL directory",
         "failed to list data directory",
         "member/* permission denied",
+    ),
+    "file-not-accessible": (
+        "open *: permission denied",
+        "stat /*: permission denied",
+        "mkdir *: permission denied",
+        "[Errno 13] Permission denied",
+    ),
+    "unit-not-started": (
+        "Failed at step * spawning",
+        "Failed to locate executable",
+        "status=200/CHDIR",
+        "status=203/EXEC",
+        "status=216/GROUP",
+        "status=217/USER",
+        "status=226/NAMESPACE",
     ),
     "data-dir-ambiguous": ("both member and proxy directories exist",),
     "listen-needs-ip": ("expected IP in URL for binding",),
@@ -401,6 +419,9 @@ def found(text: str) -> list[Message]:
         for id, title, word, pattern in _searches()
         if word in plain and (match := pattern.search(plain))
     ]
+    ids = {message.id for _, _, message in hits}
+    less_specific = [id for id in _DENIALS if id in ids][1:]
+    hits = [hit for hit in hits if hit[2].id not in less_specific]
     hits.sort(key=lambda hit: (hit[0] - hit[1], hit[0]))
     kept: list[tuple[int, int, Message]] = []
     for start, end, message in hits:

@@ -20,6 +20,7 @@ SERVING = entry("info", "ready to serve client requests")
 IN_USE = entry("fatal", "discovery failed", error="listen tcp 10.0.0.33:2380: bind: address already in use")
 NO_PEER = entry("warn", "prober detected unhealthy status", error="dial tcp 10.0.0.31:2380: i/o timeout")
 EXITED = "etcd.service: Main process exited, code=exited, status=1/FAILURE"
+DENIED = entry("panic", "failed to open database", error="open /d/member/snap/db: permission denied")
 BAD_VALUE = 'invalid value "many" for flag -snapshot-count: parse error'
 
 
@@ -33,6 +34,8 @@ def diagnosis(*lines, running=False):
         ([SERVING, STARTING, IN_USE, EXITED], False, "address-in-use", True),
         ([STARTING, IN_USE, EXITED, BAD_VALUE, "Usage:", EXITED], False, "flag-invalid", True),
         ([SERVING, "panic: something new", "goroutine 1 [running]:", EXITED], False, "", True),
+        ([STARTING, DENIED, "panic: failed to open database", EXITED], False, "data-dir-not-accessible", True),
+        ([SERVING, EXITED.replace("1/FAILURE", "203/EXEC")], False, "unit-not-started", True),
         ([STARTING, IN_USE, EXITED, STARTING, NO_PEER], True, "peer-lost", False),
     ],
 )

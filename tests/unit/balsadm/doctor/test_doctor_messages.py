@@ -118,6 +118,11 @@ FATAL = [
         '"msg":"failed to open database","error":"read /d/db: structure needs cleaning"',
         "file-system-damaged",
     ),
+    ('"msg":"discovery failed","error":"open /etc/etcd/ssl/etcd-key.pem: permission denied"', "file-not-accessible"),
+    ("Error: open client.key: permission denied", "file-not-accessible"),
+    ("cannot access data directory: open /d/.touch: permission denied", "data-dir-not-accessible"),
+    ("etcd.service: Failed at step EXEC spawning /usr/local/bin/etcd: Permission denied", "unit-not-started"),
+    ("etcd.service: Main process exited, code=exited, status=217/USER", "unit-not-started"),
     ("panic: removed all voters", "no-voter-left"),
     ("panic: no lessor to attach lease", "lease-without-lessor"),
     ('"msg":"discovery failed","error":"membership: too many learner members in cluster"', "learners-at-start"),
@@ -223,6 +228,24 @@ goroutine 131 [running]:"""
         "disk-slow",
         "certificate-refused",
     ]
+
+
+def test_a_panic_that_repeats_a_fatal_line_does_not_suggest_damage() -> None:
+    crash = """
+etcd[7]: {"level":"panic","msg":"failed to open database","error":"open /d/member/snap/db: permission denied"}
+etcd[7]: panic: failed to open database
+etcd[7]: goroutine 131 [running]:
+"""
+
+    assert ranked(2 * crash) == ["data-dir-not-accessible"]
+
+
+def test_an_orderly_shutdown_is_not_explained_as_a_fault() -> None:
+    log = """{"level":"info","msg":"skipped leadership transfer; local server is not leader"}
+{"level":"warn","msg":"rejected connection on peer endpoint","error":"read tcp: use of closed network connection"}
+{"level":"fatal","msg":"discovery failed","error":"walpb: crc mismatch"}"""
+
+    assert ranked(log) == ["log-broken"]
 
 
 @pytest.mark.parametrize(
