@@ -60,7 +60,10 @@ def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = ""
             if survivor.closed_at and wanted in ("", survivor.name):
                 raise FilesInUse(survivor.closed_at, survivor.name)
         reasons = "; ".join(f"{survivor.name}: {survivor.reason}" for survivor in survivors if survivor.reason)
-        raise Problem("no-survivor", code=REFUSED, reason=reasons)
+        problem = Problem("no-survivor", code=REFUSED, reason=reasons)
+        if not any(survivor.fingerprint or survivor.closed_at for survivor in survivors):  # nothing to salvage
+            problem.suggest("balsadm restore latest")
+        raise problem
     sizes = Counter(survivor.cluster_id for survivor in readable)
     # Raft's own rule: the last entry's term, then its index.
     newest = max(

@@ -12,12 +12,14 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
+from balsad.balsadm.texts.commands import commands_in
 from balsad.base.ports import HeldPort
 from balsad.testing import Member
 from tests.kit.programs.fake_etcd import running
@@ -154,3 +156,12 @@ def test_a_symlinked_wal_is_copied(tmp_path: Path) -> None:
 
     shutil.rmtree(tmp_path / "disk")
     assert (tmp_path / "copy" / "wal" / "0.wal").exists()
+
+
+@pytest.mark.parametrize(("fingerprint", "first"), [("", "restore latest"), ("3f", "recover data")])
+def test_a_salvage_is_suggested_only_if_files_remain(fingerprint: str, first: str) -> None:
+    with pytest.raises(Problem) as raised:
+        choose([BROKEN, replace(BROKEN, name="m8", fingerprint=fingerprint)])
+
+    commands = raised.value.next_commands or commands_in(raised.value.id, raised.value.facts)
+    assert commands[0] == NextCommand(f"balsadm {first}")
