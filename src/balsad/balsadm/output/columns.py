@@ -61,7 +61,7 @@ def wrap(text: str, cells: int) -> list[str]:
     lines = []
     for paragraph in text.split("\n"):
         line = ""
-        for word in re.findall(r" *(?:[\u4e00-\u9fff]|[^ \u4e00-\u9fff][!-~]*)[，。；：、）]*", paragraph):
+        for word in re.findall(r" *(?:[\u4e00-\u9fff]|[^ \u4e00-\u9fff][!-~]*(?: %[!-~]*)?)[，。；：、）]*", paragraph):
             if line and width(line + word) > cells:
                 lines.append(line)
                 line = word.lstrip()

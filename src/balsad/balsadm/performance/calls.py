@@ -11,10 +11,11 @@ from balsad.balsadm.cluster.metrics import Metrics
 from balsad.base.load import LOAD_METHOD
 
 METHODS_MAX: Final = 12
+_APPLY: Final = "etcd_server_apply_duration_seconds"
 _DURATIONS: Final = (
     ("grpc_server_handling_seconds", "grpc_method"),  # only with --metrics=extensive
     ("etcd_server_request_duration_seconds", "type"),  # from etcd 3.7 on
-    ("etcd_server_apply_duration_seconds", "op"),  # only the time to apply a write
+    (_APPLY, "op"),  # only the time to apply a write
 )
 """The histograms that time calls, best first, each with the label that names the method."""
 _STREAMS: Final = frozenset({"Watch", "LeaseKeepAlive", "Snapshot", "Observe"})
@@ -44,6 +45,8 @@ def count_calls(before: Metrics, after: Metrics, own: Mapping[str, int]) -> dict
     for name, label in reversed(_DURATIONS):
         sums = increase(f"{name}_sum", label)
         means_s |= {key: sums[key] / count for key, count in increase(f"{name}_count", label).items() if count > 0}
+        if name == _APPLY:
+            means_s.pop("Authenticate", None)  # nearly all of its time is the password check, which precedes the write
     calls = {}
     for method in started.keys() - {LOAD_METHOD.rpartition("/")[2]}:
         is_stream = method in _STREAMS

@@ -47,6 +47,7 @@ _FULL_SHARE: Final = 0.95
 _NOTICEABLE_READ_S: Final = 0.25
 _DELAYED_READS_MIN: Final = 4
 _DELAYED_SHARE: Final = 0.1
+_BUSY_CORES: Final = 0.2
 _IOSTAT: Final = "iostat -x 5 3"
 
 
@@ -199,16 +200,21 @@ def _lossy_network(sample: ClusterSample) -> Iterator[Finding]:
     """A follower at which some reads wait long for the leader, although the usual round trip is short.
 
     A slow disk or a lack of CPU delays reads too. So its syncs, commits, applies and status requests must be fast, and
-    the reads at the other members as well.
+    the reads at the other members as well. It must not use far more CPU than the leader either: calls such as HashKV
+    and Authenticate keep one member busy, and appear in none of those durations.
     """
     leader = next((member for member in sample.measured if member.is_leader), None)
+    if leader is None:
+        return
+    busy_cores = max(_BUSY_CORES, _OUTLIER_FACTOR * leader.rate(leader.cpu_s))
     delayed = {member.name: member.quorum_waits.count_above(SLOW_PROBE_S) for member in sample.measured}
     for member in sample.measured:
         count = delayed[member.name]
         is_frequent = count >= max(_DELAYED_READS_MIN, _DELAYED_SHARE * member.quorum_waits.count)
         is_alone = _OUTLIER_FACTOR * (sum(delayed.values()) - count + member.slow_statuses) < count
         is_busy = any(latency.count_above(SLOW_PROBE_S) for latency in (member.sync, member.commit, member.apply))
-        if leader is not None and member is not leader and is_frequent and is_alone and not is_busy:
+        is_busy |= member.rate(member.cpu_s) > busy_cores
+        if member is not leader and is_frequent and is_alone and not is_busy:
             percent, ms = 100 * count // member.quorum_waits.count, round(1000 * _longest_wait_s(member))
             yield Finding(
                 id="peer-slow",

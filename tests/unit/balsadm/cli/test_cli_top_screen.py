@@ -6,7 +6,7 @@ import pytest
 
 from balsad.balsadm.cli.top_screen import Screen
 from balsad.balsadm.cli.top_view import View
-from balsad.balsadm.output.columns import width
+from balsad.balsadm.output.columns import width, wrap
 from balsad.balsadm.performance.calls import MethodCalls
 from balsad.balsadm.texts import Texts
 from balsad.base.load import Load
@@ -59,3 +59,7 @@ def test_keys_scroll_sort_and_enlarge_the_selected_table():
     assert methods("tab", "end", "up")[-1] == 10
     assert methods("tab", "right", "right", "right")[0] == 11, "by the mean duration"
     assert methods("tab", "enter") == list(range(12))
+
+
+def test_a_percent_sign_stays_with_its_number():
+    assert wrap("CPU use: 18 %.", 12) == ["CPU use:", "18 %."]

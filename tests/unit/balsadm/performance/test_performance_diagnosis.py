@@ -138,9 +138,10 @@ def test_a_follower_whose_reads_often_wait_has_a_lossy_link():
         {"quorum_waits": Latency.of([0.001] * 27 + [0.21] * 3)},
         {"quorum_waits": SOME_DELAYED, "slow_statuses": 3},
         {"quorum_waits": SOME_DELAYED, "apply": Latency.of([0.001] * 99 + [0.3])},
+        {"quorum_waits": SOME_DELAYED, "cpu_s": 8.0},
         {"every": {"quorum_waits": SOME_DELAYED}},
     ],
-    ids=["rarely", "short of CPU", "busy applying", "at all members"],
+    ids=["rarely", "short of CPU", "busy applying", "busy with other calls", "at all members"],
 )
 def test_delayed_reads_alone_do_not_blame_a_link(fields):
     delayed = sample(**fields)

@@ -37,7 +37,7 @@ TEXTS: Final[dict[str, str]] = {
     "top.symptom.election": "The leader changed in this period, and requests wait during an election.",
     "top.symptom.slow-read": "No cause was found, but a small read from {about} took {ms} ms. Check the members' CPU and memory, and the network from this machine.",
     "top.no-data": "No member could be measured in this period.",
-    "top.awaits-round-trips": "Reads wait for other members. The network may be slow: members report their round trips within 30 s.",
+    "top.awaits-round-trips": "Reads wait for other members. A member may be overloaded, or the network slow: members report their round trips within 30 s.",
     "top.etcd-hides": "etcd does not reveal who holds watches. It logs a read's prefix only after 100 ms, and a request's client only after 300 ms.",
     "top.no-syncs": "Nothing was written, so the disks were not measured. `balsadm check-disk` measures them.",
     "top.gap.counters": "Not read: the prefixes and clients of {about}, which need the root role if authentication is enabled: {reason}",

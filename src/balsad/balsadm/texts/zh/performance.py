@@ -37,7 +37,7 @@ TEXTS: Final[dict[str, str]] = {
     "top.symptom.election": "这段时间内 leader 发生了变更，选举期间请求需要等待。",
     "top.symptom.slow-read": "未找到原因，但从 {about} 读取少量数据耗时 {ms} ms。请检查各成员的 CPU 和内存，以及本机到成员的网络。",
     "top.no-data": "这段时间内未能测量任何成员。",
-    "top.awaits-round-trips": "读请求在等待其他成员，网络可能较慢：成员会在 30 秒内报告往返时间。",
+    "top.awaits-round-trips": "读请求在等待其他成员，可能是某个成员过载或网络较慢：成员会在 30 秒内报告往返时间。",
     "top.etcd-hides": "etcd 不提供 watch 的持有者；读请求超过 100 ms 才记录前缀，请求超过 300 ms 才记录客户端。",
     "top.no-syncs": "期间没有写入，因此未测量磁盘。可用 `balsadm check-disk` 测量。",
     "top.gap.counters": "未读取 {about} 的前缀和客户端（启用认证时需要 root 角色）：{reason}",
