@@ -11,11 +11,13 @@ from __future__ import annotations
 
 import sys
 from importlib import import_module
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder
 
 TYPE_CHECKING = False  # Every program loads this module, and importing `typing` takes milliseconds.
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from types import CodeType, ModuleType
+    from typing import Any
 
 
 def _moved_into(old_package: str, new_package: str, modules: str) -> dict[str, str]:
@@ -208,9 +210,6 @@ NAMES: dict[str, str] = {
     "balsad.balsadm.base.times:seconds_of": "parse_duration",
     "balsad.balsadm.base.times:time_of": "parse_past_time",
     "balsad.balsadm.base.times:time_words": "format_local_time",
-    "balsad.balsadm.cli.k8s_delete:without_foreign_finalizers": (
-        "balsad.balsadm.operations.k8s_objects:without_foreign_finalizers"
-    ),
     # balsadm: backup
     # balsadm: changes
     "balsad.balsadm.backup.changes.archiver:Follower": "Archiver",
@@ -268,6 +267,20 @@ NAMES: dict[str, str] = {
 }
 """`module:old_name` -> the new name in that module, or `other_module:name`. Set when an old path is imported."""
 
+NAMES_IN_PLACE: dict[str, dict[str, str]] = {
+    f"balsad.balsadm.{module}": {old: f"balsad.balsadm.{new}" for old, new in names.items()}
+    for module, names in {
+        "cli.k8s_delete": {"without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"},
+        "hosts.files": {"Hunk": "hosts.model.file_change:Hunk"},
+        "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.settings:FULL_BACKUP_INTERVAL"},
+        "operations.membership.installation": {
+            "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"
+        },
+        "operations.recover.survivors": {"read_survivor": "operations.engine.positions:read_log_end"},
+    }.items()
+}
+"""A module that still has its released path -> old name -> `module:name`. Resolved on first use."""
+
 
 def current_path(name: str) -> str:
     """The path that a module has today."""
@@ -282,7 +295,12 @@ def current_path(name: str) -> str:
 class _AliasImporter:
     """Finder and loader of old paths. It precedes the path finder, which would load a second copy of a submodule."""
 
-    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+    def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
+        if name in NAMES_IN_PLACE:
+            spec = PathFinder.find_spec(name, path)
+            if spec is not None:
+                spec.loader = _OldNamesLoader(spec.loader)  # type: ignore[assignment]
+            return spec
         if not name.startswith("balsad.") or current_path(name) == name:
             return None
         from importlib.util import find_spec
@@ -319,6 +337,26 @@ class _AliasImporter:
         """For `pkgutil.get_data` with an old path."""
         with open(path, "rb") as file:
             return file.read()
+
+
+class _OldNamesLoader:
+    """Wraps the loader of a module in `NAMES_IN_PLACE`, to give the module a `__getattr__`."""
+
+    def __init__(self, loader: Any) -> None:
+        self._loader = loader
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._loader, name)
+
+    def exec_module(self, module: ModuleType) -> None:
+        def resolve(name: str) -> Any:
+            source, _, new_name = NAMES_IN_PLACE[module.__name__].get(name, "").partition(":")
+            if not source:
+                raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+            return getattr(import_module(source), new_name)
+
+        self._loader.exec_module(module)
+        vars(module)["__getattr__"] = resolve
 
 
 def _set_old_names(path: str) -> None:

@@ -34,6 +34,14 @@ def test_every_old_name_is_defined_after_an_import_of_its_old_module():
         assert pkgutil.resolve_name(old) is pkgutil.resolve_name(new if ":" in new else f"{module}:{new}"), old
 
 
+def test_names_that_left_a_module_still_import_from_it():
+    for module, names in _moved.NAMES_IN_PLACE.items():
+        assert _moved.current_path(module) == module
+        assert not hasattr(importlib.import_module(module), "no_such_name")
+        for old, new in names.items():
+            assert pkgutil.resolve_name(f"{module}:{old}") is pkgutil.resolve_name(new), old
+
+
 def test_a_pickle_of_an_old_class_path_loads():
     from balsad.balsadm.base.problem import Problem
 
@@ -53,6 +61,7 @@ def test_an_unknown_module_below_an_old_path_is_not_found():
         "from balsad.config import form; assert form.commit",
         "from balsad.peer.errands import Errands",
         "from balsad.ui import *; Desk",
+        "from balsad.balsadm.hosts.files import Hunk",
         "from balsad.peer.counts import copy_peer_counts",
         "from balsad.transport import RpcServer; RpcServer.make_room",
         "import pkgutil; assert pkgutil.get_data('balsad.proto', 'rpc.proto')",
