@@ -23,16 +23,17 @@ def test_on_a_systemd_host(name: str, tmp_path: Path) -> None:
     if not Path("/lib/systemd/systemd").exists():
         pytest.skip("systemd is not installed")
     newest("3.6")
-    sandbox.run(name, tmp_path, 1100, body="tests.operator.test_operator_host_model")
+    seeds = 30 if os.environ.get("BALSAD_SOAK") else 1  # The sandbox does not inherit this variable.
+    sandbox.run(f"{name},{seeds}", tmp_path, 1100, body="tests.operator.test_operator_host_model")
 
 
-def main(name: str, directory: str) -> int:
+def main(argument: str, directory: str) -> int:
     """`ON_HOST_ARGS` has more arguments for pytest."""
+    name, seeds = argument.split(",")
     with systemd_hosts(Path(directory), sorted({str(sandbox.ROOT), sys.prefix}), 1) as (host,):
         host.run(f"install {newest('3.6').command[0]} /usr/local/bin/etcd && touch /run/disposable-host")
         options = f"-p no:cacheprovider --tb=short --confcutdir={DIRECTORY} {os.environ.get('ON_HOST_ARGS', '')}"
         pytest_command = shlex.join([sys.executable, "-m", "pytest", f"{DIRECTORY}/{name}.py"])
-        seeds = 30 if os.environ.get("BALSAD_SOAK") else 1
         return subprocess.call(
             ["ssh", "--", host.address, f"cd {sandbox.ROOT} && SEEDS={seeds} {pytest_command} {options}"]
         )
