@@ -86,6 +86,18 @@ def guard(host: SystemdHost) -> None:
     host.run(f"{BALSADM} guard install --remove")
 
 
+def like_systemd_219(host: SystemdHost) -> None:
+    """Without invocation IDs, `systemctl --value` and `journalctl --sync`."""
+    for program, option in (("systemctl", "--value"), ("journalctl", "--sync")):
+        reject = f'case " $* " in *" {option} "*) exit 1 ;; esac'
+        real = f'/usr/bin/{program} "$@" | sed /^InvocationID=/d'
+        host.write(f"/usr/sbin/{program}", f"#!/bin/bash\nset -o pipefail\n{reject}\n{real}\n")
+        host.run(f"chmod 755 /usr/sbin/{program}")
+    host.write("/run/systemd/system/service.d/219.conf", "[Service]\nUnsetEnvironment=INVOCATION_ID\n")
+    for trial in (failure, guard):
+        trial(host)
+
+
 def main() -> None:
     directory = Path(sys.argv[2])
     command("mount", "-t", "tmpfs", "tmpfs", "/run")
@@ -96,7 +108,7 @@ def main() -> None:
         host = SystemdHost(directory, "m1", "127.0.0.1", ())
         try:
             host.run(f"{BALSADM} cluster add prod --endpoints {etcd.endpoint}")
-            for trial in (timer, failure, credentials, guard, follower_that_fails):
+            for trial in (timer, failure, credentials, guard, follower_that_fails, like_systemd_219):
                 trial(host)
         finally:
             print(host.run("journalctl --no-pager -u 'balsad*'", check=False))

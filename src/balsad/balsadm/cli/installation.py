@@ -116,7 +116,7 @@ class Installation:
             raise
 
     def show_log(self) -> list[str]:
-        lines = systemd.read_log(self._invocation) if self._invocation else []
+        lines = systemd.read_log(self._service, self._invocation) if self._invocation else []
         for line in lines:
             self._context.output.line(f"  {line}")
         return lines

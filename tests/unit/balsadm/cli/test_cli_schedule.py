@@ -171,7 +171,7 @@ def test_units_quote_special_characters(tmp_path: Path) -> None:
 
 
 SYSTEMCTL = """#!{python}
-# Runs a oneshot service as systemd does: nothing of the caller's environment, output to a journal.
+# Runs a oneshot service as systemd 219 does: nothing of the caller's environment, output to a journal.
 import re, subprocess, sys
 from pathlib import Path
 folder, args = Path("{folder}"), sys.argv[1:]
@@ -183,8 +183,8 @@ if args[0] == "start":
     command = re.search(r"^ExecStart=(.*)$", text, re.M)[1].split()
     with open(folder / "journal", "wb") as file:
         sys.exit(subprocess.run(command, env=environ, cwd="/", stdout=file, stderr=file).returncode)
-if args[0] == "show":
-    print("1234")
+if args[0] == "show" and "--value" not in args:
+    print("ExecMainPID=1234")
 """
 
 
@@ -196,7 +196,7 @@ def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     (tmp_path / "bin").mkdir()
     programs = {
         "systemctl": SYSTEMCTL.format(python=sys.executable, folder=directory),
-        "journalctl": f"#!/bin/sh\n[ $1 = --sync ] || cat {directory}/journal\n",
+        "journalctl": f"#!/bin/sh\ncase $* in *_PID=1234) cat {directory}/journal ;; esac\n",
         "balsadm": f"#!/bin/sh\nexec {sys.executable} -c 'from balsad.balsadm.cli import main; main()' \"$@\"\n",
     }
     for name, text in programs.items():
@@ -223,7 +223,9 @@ def test_the_first_backup_runs_through_the_service(systemd: Path, tmp_path: Path
 
     assert enabled.code == 0, enabled.out + enabled.error
     assert len(list((tmp_path / "backups").glob("2*"))) == 1
-    assert (failed.code, "its first backup failed: " in failed.error) == (1, True)
+    assert failed.code == 1
+    last_line = (systemd / "journal").read_text().splitlines()[-1]
+    assert f"its first backup failed: {last_line.rstrip('.')}" in failed.error
     assert balsadm("backup", "schedule", "--remove").code == 0
     assert not list(systemd.glob("balsad-backup-*"))
 

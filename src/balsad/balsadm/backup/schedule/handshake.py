@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
+from balsad.balsadm.backup.schedule.systemd import is_own_invocation
 from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import Problem, os_errors_as
@@ -28,7 +29,7 @@ T = TypeVar("T")
 class Request:
     nonce: str
     invocation: str = ""
-    """systemd's ID of the one run of a service that may respond; empty for a timer."""
+    """The `invocation_id` of the one run of a service that may respond; empty for a timer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +53,9 @@ class Handshake:
     def pending(self) -> Request | None:
         """The request that this process should respond to."""
         request = self._read("request", Request)
-        if request is None or request.invocation not in ("", os.environ.get("INVOCATION_ID")) or self.response():
+        if request is None or self.response():
             return None
-        return request
+        return request if not request.invocation or is_own_invocation(request.invocation) else None
 
     def acknowledge(self, request: Request) -> None:
         """Raises Problem."""

@@ -1,6 +1,9 @@
 """systemd units of a job: their text, installation and removal.
 
 packaging/systemd/balsad-backup@.{service,timer} are the output of `backup_units` for the cluster `%i`.
+
+Units and commands also work with systemd 219. It has no invocation IDs and no `systemctl --value`, and knows the start
+limit only as `StartLimitInterval` in `[Service]`, which later versions still accept.
 """
 
 from __future__ import annotations
@@ -20,6 +23,7 @@ from balsad.balsadm.output.printer import Output
 
 UNITS: Final = "/etc/systemd/system"
 SECRETS: Final = "/etc/balsad"
+_PID_PREFIX: Final = "pid:"
 
 _BACKUP_SERVICE: Final = """[Unit]
 Description=Backup of the etcd cluster {name}
@@ -47,11 +51,11 @@ _SERVICE: Final = """[Unit]
 Description={description} of the etcd cluster {name}
 After=network-online.target
 Wants=network-online.target
-StartLimitIntervalSec=0
 
 [Service]
 Restart=always
 RestartSec=2
+StartLimitInterval=0
 TimeoutStopSec=30
 {environment}ExecStart={command}
 
@@ -157,11 +161,24 @@ def remove(job: Job, output: Output) -> None:
 
 
 def invocation_id(service: str) -> str:
-    return systemctl("show", "--property=InvocationID", "--value", service, check=False).strip()
+    """Identifies the latest run: systemd's ID, or else the PID of the main process. Empty if there was no run."""
+    output = systemctl("show", "--property=InvocationID", "--property=ExecMainPID", service, check=False)
+    properties = dict(re.findall(r"^(\w+)=(.*)$", output, re.MULTILINE))
+    pid = properties.get("ExecMainPID", "0")
+    return properties.get("InvocationID") or ("" if pid == "0" else f"{_PID_PREFIX}{pid}")
 
 
-def read_log(invocation: str) -> list[str]:
-    command = ["journalctl", "--no-pager", "--output=cat", f"_SYSTEMD_INVOCATION_ID={invocation}"]
+def is_own_invocation(invocation: str) -> bool:
+    """Whether this process belongs to that run. The main process of a service leads a session."""
+    return invocation in (os.environ.get("INVOCATION_ID"), f"{_PID_PREFIX}{os.getsid(0)}")
+
+
+def read_log(service: str, invocation: str) -> list[str]:
+    command = ["journalctl", "--quiet", "--no-pager", "--output=cat"]
+    if invocation.startswith(_PID_PREFIX):
+        command += ["--boot", f"_SYSTEMD_UNIT={service}", f"_PID={invocation.removeprefix(_PID_PREFIX)}"]
+    else:
+        command.append(f"_SYSTEMD_INVOCATION_ID={invocation}")
     try:
         subprocess.run(["journalctl", "--sync"], capture_output=True)
         return subprocess.run(command, capture_output=True, text=True).stdout.splitlines()
