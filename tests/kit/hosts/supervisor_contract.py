@@ -48,7 +48,8 @@ def _check_running(supervisor):
     process, installation = supervisor.running(), reinspect(supervisor.host)
     assert installation.problem is None
     assert process.pid == installation.running.pid == supervisor.pid()
-    assert process.data_dir == installation.host.data_dir == supervisor.host.data_dir
+    assert (process.endpoints, process.peer_urls) == (installation.running.endpoints, installation.running.peer_urls)
+    assert installation.running.data_dir == installation.host.data_dir == supervisor.host.data_dir
     return process.pid
 
 

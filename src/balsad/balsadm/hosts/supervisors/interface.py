@@ -331,7 +331,7 @@ class Supervisor(ABC):
         placement.retire(self.host, stamp, expected)
 
     def running(self) -> EtcdServer | None:
-        """The member's process."""
+        """The member's process. Its paths may be those inside its container; an inspection translates them."""
         host = self.host
         processes = self._processes()
         by_address = [server for server in processes if server.has_address(host.peer_urls)]
