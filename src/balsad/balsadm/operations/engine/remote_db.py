@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import struct
 from collections.abc import Callable
 from typing import Final, TypeVar
@@ -25,7 +26,7 @@ _REVISION_MAX: Final = 1 << 53
 
 
 class _RemoteFile:
-    """A file on a host, sliced at page boundaries. A missing file is empty."""
+    """A file on a host. A missing file is empty."""
 
     def __init__(self, machine: Machine, path: str) -> None:
         self._machine = machine
@@ -37,10 +38,12 @@ class _RemoteFile:
         return self._size
 
     def __getitem__(self, index: slice, /) -> bytes:
-        blocks = (index.start // _BLOCK_BYTES, (index.stop - index.start) // _BLOCK_BYTES)
+        first, skipped = divmod(index.start, _BLOCK_BYTES)
+        end = skipped + index.stop - index.start
+        blocks = (first, math.ceil(end / _BLOCK_BYTES))
         if blocks not in self._slices:
             self._slices[blocks] = read_blocks(self._machine, self._path, _BLOCK_BYTES, *blocks)
-        return self._slices[blocks]
+        return self._slices[blocks][skipped:end]
 
     def close(self) -> None:
         self._slices.clear()

@@ -44,6 +44,13 @@ def test_the_last_row_or_the_compaction_gives_the_revision(host: MemberHost, las
     assert read_revision(host) == REVISION
 
 
+def test_a_value_that_is_larger_than_a_page_is_read_whole(host: MemberHost) -> None:
+    write_db(host, REVISION)
+    row = schema.encode_revision(REVISION, 0)
+
+    assert read_db(host, lambda view: view.get(schema.KEY, row)) == bytes(5000)
+
+
 def test_a_member_without_data_has_no_revision(host: MemberHost) -> None:
     assert read_revision(host) == 0
 
