@@ -12,6 +12,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.placement import require_placeable
+from balsad.balsadm.hosts.supervisors.systemd.readers import other_readers
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.membership.create import check_files
 from tests.kit.waiting import wait_until
 from tests.operator.on_host.this_host import CONFIG, ETCD, FLAGS, UNIT, VARIABLES, inspect, install, service, sh
@@ -72,6 +74,16 @@ def test_a_config_file_that_another_service_reads_through_a_link_is_not_edited()
 
     with pytest.raises(Problem, match=r"settings-shared.*app.service"):
         inspect().stored.edit({"max-wals": "9"})
+
+
+@pytest.mark.parametrize("named", ["/srv/link", "-/srv/my*", "/srv/%p.env", "/srv/my settings"])
+def test_a_service_is_found_however_it_names_its_environment_file(named: str) -> None:
+    files = {"/srv/my settings": "A=b\n", "/srv/other": "A=b\n"}
+    install(files | {OTHER: f"[Service]\nEnvironmentFile={named}\nExecStart=/bin/true\n"})
+    sh("ln -s 'my settings' /srv/link && ln '/srv/my settings' /srv/app.env")
+    machine = machine_of(MemberHost(name="m1"))
+
+    assert [other_readers(machine, "etcd.service", path) for path in files] == [["app.service"], []]
 
 
 def test_a_new_member_does_not_replace_a_file_of_another_service() -> None:
