@@ -34,7 +34,6 @@ from balsad.base.checksum import crc32c
 _SCRIPT: Final = PATHS + load_script(__name__, "staging.sh")
 _BLOCK_BYTES: Final = 1 << 20
 _BLOCKS_AHEAD: Final = 16
-_SECTOR_BYTES: Final = 512
 _FAILURE_POLL_S: Final = 0.1
 _STAGED: Final = "staged"
 """The response of `survey_staged`, and the file in an archive that `link_staged` in placement.sh reads."""
@@ -62,9 +61,11 @@ def refer_to_staged(member_dir: str, db_id: str) -> None:
 
 
 def ensure_staged(hosts: Sequence[MemberHost], stamp: str, path: str, db_id: str) -> None:
-    """Send a local file to the hosts that lack it. It must still be the file that had this ID."""
+    """Send a local file to the hosts that lack an intact copy. It must still be the file that had this ID."""
     with uploading(hosts, stamp, db_id) as upload:
         if upload.hosts:
+            if not os.path.exists(path):
+                raise Problem("local-copy-damaged", path=path)
             with _reading(path, "progress.send") as blocks:
                 for block in blocks:
                     upload.write(block)
@@ -87,6 +88,9 @@ def uploading(hosts: Sequence[MemberHost], stamp: str, db_id: str = "") -> Itera
         upload = Upload([host for host, _ in pairs], programs, stamp, pool)
         try:
             yield upload
+        except BaseException:
+            upload.cancel()
+            raise
         finally:
             upload.end_input()
 
@@ -126,10 +130,21 @@ class Upload:
         expected = {program: _local_checksum(program, path) for program in set(self._programs)}
         for host, program, call in zip(self.hosts, self._programs, self._calls, strict=True):
             if call.result().split()[:1] != [expected[program]]:
-                discard(host, self._stamp)
                 raise Problem("transfer-damaged", host=host.place, member=host.name)
-        db_bytes = self._size - self._size % _SECTOR_BYTES
-        on_all(self.hosts, lambda host: _call(host, self._stamp, "commit_db", self._part, self.db_id, db_bytes))
+
+        def commit_on(task: tuple[MemberHost, str]) -> None:
+            host, program = task
+            _call(host, self._stamp, "commit_db", self._part, self.db_id, program, expected[program])
+
+        on_all(list(zip(self.hosts, self._programs, strict=True)), commit_on)
+
+    def cancel(self) -> None:
+        """Remove what has arrived: no later run uses it, and the members may need the disk space."""
+        self.end_input()
+        pairs = zip(self.hosts, self._calls, strict=True)
+        received = [host for host, call in pairs if call.exception() is None]
+        with suppress(Problem):  # the reason for the cancellation is reported instead
+            on_all(received, lambda host: discard(host, self._stamp))
 
     def end_input(self) -> None:
         queues, self._queues = self._queues, []

@@ -163,6 +163,8 @@ link_staged() {
     if [ ! -f "$new/staged" ]; then return; fi
     read -r staged log_bytes < "$new/staged"
     ln "db.$staged" "$new/snap/db" 2> /dev/null || cp "db.$staged" "$new/snap/db"
+    # The ID begins with the file's size. What follows the last whole sector is the checksum of a snapshot.
+    dd if=/dev/null of="$new/snap/db" bs=1 seek=$((${staged%-*} / 512 * 512)) 2> /dev/null
     for segment in "$new"/wal/*.wal; do dd if=/dev/null of="$segment" bs=1 seek="$log_bytes" 2> /dev/null; done
     rm "$new/staged"
 }

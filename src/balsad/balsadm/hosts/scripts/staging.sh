@@ -5,9 +5,16 @@ set -eu
 umask 077
 work="${side:-$data}/repair.$stamp"
 
+# ID. The file may have waited for a long time since it was received.
+is_intact() {
+    [ -f "$work/db.$1" ] && [ -f "$work/checksum" ] && read -r program checksum < "$work/checksum" || return 1
+    case $program in cksum | md5sum) ;; *) return 1 ;; esac
+    case $("$program" < "$work/db.$1") in "$checksum "*) ;; *) return 1 ;; esac
+}
+
 # ID. Prints "staged", or else the checksum programs of the host.
 survey_staged() {
-    if [ -f "$work/db.$1" ]; then echo staged; return; fi
+    if is_intact "$1"; then echo staged; return; fi
     for program in cksum md5sum; do
         if command -v "$program" > /dev/null; then echo "$program"; fi
     done
@@ -30,10 +37,10 @@ receive_db() {
     "$2" < "$part"
 }
 
-# PART ID SIZE. SIZE leaves out the checksum of a snapshot.
+# PART ID PROGRAM CHECKSUM
 commit_db() {
     test -f "$work/db.$1"
-    dd if=/dev/null of="$work/db.$1" bs=1 seek="$3" 2> /dev/null
+    echo "$3 $4" > "$work/checksum"
     sync "$work/db.$1" 2> /dev/null || sync
     mv "$work/db.$1" "$work/db.$2"
 }

@@ -370,7 +370,10 @@ class Runner:
                 if isinstance(problem, HostUnreachable):
                     self._mention_removal(operation, str(problem.facts["member"]))
                 problem.code = PARTLY
-                problem.suggest("balsadm recover resume", "balsadm recover abandon")
+                if problem.id == "local-copy-damaged":
+                    problem.suggest("balsadm recover abandon")
+                else:
+                    problem.suggest("balsadm recover resume", "balsadm recover abandon")
             raise problem from problem.__cause__
 
 

@@ -54,6 +54,7 @@ def place(host: MemberHost, db: str) -> None:
 
 
 def require_nothing_staged(host: MemberHost, db: str) -> None:
+    assert not list(Path(host.data_dir).glob("repair.*/db.*"))
     with pytest.raises(HostFailed):
         place(host, db)
     assert Path(host.data_dir, "member/snap/db").read_text() == "old"
@@ -89,6 +90,30 @@ def test_the_file_is_read_once_for_all_hosts_and_not_sent_again(hosts, db: str) 
     assert [(meter.done_bytes, meter.total_bytes) for meter in meters] == [(len(PAGES) + 32,) * 2]
 
 
+@pytest.mark.parametrize("has_cksum", [True, False])
+@pytest.mark.parametrize("damaged", ["db.*", "checksum"])
+def test_a_copy_that_was_damaged_on_its_host_is_sent_again(
+    damaged: str, has_cksum: bool, hosts, db: str, monkeypatch
+) -> None:
+    if not has_cksum:
+        monkeypatch.setattr(shutil, "which", lambda _: None)
+    staging.ensure_staged(hosts, STAMP, db, staging.identify(db))
+    (path,) = Path(hosts[0].data_dir).glob(f"repair.*/{damaged}")
+    path.write_bytes(path.read_bytes()[::-1])
+
+    with staging.uploading(hosts, STAMP, staging.identify(db)) as upload:
+        assert upload.hosts == hosts[:1]
+    staging.ensure_staged(hosts, STAMP, db, staging.identify(db))
+
+    place(hosts[0], db)
+    assert Path(hosts[0].data_dir, "member/snap/db").read_bytes() == PAGES
+
+
+def test_a_local_file_that_is_missing_is_reported_like_a_damaged_one(hosts, db: str) -> None:
+    with pytest.raises(Problem, match="local-copy-damaged"):
+        staging.ensure_staged(hosts, STAMP, f"{db}.missing", staging.identify(db))
+
+
 def test_a_local_file_that_has_changed_is_not_staged(hosts, db: str) -> None:
     db_id = staging.identify(db)
     Path(db).write_bytes(PAGES + b"d" * 32)
@@ -110,4 +135,5 @@ def test_a_damaged_transfer_is_not_staged(damage: str, problem: str, hosts, db: 
     with pytest.raises(Problem, match=problem):
         staging.ensure_staged(hosts, STAMP, db, staging.identify(db))
 
-    require_nothing_staged(hosts[0], db)
+    for host in hosts:
+        require_nothing_staged(host, db)
