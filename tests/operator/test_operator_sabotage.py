@@ -22,6 +22,7 @@ def test_each_kind_of_operation_has_a_scenario(kind):
 
 @pytest.mark.slow
 @pytest.mark.long
+@pytest.mark.timeout(1900)
 def test_one_case_of_each_kind(tmp_path):
     random = Random(SEED)
     names = "+".join(random.choice(names) for names in BY_KIND.values())

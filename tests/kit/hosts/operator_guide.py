@@ -192,6 +192,9 @@ class Host:
             assert result.status == 0 or "etcdserver: unhealthy cluster" in result.err, result
             return result if result.status == 0 else None
 
+        # The member that was added before may still be starting. An addition that times out could not be repeated.
+        connection = words[: words.index("member")]
+        wait_until(lambda: self.try_etcdctl(*connection, "get", "any").status == 0, "the cluster has a quorum")
         return wait_until(add, "the cluster accepts a new member", interval_s=0.5)
 
     def try_etcdctl(self, *words: str) -> Said:
@@ -225,8 +228,9 @@ class Host:
         outputs: list[str] = []
 
         def is_satisfied() -> bool:
-            outputs.append(self.etcdctl(*words).out)
-            return holds(outputs[-1])
+            result = self.try_etcdctl(*words)
+            outputs.append(result.err if result.status else result.out)
+            return result.status == 0 and holds(result.out)
 
         wait_until(
             is_satisfied, lambda: f"{self.name}: etcdctl {' '.join(words)} prints\n{outputs[-1]}", interval_s=0.2

@@ -125,6 +125,7 @@ class TlsCluster:
             "initial-advertise-peer-urls": peer,
             "initial-cluster": ",".join(f"{self.name(other)}=https://{other.address}:2380" for other in self.hosts),
             "initial-cluster-token": "etcd-cluster",
+            "bcrypt-cost": "4",  # at the default, a login takes seconds on a busy machine
             "initial-cluster-state": "new",
             "election-timeout": "3000",
             "heartbeat-interval": "300",

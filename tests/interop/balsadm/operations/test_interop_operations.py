@@ -401,7 +401,8 @@ def test_a_quota_that_is_not_reported_is_read_from_the_process(single, monkeypat
     monkeypatch.setattr(ClusterClient, "quota_bytes", lambda *_: None)
     assert "quota-read-from-process" in [finding["id"] for finding in run("recover space")["findings"]]
 
-    monkeypatch.setattr(MemberHost, "survey", Mock(side_effect=HostUnreachable("m1", "m1", "refused")))
+    unreachable = Mock(side_effect=HostUnreachable("m1", "m1", "refused"))
+    monkeypatch.setattr("balsad.balsadm.hosts.inspection.survey_host", unreachable)
     findings = run("recover space", 1, "quota-unobserved")["findings"]
     assert "hosts-not-inspected" in [finding["id"] for finding in findings]
 
