@@ -149,7 +149,8 @@ class Window:
         texts, action, other = self._context.text, journal.open, journal.maintenance
         if action is not None and _is_recent(action.at):
             raise GuardBusyError(action_text(texts, action), action.host)
-        if other is None or other.owner in self._owners or other.until <= time.time():
+        # A window that was closed ends before it was written, however far this machine's clock is behind.
+        if other is None or other.owner in self._owners or other.until <= max(time.time(), other.written):
             return
         if _is_recent(other.written):
             activity = texts("guard.window", operation=other.operation, time=format_local_time(other.until))

@@ -195,6 +195,16 @@ def test_a_window_excludes_other_operations_until_it_is_closed_by_resume(cluster
             pass
 
 
+def test_a_closed_window_excludes_no_machine_whose_clock_is_behind(clusters, monkeypatch):
+    with maintenance(guard_context(), "upgrade"):
+        pass
+    earlier = time.time() - 10
+    monkeypatch.setattr(time, "time", lambda: earlier)
+
+    with maintenance(guard_context(), "restart"):
+        assert open_action_log(guard_context()).read().maintenance.operation == "restart"
+
+
 def test_a_running_action_excludes_every_window_but_its_own(clusters):
     log = open_action_log(guard_context())
     action = ActionRecord(action="space", runner=f"{socket.gethostname()}:1", at=time.time(), why=Reason("full"))
