@@ -263,6 +263,13 @@ def _write_client_files(directory, pki):
     return "".join(f'{name} = "{path}"\n' for name, path in files.items()), context
 
 
+def _reap_orphans():
+    """This is PID 1. Each zombie would slow the clock's search for runnable threads."""
+    with suppress(ChildProcessError):
+        while os.waitpid(-1, os.WNOHANG)[0]:
+            pass
+
+
 @contextmanager
 def thread_site(directory, random, size=None, series="", has_tls=None):
     """The seed chooses what is not given. At least one host is spare."""
@@ -273,6 +280,7 @@ def thread_site(directory, random, size=None, series="", has_tls=None):
     print(f"{size} members at {series}, {'with' if pki else 'without'} TLS")
     tls_lines, tls = _write_client_files(directory, pki) if pki else ("", None)
     with ExitStack() as stack:
+        stack.callback(_reap_orphans)
         hosts = [ThreadHost(directory, number, series, pki) for number in range(1, max(3, size + 1) + 1)]
         for host in hosts:
             stack.callback(host.close)
