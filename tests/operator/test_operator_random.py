@@ -19,6 +19,7 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
 SEEDS = {
     "two-restores-in-one-second": 5,
     "only-endpoint-is-gone": 102,
+    "only-endpoint-has-lost-its-data": 382,
     "writes-before-a-restore-resumes": 21,
     "neighbour-and-reinstallation": 24,
     "renewal-with-a-removed-endpoint": 46,

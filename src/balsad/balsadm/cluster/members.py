@@ -260,18 +260,16 @@ async def without_foreign_endpoints(
     *,
     may_be_silent: bool = False,
     needs_one_cluster: bool = False,
+    others_id: str = "",
 ) -> Client:
     """The client, or a replacement without the endpoints that belong to another cluster.
 
     Calls rotate over the endpoints, so a foreign one would receive some of them. If no endpoint responds for this
     cluster, `other_urls` (the recorded addresses of its members) are tried. If those fail too, the cluster may have a
     new ID and the client is kept, unless `may_be_silent` is set and only a minority of the endpoints is foreign.
-    Without a `cluster_id`, `needs_one_cluster` selects the cluster that most endpoints belong to.
+    Without a `cluster_id`, `needs_one_cluster` selects the cluster that most endpoints belong to. If none responds,
+    it selects those of `other_urls` that belong to the cluster `others_id`.
     """
-    if not cluster_id and needs_one_cluster and len(endpoints) > 1:
-        return await _with_prevailing_cluster(client, endpoints)
-    if not cluster_id or len(endpoints) + len(other_urls) < 2:
-        return client
 
     async def id_at(endpoint: str) -> str:
         try:
@@ -281,6 +279,13 @@ async def without_foreign_endpoints(
         except RequestError as error:
             return "?" if isinstance(error, UserEmptyError) else ""
 
+    if not cluster_id and needs_one_cluster:
+        if others_id and other_urls and not any(await run_concurrently(client, map(id_at, endpoints))):
+            cluster_id = others_id
+        elif len(endpoints) > 1:
+            return await _with_prevailing_cluster(client, endpoints)
+    if not cluster_id or len(endpoints) + len(other_urls) < 2:
+        return client
     ids = await run_concurrently(client, map(id_at, endpoints))
     own = [endpoint for endpoint, id in zip(endpoints, ids, strict=True) if id in ("", "?", cluster_id)]
     if cluster_id not in ids and "?" not in ids:

@@ -85,6 +85,7 @@ class ClusterSession:
                 self.recorded_id,
                 self.other_urls,
                 needs_one_cluster=self.needs_one_cluster,
+                others_id="".join(record.cluster_id for record in self.recorded[-1:]),
             )
         )
         try:
