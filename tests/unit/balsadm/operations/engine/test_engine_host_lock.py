@@ -9,11 +9,13 @@ import time
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.operations.engine import host_lock
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
 from balsad.balsadm.operations.engine.timing import TIMING
 
@@ -38,7 +40,8 @@ def lock(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
 def test_a_lock_that_is_renewed_is_refused_with_its_holder(lock: HostLock, monkeypatch: pytest.MonkeyPatch) -> None:
     second = replace(lock, owner=OTHER)
     lock.take(creates=True)
-    monkeypatch.setattr(time, "sleep", lambda _: lock.renew())
+    # Only for that module: `subprocess` also sleeps, while the renewal waits for its shell.
+    monkeypatch.setattr(host_lock, "time", SimpleNamespace(sleep=lambda _: lock.renew()))
 
     with pytest.raises(LockedError) as caught:
         second.take()
