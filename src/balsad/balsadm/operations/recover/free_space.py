@@ -35,6 +35,7 @@ BACKUP: Final = "before.db"
 _STILL_S: Final = 5.0
 _WATCHERS_S: Final = 20
 _SLOW_WATCHERS: Final = "etcd_debugging_mvcc_slow_watcher_total"
+_DEFRAGMENTATIONS: Final = "etcd_disk_backend_defrag_duration_seconds_count"
 _UNEVEN_BYTES: Final = 256 << 10
 
 
@@ -97,7 +98,10 @@ class SpaceGoal(Goal[SpacePlan]):
                 _require_compacted(survey.cluster, member, plan.revision)
             size, free = member.status.dbSize, member.status.dbSize - member.status.dbSizeInUse
             # Clients keep writing, so only a file that has not shrunk at all shows a missing defragmentation.
-            if size >= survey.baseline.db_bytes.get(member.name, 0) and free > max(size // 2, _UNEVEN_BYTES):
+            if size < survey.baseline.db_bytes.get(member.name, 0):
+                continue
+            # Pages that a compaction has freed count as used until a later commit, so the member's count is asked too.
+            if free > max(size // 2, _UNEVEN_BYTES) or survey.cluster.metrics(member).value(_DEFRAGMENTATIONS) == 0:
                 raise Problem("goal-not-defragmented", member=member.name, size=humanize_bytes(free))
 
 
