@@ -244,13 +244,15 @@ def _fill(operator, key_of):
 
 
 def fill_with_history(operator, names):
-    _fill(operator, lambda number: "app/large")
     oracle = operator.oracle
 
-    def has_space():
-        return all(int(oracle.call(at, "maintenance/status")["dbSize"]) < QUOTA_BYTES for at in oracle.addresses())
+    def largest(field):
+        return max(int(oracle.call(at, "maintenance/status")[field]) for at in oracle.addresses())
 
-    return Task(["recover", "space"], names, has_space)
+    # An earlier task may have filled the first quota with keys, and raised it. Those keys remain.
+    limit = max(QUOTA_BYTES, largest("dbSizeInUse") + QUOTA_BYTES // 4)
+    _fill(operator, lambda number: "app/large")
+    return Task(["recover", "space"], names, lambda: largest("dbSize") < limit)
 
 
 def fill_with_keys(operator, names):
