@@ -188,3 +188,10 @@ def test_a_goal_round_trips_through_the_journal(sample: Path, tmp_path: Path) ->
     operation.journal.facts |= {"goal": json.loads(json.dumps(facts_of(goal)))}
 
     assert operation.goal == goal
+
+
+def test_plans_have_the_database_that_is_staged_on_the_hosts(tmp_path: Path) -> None:
+    rebuild, member = (load(RESUMED.with_stem(f"{kind}-staged"), tmp_path).plan for kind in ("rebuild", "member"))
+
+    assert (rebuild.db_id, rebuild.stages_first, rebuild.applied_log[0]) == ("16384-b230de1d", True, 4)
+    assert (member.db_id, member.has_own_seed) == ("20512-04ff1a67", False)
