@@ -48,6 +48,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(
         ("demo-unrepaired", "nobody-answers", "no-voting-member", "not-in-time", "no-successor"), ("balsadm status",)
     ),
+    **dict.fromkeys(("settings-without-file", "no-model"), ("balsadm status",)),  # a repetition would be refused too
     **dict.fromkeys(("command-elsewhere", "ui-read-only"), ()),
     **dict.fromkeys(("settings-not-editable", "settings-behind-wrapper", "ca-not-loaded"), ("balsadm restart",)),
     **dict.fromkeys(("snapshot-url", "no-such-snapshot"), ("balsadm backup list --target {url}",)),
