@@ -10,14 +10,18 @@ from pathlib import Path
 import pytest
 
 from tests.kit.clusters.clusters import Cluster, cluster
+from tests.kit.clusters.settling import ELECTION_MS
 from tests.kit.processes.servers import Member, Program, real, start
 from tests.kit.programs.tweaked_member import tweaked
+from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.real
 
 ON = "--experimental-enable-lease-checkpoint"
 TTL = 100
 PASSED_S = 4
+EXTENSION_S = ELECTION_MS // 1000
+"""A new leader lengthens every lease by an election timeout."""
 
 
 def quick() -> Program:
@@ -36,6 +40,14 @@ def left(text: str) -> int:
     return int(match[1])
 
 
+def await_checkpoints(leader: Member, lease_count: int = 1) -> None:
+    """Until each lease has a checkpoint that was taken `PASSED_S` from now, or later. Nothing else may write."""
+    time.sleep(PASSED_S)
+    applied = "etcd_server_proposals_applied_total"
+    goal = leader.metric(applied) + leader.metric("etcd_server_proposals_pending") + lease_count + 1
+    wait_until(lambda: leader.metric(applied) >= goal, "the next checkpoints")
+
+
 def is_counted_from(start_s: float, output: str) -> bool:
     """Whether the lease had its whole TTL at `start_s` or later, however long the commands since then took."""
     return left(output) >= TTL - 1 - (time.monotonic() - start_s)
@@ -49,15 +61,14 @@ def test_a_new_leader_keeps_the_remaining_ttl(tmp_path: Path, kinds: str) -> Non
         members.make_leader("m1")
         lease = grant(members)
         fresh = grant(members)
-        time.sleep(PASSED_S)
+        await_checkpoints(members.members["m1"], 2)
         renewed_s = time.monotonic()
         assert f"keepalived with TTL({TTL})" in members.ctl("lease", "keep-alive", "--once", fresh, at="m2")
 
         members.make_leader("m2")
 
-        # The new leader lengthens every lease by an election timeout.
         for name in ("m1", "m2", "m3"):
-            assert left(members.ctl("lease", "timetolive", lease, at=name)) <= TTL - PASSED_S + 2
+            assert left(members.ctl("lease", "timetolive", lease, at=name)) <= TTL - PASSED_S + EXTENSION_S
             assert is_counted_from(renewed_s, members.ctl("lease", "timetolive", fresh, at=name))
         # When balsad leads again, it honours the checkpoint that the other leader cleared.
         renewed_s = time.monotonic()
@@ -83,12 +94,12 @@ def test_a_restart_keeps_the_remaining_ttl_if_checkpoints_are_persisted(tmp_path
     flags = (ON, f"{ON}-persist") if persist else (ON,)
     with start(quick(), tmp_path / "data", *flags) as member:
         lease = grant(member)
-        time.sleep(PASSED_S)
+        await_checkpoints(member)
         assert left(member.etcdctl("lease", "timetolive", lease)) <= TTL - PASSED_S
     restarted_s = time.monotonic()
     with start(quick(), tmp_path / "data", *flags, like=member) as again:
         output = again.etcdctl("lease", "timetolive", lease)
-        assert left(output) <= TTL - PASSED_S + 2 if persist else is_counted_from(restarted_s, output)
+        assert left(output) <= TTL - PASSED_S + EXTENSION_S if persist else is_counted_from(restarted_s, output)
 
 
 def test_the_feature_gate_enables_checkpoints(tmp_path: Path) -> None:
@@ -96,9 +107,9 @@ def test_the_feature_gate_enables_checkpoints(tmp_path: Path) -> None:
     gates = "--feature-gates=LeaseCheckpoint=true,LeaseCheckpointPersist=true"
     with start(quick(), tmp_path / "data", gates) as member:
         lease = grant(member)
-        time.sleep(PASSED_S)
+        await_checkpoints(member)
     with start(quick(), tmp_path / "data", gates, like=member) as again:
-        assert left(again.etcdctl("lease", "timetolive", lease)) <= TTL - PASSED_S + 2
+        assert left(again.etcdctl("lease", "timetolive", lease)) <= TTL - PASSED_S + EXTENSION_S
 
 
 @pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes five minutes: BALSAD_SOAK=1")
