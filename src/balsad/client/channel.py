@@ -378,6 +378,15 @@ class Channel:
             metadata += (("grpc-timeout", timeout_text(left_ms)),)
         return metadata
 
+    def disconnect(self) -> None:
+        """Close the connections, while no call is in progress. The next call opens them again."""
+        self._started = False
+        for link in self.links:
+            link.close()
+        if self._outage_timer is not None:
+            self._outage_timer.cancel()
+            self._outage_timer = None
+
     # ---- choosing a connection
 
     def start(self) -> None:

@@ -100,6 +100,7 @@ class Link:
         for open_wire in [*self._draining, *([] if wire is None else [wire])]:
             open_wire.close()
         self._draining.clear()
+        self.is_resting = False
 
     def disown(self) -> None:
         """Drop the connections without notifying the server."""

@@ -110,6 +110,11 @@ class ClusterSession:
         except RequestError as error:
             raise self.problem_of(error) from error
 
+    def disconnect(self) -> None:
+        """Until the next request."""
+        if "client" in vars(self):
+            self.client.channel.disconnect()
+
     def close(self) -> None:
         """Disconnect. The next request reads the cluster file again and reconnects."""
         if "client" in vars(self):

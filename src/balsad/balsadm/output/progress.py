@@ -6,6 +6,7 @@ Code that passes over much data declares a `stage`. A command shows those of its
 from __future__ import annotations
 
 import io
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
@@ -29,12 +30,13 @@ class Meter(Protocol):
 
 
 _Display: TypeAlias = Callable[[str, int], AbstractContextManager[Meter]]
-_display: Final[ContextVar[_Display | None]] = ContextVar("display", default=None)
+_display: Final[ContextVar[tuple[int, _Display] | None]] = ContextVar("display", default=None)
+"""With the ID of the command's thread."""
 
 
 @contextmanager
 def showing_stages(display: _Display) -> Iterator[None]:
-    token = _display.set(display)
+    token = _display.set((threading.get_ident(), display))
     try:
         yield
     finally:
@@ -43,7 +45,8 @@ def showing_stages(display: _Display) -> Iterator[None]:
 
 @contextmanager
 def stage(text_id: str, total_bytes: int) -> Iterator[Advance]:
-    if (display := _display.get()) is None:
+    thread, display = _display.get() or (0, None)
+    if display is None or thread != threading.get_ident():
         yield int
         return
     with display(text_id, total_bytes) as meter:

@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 from contextlib import nullcontext, suppress
 from pathlib import Path
 from unittest.mock import Mock
@@ -18,6 +19,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import gate, observation, verification
@@ -30,6 +32,7 @@ from balsad.balsadm.operations.engine.runner import KINDS, Runner
 from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan
+from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
 from balsad.errors import MemberNotFoundError, RequestError
 from balsad.server.offline.db_store import open_buckets
@@ -405,6 +408,29 @@ def test_a_quota_that_is_not_reported_is_read_from_the_process(single, monkeypat
     monkeypatch.setattr("balsad.balsadm.hosts.inspection.survey_host", unreachable)
     findings = run("recover space", 1, "quota-unobserved")["findings"]
     assert "hosts-not-inspected" in [finding["id"] for finding in findings]
+
+
+@pytest.mark.parametrize("command", ["restart", "recover reset"])
+def test_no_idle_connection_delays_the_stop_of_a_member(single, monkeypatch, command):
+    """etcd waits 6 s for a client that does not respond to its GOAWAY. The lock's own connections do respond."""
+    loops, connected, own, call = [], [], SmallLoop.own, ShellSupervisor._call
+
+    def record(loop, sock):
+        own(loop, sock)
+        if threading.current_thread() is threading.main_thread():
+            loops.append(loop)
+
+    def control(supervisor, function, *args, **options):
+        if not connected:
+            connected.append([sock for loop in loops for sock in loop._sockets if sock.fileno() >= 0])
+        call(supervisor, function, *args, **options)
+
+    monkeypatch.setattr(SmallLoop, "own", record)
+    monkeypatch.setattr(ShellSupervisor, "_call", control)
+
+    run(command)
+
+    assert loops and connected == [[]]
 
 
 def test_cleaning_holds_the_lock_and_is_verified(single, before, monkeypatch):

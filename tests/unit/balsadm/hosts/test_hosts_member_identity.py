@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -13,9 +14,10 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts import detection
 from balsad.balsadm.hosts.detection import survey_host
-from balsad.balsadm.hosts.inspection import find_host
+from balsad.balsadm.hosts.inspection import find_host, inspect_installation, reinspect, surveying_once
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 from tests.kit.hosts.described import described_hosts
 from tests.kit.programs.fake_etcd import running
@@ -49,6 +51,22 @@ def test_a_config_file_after_a_space_is_read_over_ssh(tmp_path: Path, monkeypatc
         servers = survey_host(MemberHost(name="m1", ssh="mock")).servers
 
     assert [server.data_dir for server in servers if server.name == tmp_path.name] == [f"{tmp_path}/data"]
+
+
+def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    surveyed = Mock(wraps=survey_host)
+    monkeypatch.setattr("balsad.balsadm.hosts.inspection.survey_host", surveyed)
+    settings = {"data-dir": "/nonexistent/data", "start": "true", "stop": "true", "ssh": ""}
+
+    @surveying_once()
+    def plan() -> None:
+        installations = [inspect_installation(KnownMember(name=name), settings) for name in ("m1", "m2")]
+        on_all([installation.host for installation in installations], reinspect)
+
+    plan()
+    plan()
+
+    assert [call.args[0].name for call in surveyed.call_args_list] == ["m1", "m2", "m1", "m2"]
 
 
 def member(member_id: int, peer_port: int, *, responds: bool) -> MemberStatus:

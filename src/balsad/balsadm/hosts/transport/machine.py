@@ -8,6 +8,7 @@ import zlib
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
+from contextvars import copy_context
 from dataclasses import dataclass, replace
 from typing import IO, Final, TypeVar, cast
 from urllib.parse import urlsplit
@@ -160,5 +161,5 @@ def machine_of(host: MemberHost) -> Machine:
 def on_all(hosts: Sequence[T], action: Callable[[T], R]) -> list[R]:
     """On all hosts at the same time. Raises the first Problem, once all have ended."""
     with ThreadPoolExecutor(max(1, len(hosts))) as pool:
-        futures = [pool.submit(action, host) for host in hosts]
+        futures = [pool.submit(copy_context().run, action, host) for host in hosts]
     return [future.result() for future in futures]

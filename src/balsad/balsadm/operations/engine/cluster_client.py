@@ -174,8 +174,14 @@ class ClusterClient(BlockingClient):
 
     def follow(self, endpoints: Sequence[str]) -> None:
         """Ask at these endpoints from now on: members may have moved."""
-        if wanted := list(dict.fromkeys(endpoints)):
-            self.client = self.client if wanted == self.client.endpoints else self.client.only(*wanted)
+        if (wanted := list(dict.fromkeys(endpoints))) and wanted != self.client.endpoints:
+            self.client.channel.disconnect()
+            self.client = self.client.only(*wanted)
+
+    def disconnect(self) -> None:
+        """Before a member is stopped. etcd waits 6 s for a client that does not respond to its GOAWAY."""
+        self.client.channel.disconnect()
+        self._session.disconnect()
 
     def memberships(self, endpoints: Sequence[str]) -> list[Membership]:
         """The member list of each server that responds at these endpoints."""

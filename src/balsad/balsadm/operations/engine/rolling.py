@@ -285,4 +285,5 @@ class RollingOperation(Operation[P]):
 
     def _reconfigure(self, change: MemberChange, *, undo: bool = False) -> None:
         stamp, restores = change.reverses or self.journal.stamp, undo != bool(change.reverses)
+        self.cluster.disconnect()
         supervisor_of(change.host).reconfigure(change.files, stamp, undo=restores, timeout_s=change.timeout_s)

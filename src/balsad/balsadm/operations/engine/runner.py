@@ -30,6 +30,7 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.inspection import surveying_once
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
@@ -134,6 +135,7 @@ class Runner:
         earlier = journal.supersedes
         cluster_lock = lock.ClusterLock(cluster, Owner.of(journal), Owner.of(earlier) if earlier else None)
 
+        @surveying_once()
         def plan() -> Operation[P] | None:
             planned = make_plan()
             if planned is None:
@@ -304,6 +306,7 @@ class Runner:
             cluster_lock.require_held()
             if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts, baseline)):
                 pass_gate(step.disrupts)
+            operation.cluster.disconnect()
 
         operation.runtime = Runtime(
             session=self.session,

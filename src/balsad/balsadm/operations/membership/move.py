@@ -276,6 +276,7 @@ class MoveMember(MembershipChange[MovePlan]):
         plan, host, url = self.plan, self.plan.change.host, self.plan.peer_urls[0]
         if addresses.is_assigned(machine_of(host), addresses.host_of(url)):
             return
+        self.cluster.disconnect()
         supervisor_of(host).stop()
         is_open = machine_of(plan.witness or host).can_connect(url)
         supervisor_of(host).start()
