@@ -280,14 +280,25 @@ def _read_db_state(view: View) -> _DbState:
 
 
 def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition:
+    requests: dict[int, tuple[str, int]] = {}  # by index: the operation if it is a write, and the checksum
+
+    def abridge(entry: Entry) -> Entry:
+        """A log may have gigabytes of values."""
+        requests.pop(entry.index, None)  # a later leader has replaced it
+        if entry.index <= start.index or entry.type != EntryType.NORMAL or not entry.data:
+            return entry
+        requests[entry.index] = (_write_in(entry), zlib.crc32(entry.data))
+        return Entry(entry.type, entry.term, entry.index, b"")
+
     try:
         start = (valid_snapshot_entries(disk, wal_dir) or [WalSnapshot()])[-1]
-        replay = read_log(disk, wal_dir, start)
+        replay = read_log(disk, wal_dir, start, abridge)
     except StorageError as error:
         return replace(db.position(name), reason=str(error))
     entries, commit = replay.entries, replay.hard_state.commit
     last = entries[-1] if entries else start
-    writes = {entry.index: operation for entry in entries if (operation := _write_in(entry))}
+    kept = {entry.index: requests[entry.index] for entry in entries if entry.index in requests}
+    writes = {index: operation for index, (operation, _) in kept.items() if operation}
     unapplied = sum(index > db.stored.index and operation in _KEY_WRITES for index, operation in writes.items())
     # Without a db file, only a log that begins with the first entry has all members.
     members, removed = _members_after(db.stored, entries, commit) if db.revision or not start.index else ((), ())
@@ -303,9 +314,7 @@ def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition
         terms=_terms([(start.index, start.term), *((entry.index, entry.term) for entry in entries)]),
         changed=max((entry.index for entry in entries if entry.type != EntryType.NORMAL), default=0),
         writes=tuple(writes),
-        checksums={
-            entry.index: zlib.crc32(entry.data) for entry in entries if entry.type == EntryType.NORMAL and entry.data
-        },
+        checksums={index: checksum for index, (_, checksum) in kept.items()},
         revision=db.revision + unapplied if db.revision else 0,
         members=members,
         removed=frozenset(removed),

@@ -13,6 +13,7 @@ Source: etcd server/wal/decoder.go, wal.go.
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from typing import Final
 
 from balsad.base.checksum import crc32c
@@ -291,10 +292,11 @@ class Decoder:
         return WalError(self.path, reason, offset=self.start)
 
 
-def replay(decoder: Decoder, start: WalSnapshot) -> Replay:
+def replay(decoder: Decoder, start: WalSnapshot, abridge: Callable[[Entry], Entry] | None = None) -> Replay:
     """Read a log to its end, without entries that were replaced later.
 
     Entries above the HardState's commit index may still be replaced, so they must not be applied yet.
+    `abridge` returns what is kept in memory of an entry.
     Raises: WalTornError, and other WalErrors for an invalid log.
     """
     metadata: bytes | None = None
@@ -306,7 +308,7 @@ def replay(decoder: Decoder, start: WalSnapshot) -> Replay:
     while True:
         kind = decoder.next()
         if kind == ENTRY:
-            entry = decoder.entry()
+            entry = decoder.entry() if abridge is None else abridge(decoder.entry())
             place = entry.index - first
             if place == len(entries):
                 entries.append(entry)
@@ -353,14 +355,14 @@ def replay(decoder: Decoder, start: WalSnapshot) -> Replay:
     return Replay(metadata or b"", hard_state, entries, is_from_leader=is_from_leader)
 
 
-def read_log(disk: Disk, path: str, start: WalSnapshot) -> Replay:
+def read_log(disk: Disk, path: str, start: WalSnapshot, abridge: Callable[[Entry], Entry] | None = None) -> Replay:
     """Read a log after `start`, without locking it; a torn end is ignored.
 
     Raises: WalNotFoundError, WalError. Source: etcd OpenForRead and ReadAll.
     """
     decoder = Decoder(disk, segments_from(disk, path, start.index), stop_when_torn=True)
     try:
-        return replay(decoder, start)
+        return replay(decoder, start, abridge)
     finally:
         decoder.close()
 

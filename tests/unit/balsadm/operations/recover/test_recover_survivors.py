@@ -5,6 +5,7 @@ from __future__ import annotations
 import resource
 import shutil
 import signal
+import tracemalloc
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -17,10 +18,12 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
+from balsad.balsadm.operations.engine.positions import read_copy
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
 from balsad.balsadm.texts.commands import commands_in
 from balsad.base.ports import HeldPort
+from balsad.client.sync import Client
 from balsad.testing import Member
 from tests.kit.programs.fake_etcd import running
 
@@ -69,6 +72,23 @@ def test_an_empty_wal_dir_counts_as_unreadable(tmp_path: Path) -> None:
     (survivor,) = survey([host], str(tmp_path / "work"))
 
     assert survivor.reason
+
+
+@pytest.mark.slow
+def test_the_values_of_a_log_are_not_kept_in_memory(tmp_path: Path) -> None:
+    with Member(data_dir=tmp_path / "data") as member, Client([member.endpoint], timeout=120) as client:
+        for _ in range(64):
+            client.put("key", bytes(1 << 19))
+
+    tracemalloc.start()
+    try:
+        position = read_copy("m1", str(tmp_path / "data"))
+        peak_bytes = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+
+    assert len(position.writes) == 64
+    assert peak_bytes < 16 << 20
 
 
 def test_lack_of_local_disk_space_is_not_reported_as_a_corrupt_wal(tmp_path: Path) -> None:
