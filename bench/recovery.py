@@ -163,12 +163,14 @@ def _sent_bytes() -> int:
     return total
 
 
-def _resident_bytes(pid: int) -> int:
-    """Of a process and all its descendants."""
+def _resident_bytes(pid: int, parent_command: bytes = b"") -> int:
+    """Of a process and all its descendants. Until a new process executes its program, it has its parent's memory."""
     with suppress(OSError):  # it has exited
-        own = int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+        command = Path(f"/proc/{pid}/cmdline").read_bytes()
+        pages = 0 if command == parent_command else int(Path(f"/proc/{pid}/statm").read_text().split()[1])
         lists = [path.read_text() for path in Path(f"/proc/{pid}/task").glob("*/children")]
-        return own + sum(_resident_bytes(int(child)) for child in " ".join(lists).split())
+        children = sum(_resident_bytes(int(child), command) for child in " ".join(lists).split())
+        return pages * os.sysconf("SC_PAGE_SIZE") + children
     return 0
 
 
