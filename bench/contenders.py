@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import platform
 import subprocess
 import sys
+import sysconfig
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,6 +30,16 @@ class Contender:
     build: str
     program: Program
     etcdutl: tuple[str, ...]
+
+
+def describe_interpreter() -> str:
+    """The interpreter that runs balsad, and the optimizations that its build configuration records."""
+    arguments = sysconfig.get_config_var("CONFIG_ARGS") or ""
+    options = (("PGO", "--enable-optimizations"), ("LTO", "--with-lto"))
+    recorded = " and ".join(name for name, option in options if option in arguments and f"{option}=no" not in arguments)
+    origin = " from conda-forge" if "conda-forge" in sys.version else ""
+    build = f"built with {recorded}" if recorded else "whose build configuration records neither PGO nor LTO"
+    return f"{platform.python_implementation()} {platform.python_version()}{origin}, {build}"
 
 
 def etcd(command: str = "") -> Contender:

@@ -43,7 +43,7 @@ FIGURES: Final[dict[str, tuple[str, str, int]]] = {
     "peak_anon_mib": ("peak anonymous memory", "MiB", 0),
     "restart_s": ("restart after kill -9", "s", 2),
     "cold_restart_s": ("restart, cold cache", "s", 2),
-    "writes_per_s": ("highest write rate", "/s", 0),
+    "leader_cpu_us": ("leader CPU per write", "us", 0),
     "write_p50_ms": ("write, p50", "ms", 2),
     "write_p99_ms": ("write, p99", "ms", 1),
     "get_p99_ms": ("get, p99", "ms", 1),

@@ -1,17 +1,16 @@
 """A Kubernetes control plane: three members with mutual TLS, and a model of one kube-apiserver on each.
 
 `kubeload/apiserver` sends the requests. A cell creates the objects, times an API server's first list, runs at a rate
-that both servers sustain, and then searches for the highest write rate. docs/PERFORMANCE.md describes the requests.
+that both servers sustain, and then writes as fast as possible. docs/PERFORMANCE.md describes the requests.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
-import math
 import os
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -30,11 +29,13 @@ GROUP: Final = "kubernetes"
 PROFILES: Final = ("1.34", "1.38")
 SIZES: Final = {
     "full": ControlPlane(),
-    "medium": ControlPlane(pods=12_000, nodes=400, rate=100, interval_s=20, intervals=2, bisections=2),
-    "short": ControlPlane(pods=2000, nodes=400, kinds=30, interval_s=5, intervals=2, bisections=None),
-    "quick": ControlPlane(pods=100, nodes=50, kinds=5, rate=50, interval_s=1, intervals=2, bisections=0),
+    "medium": ControlPlane(pods=12_000, nodes=400, rate=100, interval_s=20, intervals=2),
+    "short": ControlPlane(pods=2000, nodes=400, kinds=30, interval_s=5, intervals=2),
+    "quick": ControlPlane(pods=100, nodes=50, kinds=5, rate=50, interval_s=1, intervals=2, saturating_writes=200),
 }
-P99_MAX_MS: Final = 100.0
+WRITES_IN_FLIGHT: Final = 200
+ROUNDS_MAX: Final = 3
+_ATTEMPTS: Final = 3
 MEMBER_FLAGS: Final = (*FLAGS, f"--quota-backend-bytes={32 << 30}", "--snapshot-count=10000")
 """The snapshot count is kubeadm's."""
 
@@ -66,17 +67,18 @@ class _TlsSeat(Seat):
 
 
 @contextlib.contextmanager
-def _start_members(directory: Path, contender: Contender) -> Iterator[tuple[list[int], list[str]]]:
-    """Start three members. Yields their process IDs and the generator's flags for connecting to them."""
+def _start_members(directory: Path, contender: Contender) -> Iterator[tuple[Cluster, list[str]]]:
+    """Start three members. Yields them and the generator's flags for connecting to them."""
     authority = Authority(directory)
     seats = [_TlsSeat(f"m{number}") for number in range(3)]
     cluster = Cluster(directory, list(seats), (*MEMBER_FLAGS, "--watch-progress-notify-interval=5s"))
     try:
-        pids = [cluster.start(seat.name, contender.program, *seat.flags(authority)).process.pid for seat in seats]
+        for seat in seats:
+            cluster.start(seat.name, contender.program, *seat.flags(authority))
         cluster.wait_healthy()
         certificate, key = authority.issue("kube-apiserver")
         endpoints = ",".join(seat.tls_client_url for seat in seats)
-        yield pids, [f"-endpoints={endpoints}", f"-cacert={authority.file}", f"-cert={certificate}", f"-key={key}"]
+        yield cluster, [f"-endpoints={endpoints}", f"-cacert={authority.file}", f"-cert={certificate}", f"-key={key}"]
     finally:
         cluster.stop()
 
@@ -121,46 +123,26 @@ def _start_generator(settings: Settings, *flags: str) -> Iterator[_Generator]:
             process.kill()
 
 
-def highest_rate(is_sustained: Callable[[float], bool], sustained: float, bisections: int) -> float:
-    """Double a sustained rate until it fails, then bisect on a logarithmic scale. Returns a rate that was sustained."""
-    while is_sustained(2 * sustained):
-        sustained *= 2
-    failed = 2 * sustained
-    for _ in range(bisections):
-        rate = math.sqrt(sustained * failed)
-        if is_sustained(rate):
-            sustained = rate
-        else:
-            failed = rate
-    return sustained
-
-
-def _meets_limit(result: Sample) -> bool:
-    return not result["failed"] and result["write_p99_ms"] < P99_MAX_MS
-
-
-def _search(settings: Settings, generator: _Generator, steady: Sample) -> Sample:
-    """The highest write rate, which is 0 if even the steady rate missed the limit."""
-
-    def is_sustained(rate: float) -> bool:
-        settings.progress.update(f"{rate:.0f} writes per second")
-        return _meets_limit(generator.execute("run", rate=rate, intervals=1, p99_max_ms=P99_MAX_MS))
-
-    size = settings.control_plane
-    if size.bisections is None:
-        return {}
-    if not _meets_limit(steady):
-        return {"writes_per_s": 0.0}
-    return {"writes_per_s": highest_rate(is_sustained, size.rate, size.bisections)}
+def _saturate(cluster: Cluster, generator: _Generator, writes: int) -> Sample:
+    """The leader's CPU time per write with WRITES_IN_FLIGHT, and the number of failed requests. Raises LoadError."""
+    failed = 0.0
+    for _ in range(_ATTEMPTS):
+        leader = cluster.leader()
+        with Meter([cluster.members[leader].process.pid]) as meter:
+            failed += generator.execute("saturate", writes=writes, inflight=WRITES_IN_FLIGHT)["failed"]
+        if cluster.leader() == leader:
+            return {"leader_cpu_us": meter.servers_s / writes * 1e6, "failed": failed}
+    raise LoadError(f"the leader changed in each of {_ATTEMPTS} attempts to measure its CPU time")
 
 
 def measure(settings: Settings, contender: Contender, profile: str) -> Sample:
     size = settings.control_plane
     with (
         settings.temporary_directory() as directory,
-        _start_members(directory, contender) as (pids, connection_flags),
+        _start_members(directory, contender) as (cluster, connection_flags),
         _start_generator(settings, f"-profile={profile}", *connection_flags) as generator,
     ):
+        pids = [member.process.pid for member in cluster.members.values()]
         os.sync()
         with peak_memory(pids) as peak:
             paged = generator.execute("list", stream=False)
@@ -168,9 +150,11 @@ def measure(settings: Settings, contender: Contender, profile: str) -> Sample:
             generator.execute("watch")
             with Meter(pids) as members, Meter([generator.process.pid]) as clients:
                 steady = generator.execute("run", rate=size.rate, intervals=size.intervals)
+        saturated = _saturate(cluster, generator, size.saturating_writes)
         return {
             **steady,
-            **_search(settings, generator, steady),
+            **saturated,
+            "failed": steady["failed"] + saturated["failed"],
             "cpu_s": members.servers_s,
             "generator_cpu_s": clients.servers_s,
             "paged_list_s": paged["seconds"],
@@ -186,7 +170,7 @@ def cells(is_quick: bool) -> list[Cell]:
             GROUP,
             f"kube-apiserver {profile}, three members",
             thresholds.KUBERNETES,
-            lambda settings: settings.run_rounds(lambda contender: measure(settings, contender, profile), 1),
+            lambda settings: settings.run_rounds(lambda contender: measure(settings, contender, profile), ROUNDS_MAX),
         )
 
     return [cell(profile) for profile in PROFILES]

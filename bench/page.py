@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import itertools
 import json
+import math
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -18,16 +19,20 @@ from bench import published
 from bench.chart import bar_chart
 from bench.contenders import COMPILED, ETCD, ROOT, UNCOMPILED
 from bench.figures import OTHERS
-from bench.published import Line
+from bench.kubernetes import SIZES, WRITES_IN_FLIGHT
+from bench.published import Line, Readme
 from bench.stress import POD_BYTES
 
 BUILDS: Final = (UNCOMPILED, COMPILED)
 OTHERS_MAX: Final = 0.2
 PAGE: Final = "docs/PERFORMANCE.md"
 CHART: Final = "docs/images/throughput.svg"
-READMES: Final = ("README.md", "README.zh.md")
+READMES: Final = tuple(published.README_LABELS)
+LOAD_SHARE: Final = 0.5
+"""The share of a core that the sizing estimate gives to writes."""
 KUBERNETES_FIGURES: Final = (
     ("CPU time of the members, s", "cpu_s"),
+    (f"the leader's CPU time per write, with {WRITES_IN_FLIGHT} writes in flight, µs", "leader_cpu_us"),
     ("median of writes, ms", "write_p50_ms"),
     ("p99 of writes, ms", "write_p99_ms"),
     ("p99 of gets, ms", "get_p99_ms"),
@@ -48,8 +53,6 @@ STRESS_FIGURES: Final = (
     ("peak anonymous memory, MiB", "peak_anon_mib"),
 )
 _PART: Final = re.compile(r"(<!-- bench: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
-_README_RATIOS: Final = re.compile(r"\| [\d.]+x \| [\d.]+x \|$", re.MULTILINE)
-_README_VALUES: Final = re.compile(r"\| [\d,.]+ \| [\d,.]+ \|$", re.MULTILINE)
 
 Row = dict[str, Any]
 """One line of `bench.run --json`."""
@@ -66,13 +69,15 @@ class Run:
         """Raises RunError."""
         self._cells: dict[tuple[str, int], dict[str, Row]] = {}
         for row in map(json.loads, lines):
-            key = f"{row['group']}: {row['cell']}", row["conditions"]["pods"]
+            size = row["conditions"]["control_plane"] if row["group"] == "kubernetes" else row["conditions"]
+            key = f"{row['group']}: {row['cell']}", size["pods"]
             self._cells.setdefault(key, {})[row["form"]] = row
         self.rows = [row for rows_by_build in self._cells.values() for row in rows_by_build.values()]
         if missing := published.CELLS - {cell for cell, _ in self._cells}:
             raise RunError("these cells were not measured:\n" + "\n".join(sorted(missing)))
-        if len(commits := {row["conditions"]["commit"] for row in self.rows}) > 1:
-            raise RunError(f"the results are from several commits: {', '.join(sorted(commits))}")
+        for condition in ("commit", "interpreter"):
+            if len(values := {row["conditions"][condition] for row in self.rows}) > 1:
+                raise RunError(f"the results are from several {condition}s: {'; '.join(sorted(values))}")
 
     def sizes(self, line: Line) -> list[dict[str, Row]]:
         """A cell's rows by build, for each number of pods that it was measured with."""
@@ -84,12 +89,16 @@ class Run:
     def conditions(self, line: Line) -> Row:
         return _conditions(self.results(line))
 
-    def ratios(self, line: Line, figure: str) -> list[float]:
-        """balsad's figure divided by etcd's, for each build. Raises RunError."""
+    def both_builds(self, line: Line, figure: str) -> list[Row]:
+        """A figure of each build. Raises RunError."""
         rows_by_build = self.results(line)
         if rows_by_build.keys() != set(BUILDS):
             raise RunError(f"{line.cell}: both the compiled and the uncompiled build must be measured")
-        return [rows_by_build[build]["figures"][figure]["ratio"] for build in BUILDS]
+        return [rows_by_build[build]["figures"][figure] for build in BUILDS]
+
+    def ratios(self, line: Line, figure: str) -> list[float]:
+        """balsad's figure divided by etcd's, for each build. Raises RunError."""
+        return [result["ratio"] for result in self.both_builds(line, figure)]
 
 
 class Comparison(NamedTuple):
@@ -116,6 +125,7 @@ class Comparison(NamedTuple):
 class Table(NamedTuple):
     title: str
     comparisons: Sequence[Comparison]
+    has_ranges: bool = False
 
 
 def _conditions(rows_by_build: dict[str, Row]) -> Row:
@@ -136,16 +146,32 @@ def _ratio_table(run: Run, title: str, lines: Sequence[Line]) -> str:
     return markdown_table([title, "Uncompiled", "Compiled"], map(cells, lines))
 
 
+def _with_range(median: float, samples: Sequence[float], text: Callable[[float], str], unit: str = "") -> str:
+    """`27 (26-29)`, or only the median if the samples do not differ."""
+    low, high = text(min(samples, default=median)), text(max(samples, default=median))
+    return text(median) + unit + ("" if low == high else f" ({low}–{high})")
+
+
+def _value(result: Row, side: str, has_range: bool = True) -> str:
+    return _with_range(result[side], result[f"{side}_all"] if has_range else (), _number)
+
+
+def _ratio(result: Row, digits: int, has_range: bool = True) -> str:
+    if result["ratio"] is None:
+        return ""
+    return _with_range(result["ratio"], result["ratios"] if has_range else (), lambda value: f"{value:.{digits}f}", "x")
+
+
 def _value_table(table: Table) -> str:
     """A table has a column for the uncompiled build if that was measured, and otherwise one for the ratio."""
     has_both = all(UNCOMPILED in comparison.rows_by_build for comparison in table.comparisons)
 
     def cells(comparison: Comparison) -> list[str]:
         compiled = comparison.result(COMPILED)
-        values = [_number(compiled["ours"]), _number(compiled[ETCD])]
+        values = [_value(compiled, side, table.has_ranges) for side in ("ours", ETCD)]
         if has_both:
-            return [comparison.label, _number(comparison.result(UNCOMPILED)["ours"]), *values]
-        return [comparison.label, *values, "" if compiled["ratio"] is None else f"{compiled['ratio']:.2f}x"]
+            return [comparison.label, _value(comparison.result(UNCOMPILED), "ours", table.has_ranges), *values]
+        return [comparison.label, *values, _ratio(compiled, 2, table.has_ranges)]
 
     columns = ["Uncompiled", "Compiled", ETCD] if has_both else ["Compiled", ETCD, "Ratio"]
     return markdown_table([table.title, *columns], map(cells, table.comparisons))
@@ -153,7 +179,7 @@ def _value_table(table: Table) -> str:
 
 def _etcd_ahead(tables: Iterable[Table]) -> str:
     rows = []
-    for title, comparisons in tables:
+    for title, comparisons, _ in tables:
         for comparison in comparisons:
             for build in filter(comparison.is_etcd_ahead, comparison.rows_by_build):
                 result = comparison.result(build)
@@ -171,6 +197,66 @@ def _number(value: float) -> str:
 
 def _figure_table(title: str, rows_by_build: dict[str, Row], figures: Iterable[tuple[str, str]]) -> Table:
     return Table(title, [Comparison(label, rows_by_build, figure) for label, figure in figures])
+
+
+def _kubernetes_table(title: str, rows_by_build: dict[str, Row]) -> Table:
+    return _figure_table(title, rows_by_build, KUBERNETES_FIGURES)._replace(has_ranges=True)
+
+
+def _describe_control_plane(rows_by_build: dict[str, Row]) -> str:
+    size = _conditions(rows_by_build)["control_plane"]
+    runs = len(Comparison("CPU time", rows_by_build, "cpu_s").result(COMPILED)["ours_all"])
+    return (
+        f"The cluster has {size['pods']:,} pods of 10 kB, {size['nodes']:,} nodes and {size['kinds']} kinds."
+        f" The members' CPU time and the latencies are\nfrom {size['intervals'] * size['interval_s']:g} s at"
+        f" {size['rate']:g} writes per second. Compactions and each API server's full lists repeat every"
+        f" {size['interval_s']:g} s.\n"
+        + (f"Each figure is the median of {runs} runs, with their range." if runs > 1 else "Each column is one run.")
+    )
+
+
+def _larger_control_planes(run: Run) -> list[tuple[str, Table]]:
+    """The description and the table of each Kubernetes cell that was also measured at a larger size."""
+    larger = []
+    for line in published.KUBERNETES:
+        for results in run.sizes(line)[1:]:
+            title = f"{line.label}, {_conditions(results)['control_plane']['pods']:,} pods"
+            larger.append((_describe_control_plane(results), _kubernetes_table(title, results)))
+    return larger
+
+
+def _rough(value: float) -> str:
+    """Two significant digits."""
+    return f"{float(f'{value:.2g}'):,.0f}"
+
+
+def _sizing(run: Run) -> str:
+    line = published.KUBERNETES[0]
+    cost = Comparison("the leader's CPU time per write", run.results(line), "leader_cpu_us").result(COMPILED)
+    ours, theirs = cost["ours"], cost[ETCD]
+    writes_per_s = 1e6 / ours
+    per_node = SIZES["medium"].rate / SIZES["medium"].nodes
+    rows = [
+        ["Writes per second that one core serves", _rough(writes_per_s), f"1 s divided by {_number(ours)} µs"],
+        [
+            "Nodes whose writes one core serves",
+            _rough(writes_per_s * LOAD_SHARE / per_node),
+            f"{LOAD_SHARE * 100:g} % of that rate, at the model's {per_node:g} writes per second for each node",
+        ],
+        [
+            "Cores per member from which etcd is likely to be faster",
+            str(math.floor(theirs / ours) + 1),
+            f"The first whole number above etcd's {_number(theirs)} µs divided by {_number(ours)} µs",
+        ],
+    ]
+    return f"""\
+These are **estimates**, not measurements. They follow from the leader's CPU time per write under {line.label},
+on a core as fast as this machine's.
+
+{markdown_table(["Estimate for the compiled build", "Value", "Method"], rows)}
+
+They assume that the disk and the network keep up, that balsad uses one core, and that etcd spreads its work evenly over
+all cores. Lists, further API servers and memory can limit a cluster earlier, and Kubernetes supports 5,000 nodes."""
 
 
 def _describe_pods(rows_by_build: dict[str, Row]) -> str:
@@ -195,9 +281,7 @@ def _value_tables(run: Run) -> dict[str, list[Table]]:
     maintenance.insert(1, Comparison("anonymous memory after the start, MiB", run.results(published.START), "anon_mib"))
     pauses = [Comparison(line.label, run.results(line), "longest_ms") for line in published.PAUSES]
     return {
-        "kubernetes": [
-            _figure_table(line.label, run.results(line), KUBERNETES_FIGURES) for line in published.KUBERNETES
-        ],
+        "kubernetes": [_kubernetes_table(line.label, run.results(line)) for line in published.KUBERNETES],
         "restart": [Table(published.RESTART.label, restarts)],
         "latency": [Table("Latency", latencies)],
         "stress": [
@@ -221,19 +305,21 @@ def _throughput_tables(run: Run) -> list[Table]:
 def render_parts(run: Run) -> dict[str, str]:
     """The text of each generated part, by its name. Raises RunError."""
     conditions = run.conditions(published.PUT)
-    size = run.conditions(published.KUBERNETES[0])["control_plane"]
     tables = _value_tables(run)
+    larger = _larger_control_planes(run)
     return {
         "run": (
-            f"They come from one run of commit `{conditions['commit']}` on {conditions['date']}, with"
-            f" {conditions['rounds']} rounds of {conditions['seconds']:g} s for each throughput cell."
+            f"They come from commit `{conditions['commit']}` on {conditions['date']}, with"
+            f" {conditions['rounds']} rounds of {conditions['seconds']:g} s for each throughput cell.\n"
+            f"The interpreter is {conditions['interpreter']}."
         ),
-        "control-plane": (
-            f"The cluster has {size['pods']:,} pods of 10 kB, {size['nodes']:,} nodes and {size['kinds']} kinds."
-            f" CPU time and latencies are from {size['intervals'] * size['interval_s']:g} s at {size['rate']:g} writes"
-            f" per second.\nCompactions and each API server's full lists repeat every {size['interval_s']:g} s."
+        "control-plane": _describe_control_plane(run.results(published.KUBERNETES[0])),
+        "full": "\n\n".join(f"{description}\n\n{_value_table(table)}" for description, table in larger)
+        or "The `full` model, which has the real intervals of Kubernetes, was not measured.",
+        "sizing": _sizing(run),
+        "etcd-ahead": _etcd_ahead(
+            itertools.chain(*tables.values(), (table for _, table in larger), _throughput_tables(run))
         ),
-        "etcd-ahead": _etcd_ahead(itertools.chain(*tables.values(), _throughput_tables(run))),
         "chart": f"![Throughput as a multiple of etcd's]({CHART.removeprefix('docs/')})",
         "one-member": _ratio_table(run, "Load on one member", published.ONE_MEMBER),
         "three-members": _ratio_table(run, "Load on three members, which share the cores", published.THREE_MEMBERS),
@@ -247,19 +333,29 @@ def _chart(run: Run) -> str:
     return bar_chart("Throughput as a multiple of etcd's, on the same cores", BUILDS, rows)
 
 
-def _readme(run: Run, text: str) -> str:
+def _readme_parts(run: Run, labels: Readme) -> dict[str, str]:
+    def table(heading: Sequence[str], names: Sequence[str], rows: list[list[str]], result: Row) -> str:
+        titles = [title.format(rounds=len(result["ours_all"])) for title in heading]
+        return markdown_table(titles, ([name, *cells] for name, cells in zip(names, rows, strict=True)))
+
     figures = run.results(published.KUBERNETES[0])[COMPILED]["figures"]
-    values = ((_number(figures[name]["ours"]), _number(figures[name][ETCD])) for name in published.README_KUBERNETES)
-    text = _README_VALUES.sub(lambda _: "| {} | {} |".format(*next(values)), text)
-    ratios = (run.ratios(line, "per_s") for line in published.README)
-    return _README_RATIOS.sub(lambda _: "| {:.1f}x | {:.1f}x |".format(*next(ratios)), text)
+    values = [[_value(figures[name], side) for side in ("ours", ETCD)] for name in published.README_KUBERNETES]
+    loads = [run.both_builds(line, "per_s") for line in published.README]
+    ratios = [[_ratio(result, 1) for result in load] for load in loads]
+    return {
+        "kubernetes": table(*labels.kubernetes, values, figures["cpu_s"]),
+        "throughput": table(*labels.throughput, ratios, loads[0][0]),
+    }
 
 
 def render(run: Run, root: Path) -> dict[str, str]:
     """The new content of each file, by its path below `root`. Raises RunError."""
-    parts = render_parts(run)
-    page = _PART.sub(lambda match: f"{match[1]}\n{parts[match[2]]}\n\n{match[3]}", (root / PAGE).read_text())
-    return {PAGE: page, CHART: _chart(run), **{name: _readme(run, (root / name).read_text()) for name in READMES}}
+
+    def fill(name: str, parts: dict[str, str]) -> str:
+        return _PART.sub(lambda match: f"{match[1]}\n{parts[match[2]]}\n\n{match[3]}", (root / name).read_text())
+
+    files = {PAGE: fill(PAGE, render_parts(run)), CHART: _chart(run)}
+    return files | {name: fill(name, _readme_parts(run, labels)) for name, labels in published.README_LABELS.items()}
 
 
 def main(arguments: list[str]) -> int:

@@ -67,9 +67,42 @@ KUBERNETES: Final = (
 )
 RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -9")
 STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
-README: Final = (PUT, GET, TLS_PUT)
-README_KUBERNETES: Final = ("write_p99_ms", "cpu_s")
+
+
+class Readme(NamedTuple):
+    """The labels of a README's two tables. Each has its heading first."""
+
+    kubernetes: tuple[tuple[str, ...], tuple[str, ...]]
+    throughput: tuple[tuple[str, ...], tuple[str, ...]]
+
+
+README_KUBERNETES: Final = ("write_p99_ms", "cpu_s", "leader_cpu_us")
 """The figures of the first Kubernetes profile that the READMEs show."""
+README: Final = (PUT, GET, TLS_PUT)
+README_LABELS: Final = {
+    "README.md": Readme(
+        (
+            ("Kubernetes, median of {rounds} runs (range)", "Compiled", "etcd"),
+            (
+                "p99 of writes, ms",
+                "CPU time of the members, s",
+                "the leader's CPU time per write, with 200 writes in flight, µs",
+            ),
+        ),
+        (("Load, median of {rounds} runs (range)", "Uncompiled", "Compiled"), tuple(line.label for line in README)),
+    ),
+    "README.zh.md": Readme(
+        (
+            ("Kubernetes，{rounds} 次运行的中位数（范围）", "已编译", "etcd"),
+            (
+                "写入延迟的 p99（ms）",
+                "所有成员的 CPU 时间（秒）",
+                "200 个并发写入时 leader 每次写入的 CPU 时间（µs）",
+            ),
+        ),
+        (("负载，{rounds} 次运行的中位数（范围）", "未编译", "已编译"), ("put", "读取单个键", "通过 TLS 的 put")),
+    ),
+}
 
 CELLS: Final = frozenset(
     line.cell for line in (*ONE_MEMBER, *THREE_MEMBERS, FAILOVER, *PAUSES, *MAINTENANCE, *KUBERNETES, RESTART, STRESS)

@@ -13,11 +13,13 @@ import argparse
 import contextlib
 import dataclasses
 import datetime
+import json
 import resource
 import signal
 import subprocess
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -38,8 +40,8 @@ from bench import (
     watch_load,
 )
 from bench.connection import LoadError
-from bench.contenders import COMPILED, ROOT, UNCOMPILED, Contender, balsad, custom_server, etcd
-from bench.figures import Row, rows
+from bench.contenders import COMPILED, ROOT, UNCOMPILED, Contender, balsad, custom_server, describe_interpreter, etcd
+from bench.figures import Row, Sample, rows
 from bench.report import LOAD_HEADING, Progress, is_load, json_line, lines, summary
 from bench.settings import Cell, Settings
 
@@ -85,6 +87,7 @@ def parse_arguments(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--rate", type=float, help="steady writes per second in the kubernetes group")
     parser.add_argument("--check", action="store_true", help="exit with status 3 if a threshold is not met")
     parser.add_argument("--json", action="store_true", help="print one JSON object per line")
+    parser.add_argument("--samples", type=Path, help="append each round's figures to this file as soon as they exist")
     parser.add_argument(
         "--generator",
         choices=("auto", "h2load", "own"),
@@ -132,6 +135,7 @@ def describe_conditions(options: argparse.Namespace) -> dict[str, object]:
     return {
         "commit": commit,
         "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
+        "interpreter": describe_interpreter(),
         "rounds": options.pairs,
         "seconds": options.seconds,
         "keys": options.keys,
@@ -148,6 +152,11 @@ def contenders(options: argparse.Namespace) -> list[Contender]:
         return [*reference, custom_server(options.ours)]
     builds = (UNCOMPILED, COMPILED) if options.form == "both" else (options.form,)
     return [*reference, *(balsad(build) for build in builds)]
+
+
+def _append_sample(path: Path, cell: Cell, build: str, sample: Sample) -> None:
+    with path.open("a") as file:
+        print(json.dumps({"group": cell.group, "cell": cell.name, "form": build, "sample": sample}), file=file)
 
 
 def run(options: argparse.Namespace) -> list[Row]:
@@ -187,6 +196,8 @@ def run(options: argparse.Namespace) -> list[Row]:
         is_heading_printed = False
         for number, cell in enumerate(cells):
             progress.prefix = f"{number + 1} of {len(cells)}: {cell.group}: {cell.name}: "
+            if options.samples:
+                settings.on_sample = partial(_append_sample, options.samples, cell)
             cell_rows = rows(cell.group, cell.name, cell.run(settings), cell.thresholds)
             progress.clear()
             results += cell_rows

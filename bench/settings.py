@@ -38,8 +38,8 @@ class ControlPlane:
     """Between compactions, and between an API server's lists of a kind."""
     intervals: int = 3
     """The length of the steady phase."""
-    bisections: int | None = 3
-    """The precision of the search for the highest write rate; None omits the search."""
+    saturating_writes: int = 20_000
+    """The length of the last phase, which writes as fast as possible. Each member takes two Raft snapshots in it."""
 
 
 @dataclass(slots=True)
@@ -65,6 +65,8 @@ class Settings:
     pods: int = 0
     compact_s: float = 0.0
     control_plane: ControlPlane = field(default_factory=ControlPlane)
+    on_sample: Callable[[str, Sample], None] = lambda build, sample: None
+    """Called after each measurement, so that a failure in a later round does not lose it."""
     _resources_lock: threading.RLock = field(default_factory=threading.RLock)
 
     def run_rounds(self, measure: Callable[[Contender], Sample], rounds_max: int = 1 << 30) -> Samples:
@@ -84,7 +86,9 @@ class Settings:
                 continue
             for contender in self.contenders if number % 2 == 0 else self.contenders[::-1]:
                 self.progress.update(f"round {number + 1} of {rounds}: {contender.build}")
-                samples[contender.build].append(measure(contender))
+                sample = measure(contender)
+                self.on_sample(contender.build, sample)
+                samples[contender.build].append(sample)
         return samples
 
     def shared_resource(self, name: str, create: Callable[[], contextlib.AbstractContextManager[T]]) -> T:

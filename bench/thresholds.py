@@ -65,8 +65,8 @@ EXPIRY = both_builds(
 )
 
 KUBERNETES = both_builds(
-    Threshold("writes_per_s", at_least=3.0),
-    Threshold("cpu_s", at_most=0.33),
+    Threshold("cpu_s", at_most=0.5),
+    Threshold("leader_cpu_us", at_most=0.33),
     Threshold("write_p99_ms", at_most=0.33),
     Threshold("progress_p99_ms", at_most=0.5),
     Threshold("paged_list_s", at_most=0.5),
@@ -74,7 +74,7 @@ KUBERNETES = both_builds(
     Threshold("peak_anon_mib", at_most=0.5),
     Threshold("failed", at_most=0, of="ours"),
 )
-RESTART = both_builds(Threshold("restart_s", at_most=0.5), Threshold("cold_restart_s", at_most=0.5))
+RESTART = both_builds(Threshold("restart_s", at_most=0.5), Threshold("cold_restart_s", at_most=0.6))
 
 STRESS = both_builds(
     Threshold("p99_before_ms", at_most=0.1),

@@ -31,12 +31,10 @@ type load struct {
 	command
 	started  time.Time
 	duration time.Duration
-	schedule context.Context // once it is cancelled, no further request begins
-	abandon  context.CancelFunc
 	group    sync.WaitGroup
 
-	writes, gets, progress            latencies
-	slowWrites, failed, watchedWrites atomic.Int64
+	writes, gets, progress latencies
+	failed, watchedWrites  atomic.Int64
 }
 
 type request struct {
@@ -52,9 +50,10 @@ func (l *load) repeat(perS, phase float64, clients int, send func(context.Contex
 			for number := client; ; number += clients {
 				offset := time.Duration((float64(number) + phase) / perS * float64(time.Second))
 				due := l.started.Add(offset)
-				if offset >= l.duration || !l.sleepUntil(due) {
+				if offset >= l.duration {
 					return
 				}
+				time.Sleep(time.Until(due))
 				ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 				l.recordError(send(ctx, request{client, number, due}))
 				cancel()
@@ -63,37 +62,16 @@ func (l *load) repeat(perS, phase float64, clients int, send func(context.Contex
 	}
 }
 
-// sleepUntil returns false if the run was abandoned.
-func (l *load) sleepUntil(due time.Time) bool {
-	select {
-	case <-time.After(time.Until(due)):
-	case <-l.schedule.Done():
-	}
-	return l.schedule.Err() == nil
-}
-
 func (l *load) recordError(err error) {
-	if err == nil {
-		return
-	}
-	if l.failed.Add(1) <= failuresLoggedMax {
+	if err != nil && l.failed.Add(1) <= failuresLoggedMax {
 		log.Print(err)
-	}
-	if l.P99MaxMs > 0 {
-		l.abandon()
 	}
 }
 
 func (l *load) recordWrite(due time.Time, isWatched bool) {
-	latency := time.Since(due)
-	l.writes.add(latency)
+	l.writes.add(time.Since(due))
 	if isWatched {
 		l.watchedWrites.Add(1)
-	}
-	if l.P99MaxMs > 0 && latency.Seconds()*1000 >= l.P99MaxMs {
-		if float64(l.slowWrites.Add(1)) > l.Rate*l.duration.Seconds()/100+1 {
-			l.abandon()
-		}
 	}
 }
 
@@ -146,9 +124,10 @@ func (l *load) countEvents(ctx context.Context, r request) error {
 func (l *load) compact(ctx context.Context, r request) error {
 	cache := l.servers[0].caches[firstQuietKind]
 	revision, err := cache.storeRevision(ctx)
-	if err != nil || !l.sleepUntil(r.due.Add(*interval/2)) {
+	if err != nil {
 		return err
 	}
+	time.Sleep(time.Until(r.due.Add(*interval / 2)))
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
 	_, err = cache.client.Txn(ctx).
@@ -185,6 +164,24 @@ func (l *load) verifyWatches() {
 	}
 }
 
+// saturate performs a number of the writes that replace pods. Each writer begins its next write when the last has ended.
+func saturate(plane *controlPlane, options command) figures {
+	l := &load{controlPlane: plane, command: options}
+	var begun atomic.Int64
+	for client := range min(options.InFlight, len(plane.podWriters)) {
+		l.group.Go(func() {
+			for begun.Add(1) <= options.Writes {
+				ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+				l.recordError(l.writePod(ctx, request{client: client, due: time.Now()}))
+				cancel()
+			}
+		})
+	}
+	l.group.Wait()
+	l.verifyWatches()
+	return figures{"failed": float64(l.failed.Load())}
+}
+
 func runLoad(plane *controlPlane, options command) figures {
 	renewalsPerS := float64(*nodeCount) / leaseRenewalS
 	if options.Rate <= renewalsPerS {
@@ -192,8 +189,6 @@ func runLoad(plane *controlPlane, options command) figures {
 	}
 	l := &load{controlPlane: plane, command: options, started: time.Now()}
 	l.duration = time.Duration(options.Intervals) * *interval
-	l.schedule, l.abandon = context.WithCancel(context.Background())
-	defer l.abandon()
 	servers, caches := len(plane.servers), len(plane.servers)**kindCount
 	intervalsPerS := 1 / interval.Seconds()
 

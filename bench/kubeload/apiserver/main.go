@@ -6,8 +6,9 @@
 //	{"do": "list", "stream": true}                  list every cached kind, as an API server does when it starts
 //	{"do": "watch"}                                 start the watch caches
 //	{"do": "run", "rate": 300, "intervals": 3}      apply the load for three compaction intervals (see load.go)
+//	{"do": "saturate", "writes": 20000, "inflight": 200}    replace pods as fast as possible
 //
-// With "p99_max_ms", a run ends as soon as it cannot meet that limit. Wrong data ends the program with status 1.
+// Wrong data ends the program with status 1.
 package main
 
 import (
@@ -51,7 +52,8 @@ type command struct {
 	Stream    bool
 	Rate      float64
 	Intervals int
-	P99MaxMs  float64 `json:"p99_max_ms"`
+	Writes    int64
+	InFlight  int
 }
 
 type figures map[string]float64
@@ -88,6 +90,8 @@ func execute(plane *controlPlane, request command) figures {
 		}
 	case "run":
 		return runLoad(plane, request)
+	case "saturate":
+		return saturate(plane, request)
 	default:
 		log.Fatalf("unknown command %q", request.Do)
 	}

@@ -15,6 +15,7 @@ from tests.kit.balsadm.demo import running_demo
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGES = ("README.md", "README.zh.md")
+RANGE = r"(?: \([\d,.]+–[\d,.]+\))?"
 
 
 def _blocks(page: str, kind: str) -> list[str]:
@@ -65,7 +66,8 @@ def test_the_program_prints_the_value() -> None:
 
 def test_the_figures_are_those_of_the_performance_page() -> None:
     english, chinese = (
-        re.findall(r"^\| (.+) \| ([\d.]+x) \| ([\d.]+x) \|$", _text(page), re.MULTILINE) for page in PAGES
+        re.findall(rf"^\| (.+) \| ([\d.]+x){RANGE} \| ([\d.]+x){RANGE} \|$", _text(page), re.MULTILINE)
+        for page in PAGES
     )
     performance = _text("docs/PERFORMANCE.md")
 
@@ -77,7 +79,7 @@ def test_the_figures_are_those_of_the_performance_page() -> None:
 
 def test_the_kubernetes_figures_are_those_of_the_performance_page() -> None:
     english, chinese = (
-        re.findall(r"^(\| .+ )(\| [\d,.]+ \| [\d,.]+ \|)$", _text(page), re.MULTILINE) for page in PAGES
+        re.findall(rf"^(\| .+ )(\| [\d,.]+{RANGE} \| [\d,.]+{RANGE} \|)$", _text(page), re.MULTILINE) for page in PAGES
     )
 
     assert english

@@ -39,8 +39,42 @@ def test_page_chart_and_readmes_show_the_run() -> None:
     assert files[page.PAGE].count("| p99 of writes, ms | 770 | 880 | 100 |") == 2
     assert [files[name].count("| 7.7x | 8.8x |") for name in page.READMES] == [len(published.README)] * 2
     assert [files[name].count("| 880 | 100 |") for name in page.READMES] == [len(published.README_KUBERNETES)] * 2
+    assert CONDITIONS["interpreter"] in files[page.PAGE]
     texts = [element.text for element in ElementTree.fromstring(files[page.CHART])]
     assert texts.count("8.8x") == len(published.ONE_MEMBER + published.THREE_MEMBERS)
+
+
+def test_headline_figures_are_medians_with_their_range() -> None:
+    group, _, name = published.KUBERNETES[0].cell.partition(": ")
+    ours, theirs = ([dict.fromkeys(FIGURES, value) for value in values] for values in ((90, 40, 50), (100, 100, 100)))
+    line = json_line(Row(group, name, "compiled", ours, theirs, ()), CONDITIONS)
+    others = [other for other in complete_run() if json.loads(other)["cell"] != name]
+
+    files = page.render(page.Run([*others, line]), ROOT)
+
+    for text in (files[page.PAGE], *(files[name] for name in page.READMES)):
+        assert "| 50 (40–90) | 100 |" in text
+    assert "| 0.50x (0.40–0.90) |" in files[page.PAGE]
+    assert "median of 3 runs" in files[page.PAGE]
+
+
+def test_sizing_follows_from_the_cost_per_write() -> None:
+    text = page.render_parts(page.Run([*complete_run(), result(published.KUBERNETES[0].cell, "compiled", 40.0)]))
+
+    values = [line.split(" | ")[1] for line in text["sizing"].splitlines() if line.startswith("| ")]
+    assert values[1:] == ["25,000", "50,000", "3"]
+
+
+def test_full_model_is_shown_beside_the_default_one_only_if_it_was_measured() -> None:
+    size = describe_conditions(parse_arguments(["--control-plane=full"]))["control_plane"]
+    full = result(published.KUBERNETES[0].cell, "compiled", 123.0, control_plane=size)
+
+    without, parts = (page.render_parts(page.Run([*lines, *complete_run()])) for lines in ([], [full]))
+
+    assert "was not measured" in without["full"]
+    assert "| CPU time of the members, s | 123 | 100 | 1.23x |" in parts["full"]
+    assert "| Kubernetes 1.34, 30,000 pods: CPU time of the members, s | compiled | 123 | 100 |" in parts["etcd-ahead"]
+    assert parts["kubernetes"] == without["kubernetes"]
 
 
 def test_another_database_size_gets_its_own_rows() -> None:
@@ -75,6 +109,7 @@ def test_incomplete_run_is_refused() -> None:
         page.Run(line for line in complete_run() if "killed" not in json.loads(line)["cell"])
 
 
-def test_results_of_two_commits_are_refused() -> None:
-    with pytest.raises(page.RunError, match="several commits"):
-        page.Run([*complete_run(), result(published.PUT.cell, "compiled", 1.0, commit="another")])
+@pytest.mark.parametrize("condition", ["commit", "interpreter"])
+def test_results_of_two_commits_or_interpreters_are_refused(condition: str) -> None:
+    with pytest.raises(page.RunError, match=f"several {condition}s"):
+        page.Run([*complete_run(), result(published.PUT.cell, "compiled", 1.0, **{condition: "another"})])

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from bench.kubernetes import highest_rate
 from bench.page import KUBERNETES_FIGURES
 from bench.run import GROUPS, main
 
@@ -61,10 +60,3 @@ def test_go_generators_measure_both_servers(
     assert (status, len(rows)) == (0, len(GROUPS[group](True)))
     for row in rows:
         assert figures <= row["figures"].keys()
-
-
-@pytest.mark.parametrize("capacity", [300, 599, 600, 1000, 25_000])
-def test_search_ends_less_than_one_step_below_the_capacity(capacity: int) -> None:
-    found = highest_rate(lambda rate: rate <= capacity, 300, bisections=3)
-
-    assert found <= capacity < found * 2 ** (1 / 8)
