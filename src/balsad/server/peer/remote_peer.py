@@ -89,8 +89,14 @@ class RemotePeer:
                     self._repeating = asyncio.get_running_loop().call_later(REPETITION_S, self._repeat)
                 return
             self._acked = acked
-            self._repetition = None
+            self._drop_repetition()
         self._send(message)
+
+    def _drop_repetition(self) -> None:
+        self._repetition = None
+        if self._repeating is not None:
+            self._repeating.cancel()
+            self._repeating = None
 
     def _repeat(self) -> None:
         self._repeating = None
@@ -166,9 +172,7 @@ class RemotePeer:
 
     def stop(self) -> None:
         log.info("stopping remote peer", extra=self.fields)
-        self._repetition = None
-        if self._repeating is not None:
-            self._repeating.cancel()
+        self._drop_repetition()
         self._appends.stop()
         self._others.stop()
         self.pipeline.stop()
