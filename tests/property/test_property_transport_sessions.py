@@ -6,10 +6,12 @@ import itertools
 from struct import pack
 
 import hpack
+import pytest
+from hpack.table import HeaderTable
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from balsad.server.transport.header_block import HeaderBlockError, decode_stateless
+from balsad.server.transport.header_block import HeaderBlockError, decode_block, decode_stateless
 from tests.kit.examples import examples
 from tests.kit.fakes import wire as kit
 from tests.kit.fakes.wire import (
@@ -264,6 +266,34 @@ def test_stateless_blocks_decode_as_the_hpack_package_has_it(fields: list[tuple[
     encoder.header_table_size = 0
     block = bytes(encoder.encode(fields, huffman=huffman))
     assert decode_stateless(block, 1 << 16) == hpack.Decoder().decode(block, raw=True)
+
+
+_FIELDS = st.tuples(st.sampled_from([b"a", b"b", b":path"]), st.sampled_from([b"", b"/", b"x" * 40, b"y" * 2500]))
+
+
+@settings(max_examples=examples(100), deadline=None)
+@given(blocks=st.lists(st.tuples(st.sampled_from([None, 0, 100, 4096]), st.lists(_FIELDS, max_size=6)), max_size=6))
+def test_blocks_with_a_dynamic_table_decode_to_the_encoded_fields(
+    blocks: list[tuple[int | None, list[tuple[bytes, bytes]]]],
+) -> None:
+    encoder, table = hpack.Encoder(), HeaderTable()
+    for table_size, fields in blocks:
+        if table_size is not None:
+            encoder.header_table_size = table_size
+        assert decode_block(bytes(encoder.encode(fields, huffman=False)), 1 << 16, table) == fields
+
+
+@pytest.mark.parametrize(
+    "block",
+    [b"\x80", b"\xbf", b"\x7f\x00\x00", b"\x3f\xe2\x1f", b"\x82\x20", b"\x20\xbe"],
+    ids=["entry 0", "missing entry", "missing name", "table of 4097 bytes", "late resize", "evicted entry"],
+)
+def test_invalid_use_of_a_dynamic_table_is_refused(block: bytes) -> None:
+    table = HeaderTable()
+    table.add(b"name", b"value")
+    assert decode_block(b"\xbe", 1 << 16, table) == [(b"name", b"value")]
+    with pytest.raises(HeaderBlockError):
+        decode_block(block, 1 << 16, table)
 
 
 @settings(max_examples=examples(500), deadline=None)

@@ -59,6 +59,7 @@ class Accepter:
         """Accepted clients that have no protocol yet."""
         self._loop = asyncio.get_running_loop()
         self._socket = listening
+        self._is_tcp = listening.family != socket.AF_UNIX
         self._make_protocol = make_protocol
         self._is_full = is_full
         self._serves = serves
@@ -116,7 +117,7 @@ class Accepter:
     async def _set_up_connection(self, client: socket.socket, address: Any) -> None:
         try:
             client.setblocking(False)
-            if client.family != socket.AF_UNIX:
+            if self._is_tcp:
                 client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 keep_alive(client, KEEPALIVE_S)
             ACCEPTED.set(client)

@@ -1,7 +1,7 @@
-"""HPACK without a dynamic table, for clients that follow our table size of 0; and encoding of literals.
+"""Decoding of HPACK, and encoding of literals.
 
-Without a dynamic table equal bytes always decode to equal fields, so results are cached by the
-block's bytes. Blocks of clients that still have a table are decoded by the `hpack` package.
+Clients follow our table size of 0 as soon as they have our settings. Without a dynamic table equal bytes always decode
+to equal fields, so results are cached by the block's bytes. Earlier blocks are decoded with the connection's table.
 
 Source: RFC 7541.
 """
@@ -102,6 +102,11 @@ def decode_huffman_once(raw: bytes) -> bytes:
 
 def decode_stateless(block: bytes, list_size_max: int) -> list[Field]:
     """The fields of a block that uses no dynamic table. Raises HeaderBlockError."""
+    return decode_block(block, list_size_max, None)
+
+
+def decode_block(block: bytes, list_size_max: int, table: HeaderTable | None) -> list[Field]:
+    """The fields of a block, which may change the dynamic `table`. Raises HeaderBlockError."""
     pos = 0
     size = len(block)
     remaining = list_size_max
@@ -110,31 +115,41 @@ def decode_stateless(block: bytes, list_size_max: int) -> list[Field]:
         byte = block[pos]
         if byte & 0x80:
             index, pos = read_integer(block, pos, 127)
-            if not 0 < index <= _STATIC_SIZE:
-                raise HeaderBlockError(f"header block refers to entry {index}, which does not exist")
-            field = _STATIC[index]
+            field = _indexed_field(index, table)
         elif byte & 0xE0 == 0x20:
             new_size, pos = read_integer(block, pos, 31)
-            if new_size != 0:
+            if new_size > (0 if table is None else HeaderTable.DEFAULT_SIZE):
                 raise HeaderBlockError("header table grown beyond what was allowed")
             if fields:
                 raise HeaderBlockError("header table resized inside a block")
+            if table is not None:
+                table.maxsize = new_size
             continue
         else:
             index, pos = read_integer(block, pos, 63 if byte & 0x40 else 15)
             if index == 0:
                 name, pos = read_string(block, pos)
-            elif index <= _STATIC_SIZE:
-                name = _STATIC[index][0]
             else:
-                raise HeaderBlockError(f"header block refers to entry {index}, which does not exist")
+                name = _indexed_field(index, table)[0]
             value, pos = read_string(block, pos)
             field = (name, value)
+            if byte & 0x40 and table is not None:
+                table.add(name, value)
         remaining -= len(field[0]) + len(field[1]) + FIELD_OVERHEAD
         if remaining < 0:
             raise HeaderListTooLargeError("header list too large")
         fields.append(field)
     return fields
+
+
+def _indexed_field(index: int, table: HeaderTable | None) -> Field:
+    """Raises HeaderBlockError."""
+    if 0 < index <= _STATIC_SIZE:
+        return _STATIC[index]
+    if table is None or not 0 < index - _STATIC_SIZE <= len(table.dynamic_entries):
+        raise HeaderBlockError(f"header block refers to entry {index}, which does not exist")
+    field: Field = table.dynamic_entries[index - _STATIC_SIZE - 1]
+    return field
 
 
 def literal(name: bytes, value: bytes) -> bytes:

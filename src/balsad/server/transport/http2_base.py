@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from hpack import Decoder
+from hpack.table import HeaderTable
 
 from balsad.base import http2_frames as frames
 from balsad.base.http2_frames import (
@@ -101,7 +101,7 @@ class Http2Base:
         "block_stream_id",
         "block_timeout_s",
         "blocked",
-        "decoder",
+        "header_table",
         "draining",
         "is_stateless",
         "is_waiting",
@@ -184,7 +184,7 @@ class Http2Base:
         self.is_stateless = False
         """Whether the client uses no dynamic header table: then equal blocks have equal fields."""
         # Made with the first block that needs it.
-        self.decoder: Decoder | None = None
+        self.header_table: HeaderTable | None = None
         self.fast_lane = False
         self.block_parts: list[bytes] = []
         self.block_bytes = 0

@@ -17,8 +17,7 @@ from collections.abc import Callable
 from struct import Struct
 from typing import TYPE_CHECKING, Any, Final
 
-from hpack import Decoder
-from hpack.exceptions import HPACKError, OversizedHeaderListError
+from hpack.table import HeaderTable
 
 from balsad.base import http2_frames as frames
 from balsad.base.http2_frames import (
@@ -48,7 +47,7 @@ from balsad.server.transport.header_block import (
     Field,
     HeaderBlockError,
     HeaderListTooLargeError,
-    decode_stateless,
+    decode_block,
     find_timeout,
     is_timeout_field,
 )
@@ -389,26 +388,23 @@ class Http2Connection(Http2Control):
             self.count_large_headers(stream_id, header_bytes)
 
     def _decode(self, block: bytes) -> list[Field]:
+        table = self.header_table
+        if table is None and not self.is_stateless:
+            table = self.header_table = HeaderTable()
         try:
-            if self.is_stateless:
-                return decode_stateless(block, self.limits.header_list_bytes_max)
-            decoder = self.decoder
-            if decoder is None:
-                decoder = self.decoder = Decoder(max_header_list_size=self.limits.header_list_bytes_max)
-            fields = [(bytes(name), bytes(value)) for name, value in decoder.decode(block, raw=True)]
-        except (HeaderListTooLargeError, OversizedHeaderListError):
+            fields = decode_block(block, self.limits.header_list_bytes_max, table)
+        except HeaderListTooLargeError:
             self.exceeded(Limit.HEADER_SIZE, self.limits.header_list_bytes_max)
             raise Http2Error(frames.ENHANCE_YOUR_CALM, "header list too large") from None
-        except (HeaderBlockError, HPACKError) as error:
-            # hpack's text may contain a memory address of this process, which must not be sent.
-            raise Http2Error(frames.COMPRESSION_ERROR, str(error).partition("<memory")[0].rstrip(": ")) from error
-        if decoder.header_table.maxsize == 0:
+        except HeaderBlockError as error:
+            raise Http2Error(frames.COMPRESSION_ERROR, str(error)) from error
+        if table is not None and table.maxsize == 0:
             self._forget_table()
         return fields
 
     def _forget_table(self) -> None:
         """Record that the client uses no header table any more, and may not use one again."""
-        self.decoder = None
+        self.header_table = None
         self.is_stateless = True
         self.fast_lane = not self.draining
 

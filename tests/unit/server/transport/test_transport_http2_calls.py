@@ -503,7 +503,7 @@ def test_a_client_that_keeps_its_header_table_is_served_too() -> None:
         extra = (("x-number", str(index % 3)), ("grpc-timeout", f"{index + 1}S"))
         stream_id = client.call("/toy.Toy/Soon", b"%d" % index, extra=extra)
         assert client.answers[stream_id].messages == [b"%d" % index]
-    assert client.connection.decoder is not None
+    assert client.connection.header_table is not None
     assert not client.connection.fast_lane
 
 
@@ -515,7 +515,7 @@ def test_the_first_request_without_a_header_table_is_known_from_other_clients() 
         stream_id = client.call("/toy.Toy/Soon", b"a")
         assert client.answers[stream_id].messages == [b"a"]
         assert client.connection.fast_lane
-        assert client.connection.decoder is None
+        assert client.connection.header_table is None
     assert len(toy.server.header_cache) == 1
 
 
@@ -527,7 +527,7 @@ def test_a_header_table_emptied_and_grown_again_is_kept() -> None:
     for _ in range(3):
         stream_id = client.call("/toy.Toy/Soon", b"a", extra=(("x-name", "value"),))
         assert client.answers[stream_id].messages == [b"a"]
-    assert client.connection.decoder is not None
+    assert client.connection.header_table is not None
     assert not client.connection.fast_lane
 
 
