@@ -54,7 +54,7 @@ MODULES = """
     base/wire base/interval_tree
     server/raft/*
     server/storage/{overlay,backend,commit_job}
-    server/storage/wal/{record,replay,writer}
+    server/storage/wal/{record,replay,writer,syncer,sync_choice}
     server/storage/bolt/{page,tree,tx,freelist,bulk,digest,reach,runs,check}
     server/mvcc/*
     server/lease/*
@@ -68,7 +68,7 @@ MODULES = """
     server/core/apply/{auth,dispatch,tally,put_entry,long_writes}
     server/core/maintenance/{quota,unsynced_watchers}
     server/peer/{codec,exchange,remote_peer,stream_writer,transport}
-    server/api/v3/{kv,interceptor,watch} server/api/audit/entries server/api/slow_calls
+    server/api/v3/{kv,interceptor,watch} server/api/audit/entries server/api/{load_counters,slow_calls}
     sim/rpc
 """
 """The compiled modules: code that runs for every request, entry, key, page or event. `sim/rpc` is included because its

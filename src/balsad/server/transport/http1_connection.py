@@ -248,7 +248,8 @@ class Http1Connection:
         if self.paused:
             self.send(data)
         elif self.state != CLOSED:
-            self.flush()
+            if self.out:
+                self.flush()
             self.sink.write(data)
 
     def postpone(self, respond: Callable[[], None]) -> bool:
