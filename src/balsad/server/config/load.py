@@ -52,7 +52,9 @@ _LEASE_TIMES_GET_LOST: Final = (
     "Consider enabling experimental-enable-lease-checkpoint-persist"
 )
 _DEFAULTS: Final = ServerConfig()
-_DERIVED_DEFAULTS: Final = frozenset(("snapshot_count", "discovery_fallback", "enable_v2", "value_cache_bytes"))
+_DERIVED_DEFAULTS: Final = frozenset(
+    ("snapshot_count", "discovery_fallback", "enable_v2", "value_cache_bytes", "backend_batch_interval_s")
+)
 _EMPTY_IS_DEFAULT: Final = [
     "auto_compaction_retention",
     "backend_batch_interval_s",

@@ -70,6 +70,7 @@ VERSION_CHECK_S: Final = 4.0
 REMOVAL_DELAY_S: Final = 1.0
 MESSAGE_BYTES_MAX: Final = 1 << 20
 INFLIGHT_MESSAGES_MAX: Final = 512
+QUOTA_MARGIN_BYTES: Final = 64 << 20
 
 
 def _nothing() -> None:
@@ -430,6 +431,9 @@ class Member:
         # Only after the replay, which has to be complete before the election below.
         tally = self.applier.counts
         self.commits.limit(self.budgets.backend, lambda: tally.put_bytes, self.driver.on_backend_full)
+        if "backend_batch_interval_s" in self.config.unset:
+            # The quota counts only committed changes, so commits stay frequent when it is near.
+            self.commits.may_postpone = lambda: self.applier.quota.bytes_left > QUOTA_MARGIN_BYTES
         self._start_timers()
         config, driver = self.config, self.driver
         if self.applier.conf_state.voters == (self.booted.member_id,):

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from balsad.server.core.maintenance.backend_commits import BackendCommits
+from balsad.server.core.maintenance.backend_commits import CHANGE_OVERHEAD, LIGHT_BYTES, BackendCommits
 from balsad.server.storage import Backend, StorageError
 from tests.kit.clusters.server_kit import in_loop, until
 from tests.kit.fakes.bolt_disks import FaultyDisk
@@ -84,6 +84,62 @@ def test_backend_commits_early_when_many_writes_are_pending(tmp_path: Path) -> N
             await w.until(lambda: w.backend.commit_count > before)
 
     in_loop(scenario())
+
+
+def first_commit_ms(folder: Path, writes: dict[int, list[bytes]], *, may_postpone: bool = True) -> int:
+    """When the first commit begins, on a simulated clock. `writes` has the buckets that change at each millisecond."""
+    now_ms = 0
+    timers: dict[int, Callable[[], None]] = {}
+
+    async def scenario() -> None:
+        nonlocal now_ms
+        loop = asyncio.get_running_loop()
+
+        def call_later(delay_s: float, callback: Callable[[], None]) -> asyncio.Handle:
+            timers[now_ms + round(delay_s * 1000)] = callback
+            return asyncio.Handle(callback, (), loop)
+
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(loop, "time", lambda: now_ms / 1000)
+            patch.setattr(loop, "call_later", call_later)
+            w = World(folder, interval_s=0.1, operations_max=10_000)
+            w.backend.create_bucket(b"members")
+            w.backend.commit()
+            w.commits.may_postpone = lambda: may_postpone
+            while not w.backend.committing and now_ms < 2000:
+                now_ms += 1
+                for number, bucket in enumerate(writes.get(now_ms, ())):
+                    w.backend.put(bucket, b"%d-%d" % (now_ms, number), b"1")
+                    w.commits.after_batch()
+                timers.pop(now_ms, lambda: None)()
+        await w.commits.stop()
+        w.backend.close()
+
+    in_loop(scenario())
+    return now_ms
+
+
+STEADY = {at_ms: [BUCKET] for at_ms in range(5, 2000, 10)}
+
+
+@pytest.mark.parametrize(
+    ("writes", "expected_ms"),
+    [
+        pytest.param({60: [BUCKET]}, 160, id="one interval after the only write"),
+        pytest.param({60: [BUCKET], 150: [BUCKET]}, 250, id="one interval after the last write"),
+        pytest.param(STEADY, 495, id="within five intervals under a light load"),
+        pytest.param(STEADY | {120: [b"members"]}, 195, id="within an interval of another kind of change"),
+        pytest.param(STEADY | {50: [BUCKET] * (LIGHT_BYTES // CHANGE_OVERHEAD)}, 100, id="on time under a heavy load"),
+    ],
+)
+def test_commit_is_postponed_only_while_few_keys_keep_changing(
+    tmp_path: Path, writes: dict[int, list[bytes]], expected_ms: int
+) -> None:
+    assert first_commit_ms(tmp_path, writes) == expected_ms
+
+
+def test_commit_is_not_postponed_without_permission(tmp_path: Path) -> None:
+    assert first_commit_ms(tmp_path, STEADY, may_postpone=False) == 100
 
 
 class Value(bytes):

@@ -3,6 +3,9 @@
 Pages are built in slices between event-loop iterations, and written in a thread. No request waits for it: the WAL makes
 writes durable, and `consistent_index` in the same commit says where replay begins.
 
+A commit has a fixed cost, with two syncs, so it is postponed while a light load of writes continues: until 100 ms after
+the last write, and for at most 500 ms in all. A change of anything but keys, such as a member, is never postponed.
+
 A commit also begins when the waiting changes reach half of the backend's budget. If they fill the budget while the
 previous commit is still in progress, the member stops applying entries until the next commit begins.
 """
@@ -15,12 +18,16 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from balsad.server.core.snapshots.disposal import Disposal
+from balsad.server.storage import schema
 
 if TYPE_CHECKING:
     from balsad.server.storage import Backend, CommitJob
 
 CHANGE_OVERHEAD: Final = 200
 """Bytes of memory that a pending change takes besides its key and value."""
+LIGHT_BYTES: Final = 512 << 10
+"""A commit of more than this is not postponed."""
+POSTPONED_INTERVALS_MAX: Final = 5
 
 
 class BackendCommits:
@@ -65,6 +72,9 @@ class BackendCommits:
         self._is_full = False
         self.stalls = 0
         """Number of times that the budget was full."""
+        self.may_postpone: Callable[[], bool] = lambda: False
+        self._armed_at = 0.0
+        self._written_at = float("-inf")
         self._arm()
 
     def limit(self, bytes_max: int, put_bytes: Callable[[], int], on_full: Callable[[bool], None]) -> None:
@@ -93,7 +103,23 @@ class BackendCommits:
         elif self._next:
             self._begin()
         else:
-            self._timer = self._loop.call_later(self._interval_s, self._begin)
+            self._armed_at = self._loop.time()
+            self._timer = self._loop.call_later(self._interval_s, self._on_timer)
+
+    def _on_timer(self) -> None:
+        interval_s = self._interval_s
+        due = min(self._written_at + interval_s, self._armed_at + POSTPONED_INTERVALS_MAX * interval_s)
+        delay_s = due - self._loop.time()
+        # A very short delay is not worth another wake-up.
+        if delay_s > interval_s / 10 and self._is_light() and self.may_postpone():
+            self._timer = self._loop.call_later(delay_s, self._on_timer)
+        else:
+            self._begin()
+
+    def _is_light(self) -> bool:
+        """Whether few changes wait, and only those of keys."""
+        backend = self._backend
+        return self.pending_bytes <= LIGHT_BYTES and len(backend.pending_of(schema.KEY)) == backend.pending_ops
 
     def commit_then(self, done: Callable[[], None], *, begun: Callable[[], None] | None = None) -> None:
         """Call `done` when all present changes of the backend are on disk and no commit is in progress.
@@ -140,6 +166,8 @@ class BackendCommits:
     def after_batch(self) -> None:
         """Begin a commit after an applied batch if many changes wait."""
         pending = self._backend.pending_ops
+        if pending:
+            self._written_at = self._loop.time()
         size = self._put_bytes() - self._put_bytes_committed + pending * CHANGE_OVERHEAD
         if (pending and pending >= self.operations_max) or 2 * size > self._bytes_max:
             self._begin_early()
