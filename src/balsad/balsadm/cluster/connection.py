@@ -110,6 +110,8 @@ def _statefulset(cluster: KnownCluster | None, endpoints: Sequence[str] = ()) ->
 
 def with_flags(base: Connection, flags: FlagSet) -> Connection:
     changed = _texts([name for name in _TEXTS if flags.flags[name].changed], flags.text)
+    if ":" in changed.get("user", ""):
+        changed.setdefault("password", "")  # in place of the one in `password-file`
     if flags.flags["insecure-skip-tls-verify"].changed:
         changed["insecure_skip_tls_verify"] = flags.on("insecure-skip-tls-verify")
     if flags.flags["endpoints"].changed:

@@ -9,11 +9,12 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli.tree import common_flags
-from balsad.balsadm.cluster.connection import Connection, connection_of
+from balsad.balsadm.cluster.connection import Connection, connection_of, login_of
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.hosts.detection import find_running
 from balsad.balsadm.hosts.model.servers import describe_server
 from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
+from balsad.ctl.console import Console
 from balsad.ctl.flags import FlagSet
 from tests.kit.balsadm.balsadm_kit import balsadm
 
@@ -34,6 +35,17 @@ def connect(tmp_path: Path, args: list[str], text: str = TWO, **environ: str) ->
     flags.parse(args)
     whole = {"BALSAD_CONFIG": str(path), **environ}
     return connection_of(flags, whole, cluster_file.load(whole))
+
+
+@pytest.mark.parametrize(
+    ("flags", "login"),
+    [([], ("root", "stored")), (["--user=root"], ("root", "stored")), (["--user=ops:given"], ("ops", "given"))],
+)
+def test_a_password_in_the_user_flag_replaces_the_stored_one(tmp_path: Path, flags: list[str], login: object) -> None:
+    (tmp_path / "password").write_text("stored\n")
+    text = f'[clusters.prod]\nendpoints = ["127.0.0.1:1"]\nuser = "root"\npassword-file = "{tmp_path}/password"\n'
+
+    assert login_of(connect(tmp_path, flags, text), Console()) == login
 
 
 def test_cluster_selection_precedence(tmp_path: Path) -> None:
