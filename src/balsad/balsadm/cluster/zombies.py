@@ -28,15 +28,23 @@ def find_zombies(statuses: Sequence[MemberStatus], recorded: Sequence[Membership
     return [
         member
         for member in statuses
-        if member not in responding and (used_urls.intersection(member.member.peerURLs) or _has_left(member, recorded))
+        if member not in responding
+        if used_urls.intersection(member.member.peerURLs) or _has_left(member, statuses, recorded)
     ]
 
 
-def _has_left(status: MemberStatus, recorded: Sequence[Membership]) -> bool:
-    member_id = f"{status.member.ID:x}"
-    listed = [
-        any(member.id == member_id for member in membership.members)
-        for membership in recorded
-        if membership.cluster_id == f"{status.cluster_id:x}"
-    ]
+def _has_left(status: MemberStatus, statuses: Sequence[MemberStatus], recorded: Sequence[Membership]) -> bool:
+    """A cluster that is reinstalled with the same flags has its first IDs again, and the record is of another history.
+
+    That shows if the record is ahead of the cluster, or if the member's recorded replacement has vanished.
+    """
+    member_id, urls = f"{status.member.ID:x}", set(status.member.peerURLs)
+    history = [membership for membership in recorded if membership.cluster_id == f"{status.cluster_id:x}"]
+    if any(0 < status.listed_at < membership.index for membership in history):
+        return False
+    members = [member for membership in history for member in membership.members]
+    was_replaced = any(member.id != member_id and urls.intersection(member.peer_urls) for member in members)
+    if was_replaced and not any(urls.intersection(other.member.peerURLs) for other in statuses if other is not status):
+        return False
+    listed = [any(member.id == member_id for member in membership.members) for membership in history]
     return True in listed and False in listed[listed.index(True) :]

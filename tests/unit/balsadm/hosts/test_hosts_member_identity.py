@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -86,6 +87,17 @@ def test_an_unresponsive_member_with_the_peer_url_of_another_is_a_zombie() -> No
 def test_a_member_that_is_listed_again_after_it_left_is_a_zombie() -> None:
     members = [member(1, 1, responds=True), member(2, 2, responds=False), member(3, 3, responds=False)]
     assert find_zombies(members, [recorded("1", "2"), recorded("1"), recorded("1", "2", "3")]) == [members[1]]
+
+
+def test_a_member_of_a_reinstalled_cluster_is_no_zombie() -> None:
+    members = [member(1, 1, responds=True), replace(member(2, 2, responds=False), listed_at=50)]
+    successor = KnownMember(name="2", id="9", peer_urls=("http://localhost:2",))
+    replaced = replace(recorded(), members=(*recorded("1").members, successor))
+
+    assert find_zombies(members, [recorded("1", "2"), replace(recorded("1"), index=40)]) == [members[1]]
+    assert find_zombies(members, [recorded("1", "2"), replace(recorded("1"), index=60)]) == []
+    assert find_zombies(members, [recorded("1", "2"), replaced, recorded("1", "2")]) == []
+    assert find_zombies([*members, member(9, 2, responds=False)], [recorded("1", "2"), replaced]) == [members[1]]
 
 
 @pytest.mark.parametrize("index", [4, 6])
