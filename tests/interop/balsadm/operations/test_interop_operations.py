@@ -18,7 +18,9 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
+from balsad.balsadm.hosts import data_transfer
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.staging import Upload
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.invocation.context import Context
@@ -431,6 +433,17 @@ def test_no_idle_connection_delays_the_stop_of_a_member(single, monkeypatch, com
     run(command)
 
     assert loops and connected == [[]]
+
+
+@pytest.mark.parametrize("command", ["recover member m3", "recover reset"])
+def test_a_disk_that_fills_during_the_transfer_stops_no_member(cluster, before, monkeypatch, command):
+    pids = [host.pid_path.read_text() for host in cluster.hosts]
+    before(Upload, "commit", lambda: monkeypatch.setattr(data_transfer, "free_bytes", lambda *_: 1 << 20))
+
+    run(command, 4, "disk-space")
+
+    cluster.wait()
+    assert [host.pid_path.read_text() for host in cluster.hosts] == pids
 
 
 def test_cleaning_holds_the_lock_and_is_verified(single, before, monkeypatch):

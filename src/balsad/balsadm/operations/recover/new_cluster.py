@@ -216,7 +216,9 @@ class NewCluster(Operation[ClusterPlan]):
         """Members that were started on their old data meanwhile may have acknowledged more writes."""
         plan, done = self.plan, self.journal.done
         verification.require_silent(self.cluster, plan.gone)
-        if not plan.source or "stop-all" not in done or "place-all" in done:
+        if "stop-all" not in done:
+            return ("stage-all",) if "stage-all" in done else ()  # checks the copies again while the members run
+        if not plan.source or "place-all" in done:
             return ()
         old = [host for host in plan.hosts if not supervisor_of(host).is_moved_aside(plan.stamp)]
         newer = self._newer_than_copy(old) if "fetch-source" in done else []
@@ -292,7 +294,9 @@ class NewCluster(Operation[ClusterPlan]):
 
     def _stage(self) -> None:
         reachable = on_all(self._hosts, HostWork.can_stage)
-        self._send([work.host for work, can_stage in zip(self._hosts, reachable, strict=True) if can_stage])
+        receivers = [work for work, can_stage in zip(self._hosts, reachable, strict=True) if can_stage]
+        self._send([work.host for work in receivers])
+        on_all(receivers, lambda work: work.require_space(0))  # a disk may have filled up during the transfer
         displacement = self.displacement()
         assert displacement is not None
         self.runtime.data_gate.require_unchanged(displacement)  # the cluster may have come back during the transfer

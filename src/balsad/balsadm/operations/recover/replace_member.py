@@ -197,6 +197,11 @@ class ReplaceMember(Operation[MemberPlan]):
             return None
         return Displacement.of_member(self.cluster, plan.host, plan.old_id)
 
+    def outdated_steps(self) -> Sequence[str]:
+        """The backup becomes the member's db, and may have been damaged during the interruption."""
+        done = self.journal.done
+        return ("save-backup",) if self.plan.db_id and "save-backup" in done and "stop-member" not in done else ()
+
     def assumptions(self) -> object:
         return self.plan.was_healthy
 
@@ -263,7 +268,9 @@ class ReplaceMember(Operation[MemberPlan]):
         with staging.uploading([self.plan.host] if self._host.can_stage() else [], self.plan.stamp) as upload:
             self.cluster.save(source, path, upload.write)
             upload.commit(path)
-            return upload.db_id
+        if upload.hosts:
+            self._host.require_space(0)  # the disk may have filled up during the transfer
+        return upload.db_id
 
     def _stop(self) -> None:
         """What could not be checked while the member ran is checked before it is removed."""
