@@ -53,6 +53,8 @@ def test_a_repair_killed_in_every_step_resumes(
                 done = subprocess.run([*program, *command], capture_output=True, text=True, timeout=300)
                 codes.append(done.returncode)
                 assert done.returncode in (0, -9), f"{number}, {moment}: {done.stderr}{cluster.logs()}"
+                if done.returncode == 0:
+                    break
                 command = ["resume"] if number % 2 else first
             if codes[-1] == 0:
                 break
