@@ -10,6 +10,7 @@ copies it to work on it: see `CopyOnWriteDisk`.
 from __future__ import annotations
 
 import asyncio
+import gc
 import logging
 import os
 from collections.abc import Iterator
@@ -71,6 +72,7 @@ def compact_source(path: str, name: str, target: str, quota_bytes: int, *, moves
         begin("progress.compact")
         with _refusing(name):
             shrink(disk.path, disk, harmless_bytes=int(_HARMLESS_QUOTA_SHARE * quota_bytes), on_rewrite=begin_copy)
+        gc.collect()
         begin("progress.write")
         disk.save(target, moves_source=moves_it)
     trim(target)
@@ -114,6 +116,7 @@ def run_member(data_dir: str, disk: CopyOnWriteDisk) -> None:
     with stage("progress.load", os.path.getsize(disk.path)) as advance:
         disk.reads.restart(advance)
         asyncio.run(start_and_stop())
+    gc.collect()  # the member's index, before the next one is built
     disk.reads.restart(int)
 
 

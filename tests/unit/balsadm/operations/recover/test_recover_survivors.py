@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import resource
 import shutil
 import signal
@@ -16,14 +17,16 @@ import pytest
 from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.history.verifier import compact_source
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.operations.engine.positions import read_copy
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
-from balsad.balsadm.operations.recover.survivors import Survivor, choose, survey
+from balsad.balsadm.operations.recover.survivors import Survivor, choose, db_of, survey
 from balsad.balsadm.texts.commands import commands_in
 from balsad.base.ports import HeldPort
 from balsad.client.sync import Client
+from balsad.server.mvcc import Store
 from balsad.testing import Member
 from tests.kit.programs.fake_etcd import running
 
@@ -89,6 +92,28 @@ def test_the_values_of_a_log_are_not_kept_in_memory(tmp_path: Path) -> None:
 
     assert len(position.writes) == 64
     assert peak_bytes < 16 << 20
+
+
+@pytest.mark.slow
+def test_no_index_outlives_the_stage_that_has_built_it(tmp_path: Path) -> None:
+    """An index has reference cycles, and takes 100 MB for 400,000 keys."""
+    with Member(data_dir=tmp_path / "data") as member:
+        member.put("key", "1")
+    source, target = str(tmp_path / "source.db"), str(tmp_path / "new.db")
+
+    def count_stores() -> int:
+        return sum(type(item) is Store for item in gc.get_objects())
+
+    gc.collect()
+    gc.disable()
+    try:
+        before = count_stores()
+        db_of(str(tmp_path / "data"), str(tmp_path / "work"), source)
+        assert count_stores() <= before
+        compact_source(source, "m1", target, 0, moves_it=True)
+        assert count_stores() <= before
+    finally:
+        gc.enable()
 
 
 def test_lack_of_local_disk_space_is_not_reported_as_a_corrupt_wal(tmp_path: Path) -> None:
