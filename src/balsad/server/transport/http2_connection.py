@@ -350,7 +350,7 @@ class Http2Connection(Http2Control):
         headers: Headers | None = None
         header_bytes = 0
         if not self.is_stateless and block[:1] == TABLE_OF_NOTHING and block[1:2] not in TABLE_SIZES:
-            # The usual first request. The client's table is empty now, and stays so.
+            # The usual first request. The client's table is empty now.
             block = block[1:]
             self._forget_table()
         if self.is_stateless:
@@ -388,6 +388,9 @@ class Http2Connection(Http2Control):
             self.count_large_headers(stream_id, header_bytes)
 
     def _decode(self, block: bytes) -> list[Field]:
+        if self.is_stateless and block[:1] in TABLE_SIZES:
+            # A client that had emptied its table before it got our settings may use it again.
+            self.is_stateless = self.fast_lane = False
         table = self.header_table
         if table is None and not self.is_stateless:
             table = self.header_table = HeaderTable()
@@ -403,7 +406,7 @@ class Http2Connection(Http2Control):
         return fields
 
     def _forget_table(self) -> None:
-        """Record that the client uses no header table any more, and may not use one again."""
+        """Record that the client uses no header table any more."""
         self.header_table = None
         self.is_stateless = True
         self.fast_lane = not self.draining

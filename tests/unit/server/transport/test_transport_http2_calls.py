@@ -531,6 +531,18 @@ def test_a_header_table_emptied_and_grown_again_is_kept() -> None:
     assert not client.connection.fast_lane
 
 
+def test_a_header_table_can_be_used_again_in_a_later_request() -> None:
+    """RFC 7541 allows this until the client has acknowledged the server's settings."""
+    client = RawClient()
+    client.send(PREFACE + settings())
+    for size in (0, 4096, 0, 100, 0):
+        client.encoder.header_table_size = size
+        for _ in range(3):
+            client.call("/toy.Toy/Hold", b"", extra=(("token", f"size {size}"),))
+            assert client.toy.held.pop().headers.metadata[b"token"] == b"size %d" % size
+        assert client.connection.fast_lane == (size == 0)
+
+
 def test_metadata_is_what_grpc_go_would_show() -> None:
     client = RawClient().open()
     extra = (
