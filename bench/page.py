@@ -125,7 +125,6 @@ class Comparison(NamedTuple):
 class Table(NamedTuple):
     title: str
     comparisons: Sequence[Comparison]
-    has_ranges: bool = False
 
 
 def _conditions(rows_by_build: dict[str, Row]) -> Row:
@@ -152,14 +151,14 @@ def _with_range(median: float, samples: Sequence[float], text: Callable[[float],
     return text(median) + unit + ("" if low == high else f" ({low}–{high})")
 
 
-def _value(result: Row, side: str, has_range: bool = True) -> str:
-    return _with_range(result[side], result[f"{side}_all"] if has_range else (), _number)
+def _value(result: Row, side: str) -> str:
+    return _with_range(result[side], result[f"{side}_all"], _number)
 
 
-def _ratio(result: Row, digits: int, has_range: bool = True) -> str:
+def _ratio(result: Row, digits: int) -> str:
     if result["ratio"] is None:
         return ""
-    return _with_range(result["ratio"], result["ratios"] if has_range else (), lambda value: f"{value:.{digits}f}", "x")
+    return _with_range(result["ratio"], result["ratios"], lambda value: f"{value:.{digits}f}", "x")
 
 
 def _value_table(table: Table) -> str:
@@ -168,10 +167,10 @@ def _value_table(table: Table) -> str:
 
     def cells(comparison: Comparison) -> list[str]:
         compiled = comparison.result(COMPILED)
-        values = [_value(compiled, side, table.has_ranges) for side in ("ours", ETCD)]
+        values = [_value(compiled, side) for side in ("ours", ETCD)]
         if has_both:
-            return [comparison.label, _value(comparison.result(UNCOMPILED), "ours", table.has_ranges), *values]
-        return [comparison.label, *values, _ratio(compiled, 2, table.has_ranges)]
+            return [comparison.label, _value(comparison.result(UNCOMPILED), "ours"), *values]
+        return [comparison.label, *values, _ratio(compiled, 2)]
 
     columns = ["Uncompiled", "Compiled", ETCD] if has_both else ["Compiled", ETCD, "Ratio"]
     return markdown_table([table.title, *columns], map(cells, table.comparisons))
@@ -179,11 +178,11 @@ def _value_table(table: Table) -> str:
 
 def _etcd_ahead(tables: Iterable[Table]) -> str:
     rows = []
-    for title, comparisons, _ in tables:
+    for title, comparisons in tables:
         for comparison in comparisons:
             for build in filter(comparison.is_etcd_ahead, comparison.rows_by_build):
                 result = comparison.result(build)
-                rows.append([f"{title}: {comparison.label}", build, _number(result["ours"]), _number(result[ETCD])])
+                rows.append([f"{title}: {comparison.label}", build, _value(result, "ours"), _value(result, ETCD)])
     return (
         markdown_table(["Figure", "Build", "balsad", ETCD], rows)
         if rows
@@ -197,10 +196,6 @@ def _number(value: float) -> str:
 
 def _figure_table(title: str, rows_by_build: dict[str, Row], figures: Iterable[tuple[str, str]]) -> Table:
     return Table(title, [Comparison(label, rows_by_build, figure) for label, figure in figures])
-
-
-def _kubernetes_table(title: str, rows_by_build: dict[str, Row]) -> Table:
-    return _figure_table(title, rows_by_build, KUBERNETES_FIGURES)._replace(has_ranges=True)
 
 
 def _describe_control_plane(rows_by_build: dict[str, Row]) -> str:
@@ -221,7 +216,7 @@ def _larger_control_planes(run: Run) -> list[tuple[str, Table]]:
     for line in published.KUBERNETES:
         for results in run.sizes(line)[1:]:
             title = f"{line.label}, {_conditions(results)['control_plane']['pods']:,} pods"
-            larger.append((_describe_control_plane(results), _kubernetes_table(title, results)))
+            larger.append((_describe_control_plane(results), _figure_table(title, results, KUBERNETES_FIGURES)))
     return larger
 
 
@@ -230,10 +225,22 @@ def _rough(value: float) -> str:
     return f"{float(f'{value:.2g}'):,.0f}"
 
 
+def _write_costs(run: Run) -> tuple[float, float]:
+    """The leader's CPU time per write in µs, for the compiled build and for etcd."""
+    results = run.results(published.KUBERNETES[0])
+    cost = Comparison("the leader's CPU time per write", results, "leader_cpu_us").result(COMPILED)
+    return cost["ours"], cost[ETCD]
+
+
+def _cores_for_etcd(run: Run) -> int:
+    """The number of cores per member from which etcd is likely to be faster."""
+    ours, theirs = _write_costs(run)
+    return math.floor(theirs / ours) + 1
+
+
 def _sizing(run: Run) -> str:
     line = published.KUBERNETES[0]
-    cost = Comparison("the leader's CPU time per write", run.results(line), "leader_cpu_us").result(COMPILED)
-    ours, theirs = cost["ours"], cost[ETCD]
+    ours, theirs = _write_costs(run)
     writes_per_s = 1e6 / ours
     per_node = SIZES["medium"].rate / SIZES["medium"].nodes
     rows = [
@@ -245,7 +252,7 @@ def _sizing(run: Run) -> str:
         ],
         [
             "Cores per member from which etcd is likely to be faster",
-            str(math.floor(theirs / ours) + 1),
+            str(_cores_for_etcd(run)),
             f"The first whole number above etcd's {_number(theirs)} µs divided by {_number(ours)} µs",
         ],
     ]
@@ -256,7 +263,8 @@ on a core as fast as this machine's.
 {markdown_table(["Estimate for the compiled build", "Value", "Method"], rows)}
 
 They assume that the disk and the network keep up, that balsad uses one core, and that etcd spreads its work evenly over
-all cores. Lists, further API servers and memory can limit a cluster earlier, and Kubernetes supports 5,000 nodes."""
+all cores. Lists and further API servers can limit a cluster earlier, and Kubernetes supports 5,000 nodes. A member also
+needs memory for the page cache: [with a database four times its memory](#tested-size), it is many times slower."""
 
 
 def _describe_pods(rows_by_build: dict[str, Row]) -> str:
@@ -281,7 +289,9 @@ def _value_tables(run: Run) -> dict[str, list[Table]]:
     maintenance.insert(1, Comparison("anonymous memory after the start, MiB", run.results(published.START), "anon_mib"))
     pauses = [Comparison(line.label, run.results(line), "longest_ms") for line in published.PAUSES]
     return {
-        "kubernetes": [_kubernetes_table(line.label, run.results(line)) for line in published.KUBERNETES],
+        "kubernetes": [
+            _figure_table(line.label, run.results(line), KUBERNETES_FIGURES) for line in published.KUBERNETES
+        ],
         "restart": [Table(published.RESTART.label, restarts)],
         "latency": [Table("Latency", latencies)],
         "stress": [
@@ -344,6 +354,7 @@ def _readme_parts(run: Run, labels: Readme) -> dict[str, str]:
     ratios = [[_ratio(result, 1) for result in load] for load in loads]
     return {
         "kubernetes": table(*labels.kubernetes, values, figures["cpu_s"]),
+        "sizing": labels.sizing.format(cores=_cores_for_etcd(run)),
         "throughput": table(*labels.throughput, ratios, loads[0][0]),
     }
 

@@ -70,10 +70,11 @@ STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a d
 
 
 class Readme(NamedTuple):
-    """The labels of a README's two tables. Each has its heading first."""
+    """The labels of a README's two tables, each with its heading first, and its sentence about sizing."""
 
     kubernetes: tuple[tuple[str, ...], tuple[str, ...]]
     throughput: tuple[tuple[str, ...], tuple[str, ...]]
+    sizing: str
 
 
 README_KUBERNETES: Final = ("write_p99_ms", "cpu_s", "leader_cpu_us")
@@ -90,6 +91,7 @@ README_LABELS: Final = {
             ),
         ),
         (("Load, median of {rounds} runs (range)", "Uncompiled", "Compiled"), tuple(line.label for line in README)),
+        "By [estimate](docs/PERFORMANCE.md#sizing), etcd serves more of these writes from {cores} cores per member on.",
     ),
     "README.zh.md": Readme(
         (
@@ -101,6 +103,7 @@ README_LABELS: Final = {
             ),
         ),
         (("负载，{rounds} 次运行的中位数（范围）", "未编译", "已编译"), ("put", "读取单个键", "通过 TLS 的 put")),
+        "据[估算](docs/PERFORMANCE.md#sizing)，每个成员有 {cores} 个或更多核心时，etcd 能处理更多这类写入。",
     ),
 }
 

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
-import statistics
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from bench import go_generators, store, thresholds
 from bench.contenders import Contender
 from bench.cpu import Meter
-from bench.figures import OTHERS, Sample
+from bench.figures import OTHERS, Sample, Samples
 from bench.kubernetes import MEMBER_FLAGS
 from bench.load import Request, Target, send_all
 from bench.settings import Cell, Settings
@@ -44,17 +45,24 @@ def _load_into_page_cache(directory: Path) -> None:
                     pass
 
 
-def _fill(settings: Settings, members: Cluster) -> None:
-    go_generators.run(*kubeload_command(settings, members), "fill")
+@contextlib.contextmanager
+def _killed_with_pods(settings: Settings, contender: Contender) -> Iterator[Cluster]:
+    """A cluster of one member that was filled and killed."""
     puts = [put_request(b"/registry/pods/updated/%d" % number, os.urandom(POD_BYTES)) for number in range(UPDATED_KEYS)]
     repeats = 1 if settings.is_quick else UPDATES // UPDATED_KEYS
-    send_all(Request(PUT, puts * repeats), Target(members.members[NAME].address, 1, 50), Meter([]))
+    with (
+        settings.temporary_directory() as directory,
+        cluster(directory, {NAME: contender.program}, *MEMBER_FLAGS) as members,
+    ):
+        go_generators.run(*kubeload_command(settings, members), "fill")
+        send_all(Request(PUT, puts * repeats), Target(members.members[NAME].address, 1, 50), Meter([]))
+        members.members[NAME].kill()
+        yield members
 
 
 def _restart(settings: Settings, members: Cluster, *, is_cold: bool) -> tuple[float, float]:
     """Seconds from the start until the member is healthy, and the cores that other processes used meanwhile."""
     killed = members.members[NAME]
-    killed.kill()
     if is_cold:
         evict_from_page_cache(killed.data_dir)
     else:
@@ -65,31 +73,25 @@ def _restart(settings: Settings, members: Cluster, *, is_cold: bool) -> tuple[fl
         store.wait_healthy(member)
         seconds = time.perf_counter() - start_time
     store.check_count(member.address, settings.pods + UPDATED_KEYS)
+    member.kill()
     return seconds, meter.others
 
 
-def measure(settings: Settings, contender: Contender) -> Sample:
-    """Fill one store, and take the median of one restart for each round."""
-    with (
-        settings.temporary_directory() as directory,
-        cluster(directory, {NAME: contender.program}, *MEMBER_FLAGS) as members,
-    ):
-        _fill(settings, members)
-        warm = [_restart(settings, members, is_cold=False) for _ in range(settings.pairs)]
-        cold = [_restart(settings, members, is_cold=True) for _ in range(settings.pairs)]
-    return {
-        "restart_s": statistics.median(seconds for seconds, _ in warm),
-        "cold_restart_s": statistics.median(seconds for seconds, _ in cold),
-        OTHERS: statistics.median(others for _, others in warm + cold),
-    }
+def _round(settings: Settings, members: Cluster) -> Sample:
+    warm_s, warm_others = _restart(settings, members, is_cold=False)
+    cold_s, cold_others = _restart(settings, members, is_cold=True)
+    return {"restart_s": warm_s, "cold_restart_s": cold_s, OTHERS: max(warm_others, cold_others)}
+
+
+def measure(settings: Settings) -> Samples:
+    """Fill one store for each contender, and restart it twice in each round."""
+    with contextlib.ExitStack() as stack:
+        clusters = {
+            contender.build: stack.enter_context(_killed_with_pods(settings, contender))
+            for contender in settings.contenders
+        }
+        return settings.run_rounds(lambda contender: _round(settings, clusters[contender.build]))
 
 
 def cells(is_quick: bool) -> list[Cell]:
-    return [
-        Cell(
-            GROUP,
-            "one member after kill -9",
-            thresholds.RESTART,
-            lambda settings: settings.run_rounds(lambda contender: measure(settings, contender), 1),
-        )
-    ]
+    return [Cell(GROUP, "one member after kill -9", thresholds.RESTART, measure)]

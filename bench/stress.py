@@ -28,6 +28,7 @@ COMPACT_S: Final = 90.0
 QUICK_COMPACT_S: Final = 0.7
 RATE: Final = 1000
 QUICK_RATE: Final = 50
+ROUNDS_MAX: Final = 3
 
 
 def _load_flags(settings: Settings) -> list[str]:
@@ -103,7 +104,9 @@ def cells(is_quick: bool) -> list[Cell]:
             GROUP,
             name,
             thresholds.STRESS,
-            lambda settings: settings.run_rounds(lambda contender: measure(settings, contender, member_count), 1),
+            lambda settings: settings.run_rounds(
+                lambda contender: measure(settings, contender, member_count), ROUNDS_MAX
+            ),
         )
 
     return [

@@ -59,10 +59,23 @@ def test_headline_figures_are_medians_with_their_range() -> None:
 
 
 def test_sizing_follows_from_the_cost_per_write() -> None:
-    text = page.render_parts(page.Run([*complete_run(), result(published.KUBERNETES[0].cell, "compiled", 40.0)]))
+    run = page.Run([*complete_run(), result(published.KUBERNETES[0].cell, "compiled", 40.0)])
 
-    values = [line.split(" | ")[1] for line in text["sizing"].splitlines() if line.startswith("| ")]
+    values = [line.split(" | ")[1] for line in page.render_parts(run)["sizing"].splitlines() if line.startswith("| ")]
     assert values[1:] == ["25,000", "50,000", "3"]
+    assert "from 3 cores per member" in page.render(run, ROOT)["README.md"]
+
+
+def test_leads_of_etcd_and_other_tables_show_the_range() -> None:
+    group, _, name = published.RESTART.cell.partition(": ")
+    ours, theirs = ([dict.fromkeys(FIGURES, value) for value in values] for values in ((90, 140, 150), (100, 100, 100)))
+
+    parts = page.render_parts(
+        page.Run([*complete_run(), json_line(Row(group, name, "compiled", ours, theirs, ()), CONDITIONS)])
+    )
+
+    assert "| 140 (90–150) | 100 |" in parts["restart"]
+    assert "| 140 (90–150) | 100 |" in parts["etcd-ahead"]
 
 
 def test_full_model_is_shown_beside_the_default_one_only_if_it_was_measured() -> None:
