@@ -145,20 +145,20 @@ def _ratio_table(run: Run, title: str, lines: Sequence[Line]) -> str:
     return markdown_table([title, "Uncompiled", "Compiled"], map(cells, lines))
 
 
-def _with_range(median: float, samples: Sequence[float], text: Callable[[float], str], unit: str = "") -> str:
+def with_range(median: float, samples: Sequence[float], text: Callable[[float], str], unit: str = "") -> str:
     """`27 (26-29)`, or only the median if the samples do not differ."""
     low, high = text(min(samples, default=median)), text(max(samples, default=median))
     return text(median) + unit + ("" if low == high else f" ({low}–{high})")
 
 
 def _value(result: Row, side: str) -> str:
-    return _with_range(result[side], result[f"{side}_all"], _number)
+    return with_range(result[side], result[f"{side}_all"], _number)
 
 
 def _ratio(result: Row, digits: int) -> str:
     if result["ratio"] is None:
         return ""
-    return _with_range(result["ratio"], result["ratios"], lambda value: f"{value:.{digits}f}", "x")
+    return with_range(result["ratio"], result["ratios"], lambda value: f"{value:.{digits}f}", "x")
 
 
 def _value_table(table: Table) -> str:

@@ -91,7 +91,7 @@ README_LABELS: Final = {
             ),
         ),
         (("Load, median of {rounds} runs (range)", "Uncompiled", "Compiled"), tuple(line.label for line in README)),
-        "By [estimate](docs/PERFORMANCE.md#sizing), etcd serves more of these writes from {cores} cores per member on.",
+        "By [estimate](docs/PERFORMANCE.md#sizing), etcd serves more writes with {cores} or more cores per member.",
     ),
     "README.zh.md": Readme(
         (

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import json
 import re
+import statistics
 import sys
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
 from bench.contenders import COMPILED, ROOT
-from bench.page import PAGE, Row, RunError, markdown_table
+from bench.page import PAGE, Row, RunError, markdown_table, with_range
 
 LABELS: Final = {
     "restore-backup": "`restore` from a backup",
@@ -25,45 +26,64 @@ LABELS: Final = {
 }
 HEADLINES: Final = {
     "README.md": (
-        "With {gib:g} GiB on three members of etcd, `balsadm restore` brings the service back in {restore[0]:.0f} s,"
-        " and `recover member`\nin {member[0]:.0f} s, with all checks. The same procedures as a script without checks"
-        " take {restore[1]:.0f} s and {member[1]:.0f} s ([details](docs/PERFORMANCE.md#recovery))."
+        "Time until service, with {gib:g} GiB on three members of etcd ([details](docs/PERFORMANCE.md#recovery)):\n\n"
+        "| Repair, median of {runs} runs (range) | balsadm, with all checks | A script without checks |"
     ),
     "README.zh.md": (
-        "在三个 etcd 成员、{gib:g} GiB 数据的集群上，包含全部检查，`balsadm restore` 用 {restore[0]:.0f} 秒恢复服务，"
-        "`recover member` 用 {member[0]:.0f} 秒。\n同样的步骤写成不做检查的脚本，分别需要 {restore[1]:.0f} 秒和"
-        " {member[1]:.0f} 秒（[详情](docs/PERFORMANCE.md#recovery)）。"
+        "三个 etcd 成员、{gib:g} GiB 数据时，恢复服务所需的时间（[详情](docs/PERFORMANCE.md#recovery)）：\n\n"
+        "| 修复，{runs} 次运行的中位数（范围） | balsadm，包含全部检查 | 不做检查的脚本 |"
     ),
 }
-_COLUMNS: Final = ("Until service, s", "Ratio", "Until the command ends, s", "Traffic, GiB", "Memory, MiB", "Disk, GiB")
+_HEADLINE_ROWS: Final = """
+|---|---|---|
+| `restore` | {restore[0]} s | {restore[1]} s |
+| `recover member` | {member[0]} s | {member[1]} s |"""
+_COLUMNS: Final = (
+    "Runs",
+    "Until service, s",
+    "Ratio",
+    "Until the command ends, s",
+    "Traffic, GiB",
+    "Memory, MiB",
+    "Disk, GiB",
+)
+_SIDES: Final = ("ours", "by_hand")
 _PART: Final = re.compile(r"(<!-- bench-recovery -->\n).*?(<!-- end -->)", re.DOTALL)
 
-Results = dict[tuple[str, float], dict[str, Row]]
-"""By build and size, then by row. A row that was repeated counts with its last result."""
+Results = dict[tuple[str, float], dict[str, list[Row]]]
+"""The runs by build and size, then by row."""
 
 
 def read_results(lines: Iterable[str]) -> Results:
     results: Results = {}
     for row in map(json.loads, lines):
-        results.setdefault((row["build"], row["gib"]), {})[row["row"]] = row
+        results.setdefault((row["build"], row["gib"]), {}).setdefault(row["row"], []).append(row)
     return results
 
 
-def _cells(label: str, row: Row) -> list[str]:
+def _cells(label: str, runs: Sequence[Row]) -> list[str]:
     def pair(figure: str, unit: int, digits: int) -> str:
-        return f"{row['ours'][figure] / unit:,.{digits}f} ({row['by_hand'][figure] / unit:,.{digits}f})"
+        ours, by_hand = (statistics.median(run[side][figure] for run in runs) / unit for side in _SIDES)
+        return f"{ours:,.{digits}f} ({by_hand:,.{digits}f})"
 
-    ratio = row["ours"]["service_s"] / row["by_hand"]["service_s"]
+    ratios = [run["ours"]["service_s"] / run["by_hand"]["service_s"] for run in runs]
+    ratio = with_range(statistics.median(ratios), ratios, "{:.2f}".format, "x")
     sizes = [pair("sent_bytes", 2**30, 1), pair("memory_bytes", 2**20, 0), pair("disk_bytes", 2**30, 1)]
-    return [label, pair("service_s", 1, 1), f"{ratio:.2f}x", pair("end_s", 1, 1), *sizes]
+    return [label, str(len(runs)), pair("service_s", 1, 1), ratio, pair("end_s", 1, 1), *sizes]
+
+
+def _seconds(runs: Sequence[Row], side: str) -> str:
+    """The median time until service, with its range."""
+    times = [run[side]["service_s"] for run in runs]
+    return with_range(statistics.median(times), times, "{:.0f}".format)
 
 
 def _tables(results: Results) -> str:
     """Raises RunError."""
-    conditions = [row["conditions"] for rows in results.values() for row in rows.values()]
+    conditions = [row["conditions"] for rows in results.values() for runs in rows.values() for row in runs]
     if len(commits := {condition["commit"] for condition in conditions}) > 1:
         raise RunError(f"the results are from several commits: {', '.join(sorted(commits))}")
-    parts = ["The figures come from one run of commit `{commit}` on {date}, with etcd {etcd}.".format(**conditions[0])]
+    parts = ["The figures come from commit `{commit}` on {date}, with etcd {etcd}.".format(**conditions[0])]
     for build, gib in sorted(results, key=lambda key: (key[0] != COMPILED, key[0], -key[1])):
         rows = (_cells(label, results[build, gib][row]) for row, label in LABELS.items() if row in results[build, gib])
         parts.append(markdown_table([f"{gib:g} GiB, {build}", *_COLUMNS], rows))
@@ -76,10 +96,9 @@ def render(results: Results, root: Path) -> dict[str, str]:
     if not sizes:
         raise RunError(f"the {COMPILED} build must have all rows at one size: {', '.join(LABELS)}")
     rows = results[COMPILED, max(sizes)]
-    restore, member = (
-        [rows[name][side]["service_s"] for side in ("ours", "by_hand")] for name in ("restore-backup", "member")
-    )
-    parts = {name: text.format(gib=max(sizes), restore=restore, member=member) for name, text in HEADLINES.items()}
+    restore, member = ([_seconds(rows[name], side) for side in _SIDES] for name in ("restore-backup", "member"))
+    figures = {"gib": max(sizes), "restore": restore, "member": member, "runs": len(rows["member"])}
+    parts = {name: (text + _HEADLINE_ROWS).format(**figures) for name, text in HEADLINES.items()}
     return {name: _replace_part(root / name, part) for name, part in {PAGE: _tables(results), **parts}.items()}
 
 

@@ -63,7 +63,7 @@ def test_sizing_follows_from_the_cost_per_write() -> None:
 
     values = [line.split(" | ")[1] for line in page.render_parts(run)["sizing"].splitlines() if line.startswith("| ")]
     assert values[1:] == ["25,000", "50,000", "3"]
-    assert "from 3 cores per member" in page.render(run, ROOT)["README.md"]
+    assert "3 or more cores per member" in page.render(run, ROOT)["README.md"]
 
 
 def test_leads_of_etcd_and_other_tables_show_the_range() -> None:

@@ -10,8 +10,8 @@ from bench.contenders import ROOT
 from bench.page import PAGE, READMES, RunError
 
 
-def result(row: str, gib: float = 4.0, commit: str = "abc") -> str:
-    ours = recovery.Cost(service_s=77, end_s=90, sent_bytes=16 << 30, memory_bytes=300 << 20, disk_bytes=4 << 30)
+def result(row: str, gib: float = 4.0, commit: str = "abc", seconds: float = 77) -> str:
+    ours = recovery.Cost(service_s=seconds, end_s=90, sent_bytes=16 << 30, memory_bytes=300 << 20, disk_bytes=4 << 30)
     by_hand = recovery.Cost(service_s=88, end_s=80, sent_bytes=12 << 30, memory_bytes=30 << 20)
     fields = {"row": row, "gib": gib, "build": "compiled", "ours": asdict(ours), "by_hand": asdict(by_hand)}
     return json.dumps(fields | {"conditions": {"commit": commit, "date": "2026-01-01", "etcd": "3.7.5"}})
@@ -25,6 +25,15 @@ def test_page_and_readmes_show_the_run() -> None:
     for name in READMES:
         headline = files[name].partition("<!-- bench-recovery -->")[2].partition("<!-- end -->")[0]
         assert (headline.count(" 77 "), headline.count(" 88 ")) == (2, 2)
+
+
+def test_repeated_rows_show_their_median_and_range() -> None:
+    lines = [result(row, seconds=seconds) for seconds in (132, 66, 44) for row in recovery.ROWS]
+
+    files = recovery_page.render(recovery_page.read_results(lines), ROOT)
+
+    assert files[PAGE].count("| 3 | 66.0 (88.0) | 0.75x (0.50–1.50) |") == len(recovery.ROWS)
+    assert [files[name].count("| 66 (44–132) s | 88 s |") for name in READMES] == [2, 2]
 
 
 @pytest.mark.parametrize(("last", "reason"), [({"gib": 0.4}, "all rows"), ({"commit": "other"}, "several commits")])
