@@ -35,7 +35,7 @@ from tests.property.test_property_wal_power_cut import open_by_hand
 pytestmark = [pytest.mark.real]
 
 SOAK = bool(os.environ.get("BALSAD_SOAK"))
-SEEDS = range(300 if SOAK else 5)
+SEEDS = range(300 if SOAK else 6)
 CLIENTS = 4
 FOLDER = "/node"
 Row = tuple[bytes, bytes, int, int, int, int]
@@ -173,6 +173,7 @@ async def live(disk: CutDisk, clients: list[Client], rnd: random.Random, budgets
             return life.ready
         assert not life.failures, life.failures
         if not life.ready:
+            thread.turn()  # a replay that fills the backend's budget waits for a commit
             continue
         if rnd.random() < 0.3:
             thread.turn()
