@@ -264,7 +264,7 @@ on a core as fast as this machine's.
 
 They assume that the disk and the network keep up, that balsad uses one core, and that etcd spreads its work evenly over
 all cores. Lists and further API servers can limit a cluster earlier, and Kubernetes supports 5,000 nodes. A member also
-needs memory for the page cache: [with a database four times its memory](#tested-size), it is many times slower."""
+needs page cache for its database; otherwise [the disk limits it](#tested-size)."""
 
 
 def _describe_pods(rows_by_build: dict[str, Row]) -> str:
