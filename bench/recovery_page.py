@@ -96,6 +96,8 @@ def render(results: Results, root: Path) -> dict[str, str]:
     if not sizes:
         raise RunError(f"the {COMPILED} build must have all rows at one size: {', '.join(LABELS)}")
     rows = results[COMPILED, max(sizes)]
+    if len(rows["restore-backup"]) != len(rows["member"]):
+        raise RunError("the rows restore-backup and member must have the same number of runs for the headline")
     restore, member = ([_seconds(rows[name], side) for side in _SIDES] for name in ("restore-backup", "member"))
     figures = {"gib": max(sizes), "restore": restore, "member": member, "runs": len(rows["member"])}
     parts = {name: (text + _HEADLINE_ROWS).format(**figures) for name, text in HEADLINES.items()}

@@ -36,6 +36,11 @@ def test_repeated_rows_show_their_median_and_range() -> None:
     assert [files[name].count("| 66 (44–132) s | 88 s |") for name in READMES] == [2, 2]
 
 
+def test_headline_rows_with_different_numbers_of_runs_are_refused() -> None:
+    with pytest.raises(RunError, match="same number of runs"):
+        recovery_page.render(recovery_page.read_results(map(result, (*recovery.ROWS, "member"))), ROOT)
+
+
 @pytest.mark.parametrize(("last", "reason"), [({"gib": 0.4}, "all rows"), ({"commit": "other"}, "several commits")])
 def test_a_mixed_run_is_refused(last: dict, reason: str) -> None:
     lines = [*map(result, recovery.ROWS[:-1]), result(recovery.ROWS[-1], **last)]
