@@ -2,44 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Final
+from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.finding import Finding
 
-_OF_AN_OUTAGE: Final = frozenset({"leader-changes"})
-_OF_STALE_BACKUPS: Final = frozenset({"changes-behind", "backup-old", "no-backup", "backup-unproven"})
-_OF_NO_QUORUM: Final = frozenset({"member-down", "member-hidden", "peer-slow", "changes-behind", *_OF_AN_OUTAGE})
-
-_CLUSTER_WIDE: Final[dict[str, frozenset[str]]] = {
-    "no-leader": _OF_NO_QUORUM | {"pod-not-member"},
-    "member-down": _OF_AN_OUTAGE,
-    "disk-stalled": _OF_AN_OUTAGE,
-    "disk-slow": _OF_AN_OUTAGE,
-    "peer-slow": _OF_AN_OUTAGE,
-    "alarm-space": frozenset({"space-forecast", "fragmented", "no-compaction", "changes-behind"}),
-    "alarm-corrupt": frozenset({"changes-behind", "backup-verification-failed"}),
-    "data-lost": frozenset({"timeline-started", "latest-not-restorable", "changes-behind"}),
-    "timeline-started": frozenset({"latest-not-restorable"}),
-    "backup-verification-failed": frozenset({"latest-not-restorable", "backup-unproven"}),
-    "no-backup": frozenset({"backup-unproven"}),
-    "backup-job-broken": _OF_STALE_BACKUPS,
-    "backup-target-full": _OF_STALE_BACKUPS,
-    "backup-target-unreachable": _OF_STALE_BACKUPS,
-}
-"""By the ID of a cause, the findings that it explains whichever member they are about."""
-
-_SAME_MEMBER: Final[dict[str, frozenset[str]]] = {
-    "disk-stalled": frozenset({"member-down", "applied-behind"}),
-    "disk-slow": frozenset({"applied-behind"}),
-    "member-down": frozenset({"applied-behind", "disk-slow", "peer-slow", "learner-stuck", "peer-url"}),
-    "alarm-corrupt": frozenset({"hash-differs", "member-down"}),
-}
-"""By the ID of a cause, the findings that it explains if they are about the same member."""
+if TYPE_CHECKING:
+    from balsad.balsadm.doctor.checks.declaration import Check
 
 
-def group_by_cause(findings: Sequence[Finding]) -> list[Finding]:
+def group_by_cause(findings: Sequence[Finding], checks: Mapping[str, Check]) -> list[Finding]:
     """The root causes in their original order, each with its symptoms and the highest severity among them."""
     has_quorum = all(finding.id != "no-leader" for finding in findings)
     causes: dict[int, int] = {}
@@ -51,7 +24,7 @@ def group_by_cause(findings: Sequence[Finding]) -> list[Finding]:
 
     for index, finding in enumerate(findings):
         for candidate, cause in enumerate(findings):
-            if root(candidate) != index and _explains(cause, finding, has_quorum=has_quorum):
+            if root(candidate) != index and _explains(cause, checks[cause.id], finding, has_quorum=has_quorum):
                 causes[index] = candidate
                 break
     grouped = []
@@ -63,7 +36,7 @@ def group_by_cause(findings: Sequence[Finding]) -> list[Finding]:
     return grouped
 
 
-def _explains(cause: Finding, finding: Finding, *, has_quorum: bool) -> bool:
+def _explains(cause: Finding, check: Check, finding: Finding, *, has_quorum: bool) -> bool:
     if cause.id in ("cert-expiry", "cert-names"):
         return _certificate_explains(cause, finding, has_quorum=has_quorum)
     if cause.id == "scaled-down":
@@ -71,10 +44,10 @@ def _explains(cause: Finding, finding: Finding, *, has_quorum: bool) -> bool:
         return finding.id == "no-leader" or (finding.id == "member-down" and has_no_pod)
     if cause.id == "client-url-shared":
         return finding.id == "member-hidden" and finding.about in str(cause.facts["members"]).split(", ")
-    if finding.id in _CLUSTER_WIDE.get(cause.id, ()):
+    if finding.id in check.explains:
         return True
     is_same_member = cause.about in (finding.about, finding.facts.get("peer"))
-    return is_same_member and finding.id in _SAME_MEMBER.get(cause.id, ())
+    return is_same_member and finding.id in check.explains_of_member
 
 
 def _certificate_explains(cause: Finding, finding: Finding, *, has_quorum: bool) -> bool:

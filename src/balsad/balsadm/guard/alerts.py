@@ -15,16 +15,17 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from balsad.balsadm.doctor.checks import Alerting, with_alerting
+
 RESOLVE_AFTER_S: Final = 300.0
 ERROR: Final = "error"
-_CLUSTER_WIDE: Final = frozenset({"space-forecast", "open-to-all"})
-"""Findings that name one member as an example, such as the fullest. Another example is not a new problem."""
+_ONE_PER_CLUSTER: Final = with_alerting(Alerting.ONE_PER_CLUSTER)
 
 Key = tuple[str, str]
 
 
 def alert_key(id: str, about: str) -> Key:
-    return id, "" if id in _CLUSTER_WIDE else about
+    return id, "" if id in _ONE_PER_CLUSTER else about
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

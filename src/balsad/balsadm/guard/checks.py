@@ -9,16 +9,14 @@ from typing import Any, Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.session import of_cluster
-from balsad.balsadm.doctor.checks import CHECKS
+from balsad.balsadm.doctor.checks import CHECKS, Alerting, with_alerting
 from balsad.balsadm.guard.alerts import Alert, CheckResult, Key, alert_key
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
 
-OUTAGES: Final = frozenset({"no-leader", "unreachable", "no-answer", "no-login"})
+OUTAGES: Final = with_alerting(Alerting.OUTAGE) | {"unreachable", "no-answer", "no-login"}
 """The ways in which `doctor` reports that the cluster does not serve. One outage may show as each in turn."""
-_NEWS: Final = frozenset({"timeline-started"})
-"""Findings of severity `info` that are sent anyway: they may be the only sign of a restore by someone else."""
 _TIMEOUT_S: Final = 300.0
 
 
@@ -30,7 +28,8 @@ def run_check(context: Context) -> CheckResult:
     except Problem as problem:
         failure = Alert(id="guard-look", text=problem_text(context.text, problem), remedy="balsadm doctor")
         return CheckResult(now=now, found=for_cluster(context, [failure]), is_blind=True)
-    findings = [finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in _NEWS]
+    news, silent = with_alerting(Alerting.ALSO_AS_INFO), with_alerting(Alerting.SILENT_MEMBER)
+    findings = [finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in news]
     causes = [_to_alert(context, finding) for finding in findings if "cause" not in finding]
     unread = {source["source"] for source in report["result"].get("unread", ())}
     return CheckResult(
@@ -38,7 +37,7 @@ def run_check(context: Context) -> CheckResult:
         found=for_cluster(context, causes),
         symptoms=frozenset(alert_key(finding["id"], finding["about"]) for finding in findings if "cause" in finding),
         unchecked=frozenset(id for id, check in CHECKS.items() if unread.intersection(check.needs)),
-        silent=frozenset(finding["about"] for finding in findings if finding["id"] in ("member-down", "member-hidden")),
+        silent=frozenset(finding["about"] for finding in findings if finding["id"] in silent),
         # An ID that is not a check's is an error that ended `doctor` itself.
         is_blind=any(finding["id"] in OUTAGES or finding["id"] not in CHECKS for finding in findings),
     )
@@ -77,7 +76,7 @@ def without_replacement_steps(result: CheckResult) -> CheckResult:
     alerts = [
         alert
         for alert in result.found
-        if alert.id not in ("name-mismatch", "learner-stuck", "repair-runs", "member-zombie", "pod-not-member")
+        if alert.id not in with_alerting(Alerting.EXPECTED_OF_REPLACEMENT)
         and "unstarted" not in (alert.facts.get("reason"), alert.facts.get("state"))
     ]
     return replace(result, found=alerts, unchecked=result.unchecked | {"name-mismatch", "member-down"})
@@ -85,14 +84,15 @@ def without_replacement_steps(result: CheckResult) -> CheckResult:
 
 def without_missing_backup(result: CheckResult) -> CheckResult:
     """The backup that is running will fix these. If it fails, that is reported instead."""
-    pending = {"no-backup", "backup-old", "backup-unproven"}
+    pending = with_alerting(Alerting.EXPECTED_BEFORE_BACKUP)
     alerts = [alert for alert in result.found if alert.id not in pending]
     return replace(result, found=alerts, unchecked=result.unchecked | pending)
 
 
 def without_missing_copy(result: CheckResult) -> CheckResult:
     """The same for the second target."""
-    pending = [alert for alert in result.found if alert.facts.get("cause") in ("no-backup", "backup-old")]
+    causes = with_alerting(Alerting.EXPECTED_BEFORE_BACKUP)
+    pending = [alert for alert in result.found if alert.facts.get("cause") in causes]
     alerts = [alert for alert in result.found if alert not in pending]
     return replace(result, found=alerts, unchecked=result.unchecked | {alert.id for alert in pending})
 

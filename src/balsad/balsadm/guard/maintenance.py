@@ -14,8 +14,10 @@ from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.doctor.checks import Alerting, with_alerting
 from balsad.balsadm.guard.action_log import ActionLog, known_cluster_id, open_action_log
 from balsad.balsadm.guard.alerts import Alert
+from balsad.balsadm.guard.checks import OUTAGES
 from balsad.balsadm.guard.journal import Entry, Event, LogState, Maintenance
 from balsad.balsadm.guard.messages import action_text, problem_text
 from balsad.balsadm.guard.rules import DEFRAGMENTATION, SPACE
@@ -29,9 +31,9 @@ _OPERATIONS: Final = {DEFRAGMENTATION: SPACE}
 _OPENING_S: Final = 600.0
 _GRACE_S: Final = 60.0
 """A check that began during a restart may end after it."""
-_SIDE_EFFECTS: Final = frozenset({"version-mixed", "leader-changes", "repair-runs"})
-_OF_RESTART: Final = frozenset({"member-down", "member-hidden", "applied-behind", "peer-slow", "learner-stuck"})
-_OF_OUTAGE: Final = frozenset({"no-leader", "unreachable", "no-answer", "guard-follow"})
+_SIDE_EFFECTS: Final = with_alerting(Alerting.EXPECTED_OF_OPERATION)
+_OF_RESTART: Final = with_alerting(Alerting.EXPECTED_OF_RESTART)
+_OF_OUTAGE: Final = OUTAGES | {"guard-follow"}
 
 
 def is_planned(window: Maintenance, alert: Alert, now: float) -> bool:

@@ -8,12 +8,13 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.doctor.checks import Alerting, with_alerting
 from balsad.balsadm.guard.alerts import Alert, CheckResult
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.history import usage
 from balsad.balsadm.invocation.context import Context, SilentContext
 
-_SPACE_ALERTS: Final = frozenset({"alarm-space", "space-forecast"})
+_SPACE_ALERTS: Final = with_alerting(Alerting.WITH_PREFIXES)
 _BUDGET_S: Final = 20.0
 
 

@@ -1,17 +1,20 @@
 """All checks by ID, the most urgent first.
 
-A check is a pure function from `Facts` to findings with its own ID. `needs` names the sources that must be gathered
-for it in addition to the members.
+Each finding is declared here, once: the function that finds it, the sources that it needs, its severity, how the guard
+alerts on it, and which other findings it explains. `declaration.py` describes the fields.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
-from typing import Final
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
 
 from balsad.balsadm.doctor.causes import group_by_cause
 from balsad.balsadm.doctor.checks import availability, certificates, members, recovery, resources, setup
+from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING
+from balsad.balsadm.doctor.checks.declaration import Alerting as Alerting
+from balsad.balsadm.doctor.checks.declaration import Check as Check
 from balsad.balsadm.doctor.facts import Facts, Finding
 
 METRICS: Final = "metrics"
@@ -23,96 +26,169 @@ USERS: Final = "users"
 MACHINE: Final = "machine"
 HOSTS: Final = "hosts"
 PEER_PORTS: Final = "peer-ports"
-FROM_BACKUP_TARGET: Final = (
-    "backup-target-full",
-    "backup-verification-failed",
-    "latest-not-restorable",
-    "changes-behind",
-    "timeline-started",
-    "backup-copy-failing",
-    "backup-job-broken",
-)
-"""Findings that are made while the backup targets and the installed jobs are read."""
+
+_OF_STALE_BACKUPS: Final = ("changes-behind", "backup-old", "no-backup", "backup-unproven")
 
 
-@dataclass(frozen=True, slots=True)
-class Check:
-    run: Callable[[Facts], Iterable[Finding]]
-    needs: tuple[str, ...] = ()
+def _from_target(finding_id: str, **fields: Any) -> dict[str, Check]:
+    """A finding that is made and graded while the backup targets and the installed jobs are read."""
+    return {finding_id: Check(recovery.from_backup_target(finding_id), (BACKUPS,), in_status=True, **fields)}
 
 
-CHECKS: Final[dict[str, Check]] = {
-    "repair-runs": Check(recovery.repair_runs),
-    "repair-unfinished": Check(recovery.repair_unfinished),
-    "scaled-down": Check(availability.scaled_down),
-    "no-leader": Check(availability.no_leader),
-    "member-down": Check(availability.member_down),
-    "member-hidden": Check(availability.member_hidden),
-    "member-zombie": Check(availability.member_zombie),
-    "members-missing": Check(lambda facts: filter(None, [facts.missing_members])),
-    "alarm-space": Check(resources.alarm_space),
-    "pod-not-member": Check(availability.pod_not_member),
-    "alarm-corrupt": Check(members.alarm_corrupt),
-    "cluster-mismatch": Check(members.cluster_mismatch),
-    "hash-differs": Check(members.hash_differs, (HASHES,)),
-    "cert-expiry": Check(setup.cert_expiry, (CERTIFICATES,)),
-    "ca-expiry": Check(certificates.ca_expiry, (CERTIFICATES,)),
-    "cert-names": Check(setup.cert_names, (CERTIFICATES,)),
-    "cert-usage": Check(certificates.cert_usage, (CERTIFICATES,)),
-    "data-lost": Check(recovery.data_lost, (BACKUPS,)),
-    "backup-target-unreachable": Check(recovery.backup_target_unreachable, (BACKUPS,)),
-    **{check_id: Check(recovery.from_backup_target(check_id), (BACKUPS,)) for check_id in FROM_BACKUP_TARGET},
-    "no-backup": Check(recovery.no_backup, (BACKUPS,)),
-    "backup-old": Check(recovery.backup_old, (BACKUPS,)),
-    "backup-unproven": Check(recovery.backup_unproven, (BACKUPS,)),
-    "backup-same-disk": Check(recovery.backup_same_disk, (MACHINE, BACKUPS)),
-    "repair-blocked": Check(lambda facts: facts.host_findings, (HOSTS,)),
-    "space-forecast": Check(resources.space_forecast, (METRICS, BACKUPS)),
-    "open-to-all": Check(setup.open_to_all, (USERS,)),
-    "applied-behind": Check(resources.applied_behind),
-    **{
-        check_id: Check(resources.from_sample(check_id), (METRICS, SAMPLE))
-        for check_id in ("disk-stalled", "disk-slow", "heavy-reader", "heavy-writer", "watch-leak")
-    },
-    "peer-slow": Check(resources.from_sample("peer-slow"), (METRICS, SAMPLE, MACHINE)),
-    "leader-changes": Check(resources.leader_changes, (METRICS,)),
-    "clock-differs": Check(members.clock_differs, (METRICS,)),
-    "learner-stuck": Check(members.learner_stuck),
-    "version-mixed": Check(members.version_mixed),
-    "url-scheme": Check(members.url_scheme, (MACHINE,)),
-    "peer-url": Check(members.peer_url, (PEER_PORTS,)),
-    "client-url-shared": Check(members.client_url_shared),
-    "name-mismatch": Check(members.name_mismatch, (MACHINE,)),
-    "no-compaction": Check(resources.no_compaction, (METRICS,)),
-    "fragmented": Check(resources.fragmented),
-    "cron-every-minute": Check(setup.cron_every_minute, (MACHINE,)),
-    "stale-dirs": Check(setup.stale_dirs, (MACHINE,)),
+def _from_sample(finding_id: str, *needs: str, **fields: Any) -> dict[str, Check]:
+    """A finding that `performance.diagnosis` makes and grades."""
+    return {finding_id: Check(resources.from_sample(finding_id), (METRICS, SAMPLE, *needs), **fields)}
+
+
+FROM_BACKUP_TARGET: Final[dict[str, Check]] = {
+    **_from_target("backup-target-full", explains=_OF_STALE_BACKUPS),
+    **_from_target("backup-verification-failed", explains=("latest-not-restorable", "backup-unproven")),
+    **_from_target("latest-not-restorable"),
+    **_from_target("changes-behind"),
+    # It may be the only sign of a restore by someone else.
+    **_from_target("timeline-started", alerting=Alerting.ALSO_AS_INFO, explains=("latest-not-restorable",)),
+    **_from_target("backup-copy-failing"),
+    **_from_target("backup-job-broken", explains=_OF_STALE_BACKUPS),
 }
 
-STATUS_CHECKS: Final = (
-    *("repair-runs", "repair-unfinished", "no-leader", "member-down", "member-hidden", "member-zombie"),
-    *(
-        "members-missing",
-        "scaled-down",
-        "pod-not-member",
-        "alarm-space",
-        "alarm-corrupt",
-        "cluster-mismatch",
-        "cert-expiry",
-        "ca-expiry",
-        "cert-names",
-        "client-url-shared",
+CHECKS: Final[dict[str, Check]] = {
+    # ---- whether the cluster serves
+    "repair-runs": Check(
+        recovery.repair_runs,
+        severity=INFO,
+        in_status=True,
+        alerting=Alerting.EXPECTED_OF_OPERATION | Alerting.EXPECTED_OF_REPLACEMENT,
     ),
-    *("space-forecast", "data-lost", "backup-target-unreachable", "no-backup", *FROM_BACKUP_TARGET),
-)
-"""The checks of `balsadm status`: whether the cluster serves now, and whether it could be restored."""
+    "repair-unfinished": Check(recovery.repair_unfinished, severity=ERROR, in_status=True),
+    "scaled-down": Check(availability.scaled_down, in_status=True),
+    "no-leader": Check(
+        availability.no_leader,
+        severity=ERROR,
+        in_status=True,
+        alerting=Alerting.OUTAGE,
+        explains=("member-down", "member-hidden", "peer-slow", "changes-behind", "leader-changes", "pod-not-member"),
+    ),
+    "member-down": Check(
+        availability.member_down,
+        severity=ERROR,
+        in_status=True,
+        alerting=Alerting.SILENT_MEMBER | Alerting.EXPECTED_OF_RESTART,
+        explains=("leader-changes",),
+        explains_of_member=("applied-behind", "disk-slow", "peer-slow", "learner-stuck", "peer-url"),
+    ),
+    "member-hidden": Check(
+        availability.member_hidden,
+        severity=WARNING,
+        in_status=True,
+        alerting=Alerting.SILENT_MEMBER | Alerting.EXPECTED_OF_RESTART,
+    ),
+    "member-zombie": Check(
+        availability.member_zombie, severity=ERROR, in_status=True, alerting=Alerting.EXPECTED_OF_REPLACEMENT
+    ),
+    "members-missing": Check(lambda facts: filter(None, [facts.missing_members]), severity=ERROR, in_status=True),
+    "alarm-space": Check(
+        resources.alarm_space,
+        severity=ERROR,
+        in_status=True,
+        alerting=Alerting.WITH_PREFIXES,
+        explains=("space-forecast", "fragmented", "no-compaction", "changes-behind"),
+    ),
+    "pod-not-member": Check(availability.pod_not_member, in_status=True, alerting=Alerting.EXPECTED_OF_REPLACEMENT),
+    "alarm-corrupt": Check(
+        members.alarm_corrupt,
+        severity=ERROR,
+        in_status=True,
+        explains=("changes-behind", "backup-verification-failed"),
+        explains_of_member=("hash-differs", "member-down"),
+    ),
+    "cluster-mismatch": Check(members.cluster_mismatch, in_status=True),
+    "hash-differs": Check(members.hash_differs, (HASHES,), severity=ERROR),
+    # ---- certificates
+    "cert-expiry": Check(setup.cert_expiry, (CERTIFICATES,), in_status=True),
+    "ca-expiry": Check(certificates.ca_expiry, (CERTIFICATES,), in_status=True),
+    "cert-names": Check(setup.cert_names, (CERTIFICATES,), severity=WARNING, in_status=True),
+    "cert-usage": Check(certificates.cert_usage, (CERTIFICATES,)),
+    # ---- whether it could be restored and repaired
+    "data-lost": Check(
+        recovery.data_lost,
+        (BACKUPS,),
+        in_status=True,
+        explains=("timeline-started", "latest-not-restorable", "changes-behind"),
+    ),
+    "backup-target-unreachable": Check(
+        recovery.backup_target_unreachable, (BACKUPS,), severity=WARNING, in_status=True, explains=_OF_STALE_BACKUPS
+    ),
+    **FROM_BACKUP_TARGET,
+    "no-backup": Check(
+        recovery.no_backup,
+        (BACKUPS,),
+        severity=WARNING,
+        in_status=True,
+        alerting=Alerting.EXPECTED_BEFORE_BACKUP,
+        explains=("backup-unproven",),
+    ),
+    "backup-old": Check(recovery.backup_old, (BACKUPS,), severity=WARNING, alerting=Alerting.EXPECTED_BEFORE_BACKUP),
+    "backup-unproven": Check(
+        recovery.backup_unproven, (BACKUPS,), severity=WARNING, alerting=Alerting.EXPECTED_BEFORE_BACKUP
+    ),
+    "backup-same-disk": Check(recovery.backup_same_disk, (MACHINE, BACKUPS), severity=WARNING),
+    "repair-blocked": Check(lambda facts: facts.host_findings, (HOSTS,), severity=WARNING),
+    "space-forecast": Check(
+        resources.space_forecast,
+        (METRICS, BACKUPS),
+        in_status=True,
+        alerting=Alerting.ONE_PER_CLUSTER | Alerting.WITH_PREFIXES,
+    ),
+    "open-to-all": Check(setup.open_to_all, (USERS,), severity=WARNING, alerting=Alerting.ONE_PER_CLUSTER),
+    # ---- speed
+    "applied-behind": Check(resources.applied_behind, severity=WARNING, alerting=Alerting.EXPECTED_OF_RESTART),
+    **_from_sample("disk-stalled", explains=("leader-changes",), explains_of_member=("member-down", "applied-behind")),
+    **_from_sample("disk-slow", explains=("leader-changes",), explains_of_member=("applied-behind",)),
+    **_from_sample("heavy-reader"),
+    **_from_sample("heavy-writer"),
+    **_from_sample("watch-leak"),
+    **_from_sample("peer-slow", MACHINE, alerting=Alerting.EXPECTED_OF_RESTART, explains=("leader-changes",)),
+    "leader-changes": Check(
+        resources.leader_changes, (METRICS,), severity=WARNING, alerting=Alerting.EXPECTED_OF_OPERATION
+    ),
+    # ---- settings
+    "clock-differs": Check(members.clock_differs, (METRICS,), severity=WARNING),
+    "learner-stuck": Check(
+        members.learner_stuck,
+        severity=WARNING,
+        alerting=Alerting.EXPECTED_OF_RESTART | Alerting.EXPECTED_OF_REPLACEMENT,
+    ),
+    "version-mixed": Check(members.version_mixed, severity=WARNING, alerting=Alerting.EXPECTED_OF_OPERATION),
+    "url-scheme": Check(members.url_scheme, (MACHINE,), severity=WARNING),
+    "peer-url": Check(members.peer_url, (PEER_PORTS,), severity=WARNING),
+    "client-url-shared": Check(members.client_url_shared, severity=WARNING, in_status=True),
+    "name-mismatch": Check(
+        members.name_mismatch, (MACHINE,), severity=WARNING, alerting=Alerting.EXPECTED_OF_REPLACEMENT
+    ),
+    "no-compaction": Check(resources.no_compaction, (METRICS,), severity=WARNING),
+    "fragmented": Check(resources.fragmented, severity=WARNING),
+    "cron-every-minute": Check(setup.cron_every_minute, (MACHINE,), severity=WARNING),
+    "stale-dirs": Check(setup.stale_dirs, (MACHINE,), severity=WARNING),
+}
+
+STATUS_CHECKS: Final = tuple(id for id, check in CHECKS.items() if check.in_status)
+
+
+def with_alerting(alerting: Alerting) -> frozenset[str]:
+    """The IDs of the findings that are declared with this treatment."""
+    return frozenset(id for id, check in CHECKS.items() if alerting in check.alerting)
 
 
 def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
     """The root causes that these checks (by default all) find, each with its symptoms; errors first."""
-    findings = [finding for id, check in CHECKS.items() if not ids or id in ids for finding in check.run(facts)]
+    findings = [
+        replace(finding, severity=check.severity or finding.severity)
+        for id, check in CHECKS.items()
+        if not ids or id in ids
+        for finding in check.run(facts)
+    ]
     findings = [recovery.beside_repair(facts, finding) for finding in findings]
-    return sorted(group_by_cause(findings), key=lambda finding: finding.severity != "error")
+    return sorted(group_by_cause(findings, CHECKS), key=lambda finding: finding.severity != ERROR)
 
 
 def needs(ids: Sequence[str] = ()) -> frozenset[str]:

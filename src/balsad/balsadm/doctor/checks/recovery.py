@@ -64,12 +64,12 @@ _OF_MEMBERS: Final = re.compile(r"^(balsadm (recover|restore|member)|id =|--init
 
 def repair_runs(facts: Facts) -> Iterator[Finding]:
     if facts.repair is not None and facts.repair.is_running:
-        yield Finding(id="repair-runs", about=facts.repair.id, severity="info", remedy=_WATCH)
+        yield Finding(id="repair-runs", about=facts.repair.id, remedy=_WATCH)
 
 
 def repair_unfinished(facts: Facts) -> Iterator[Finding]:
     if facts.repair is not None and not facts.repair.is_running:
-        yield Finding(id="repair-unfinished", about=facts.repair.id, severity="error", remedy=_RESUME)
+        yield Finding(id="repair-unfinished", about=facts.repair.id, remedy=_RESUME)
 
 
 def beside_repair(facts: Facts, finding: Finding) -> Finding:
