@@ -93,12 +93,10 @@ def test_a_new_member_does_not_replace_a_file_of_another_service() -> None:
         check_files(MemberHost(name="m1"))
 
 
-def test_a_disk_that_is_not_mounted_is_not_taken_for_a_new_one() -> None:
+def test_a_read_only_disk_takes_no_new_data() -> None:
     host = MemberHost(name="m1", data_dir="/srv/disk/etcd")
     install({"/etc/fstab": "tmpfs /srv/disk tmpfs defaults\n"})
     try:
-        with pytest.raises(Problem, match="disk-not-mounted"):
-            require_placeable(host)
         sh("mkdir /srv/disk && mount -o ro /srv/disk")
         with pytest.raises(Problem, match="directory-unwritable"):
             require_placeable(host)

@@ -14,6 +14,7 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.host_script import archive_name, write_script
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, ArchiveBroken, FilesInUse, machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.output.progress import Advance, stage
@@ -112,6 +113,7 @@ class HostWork:
 
     def require_space(self, db_bytes: int) -> None:
         """Raises Problem unless the host has space for a db of this size beside its present data."""
+        require_mounted(self.host)  # or else the space of another disk would be measured
         # If the free space is unknown, all new data is still written before any is moved.
         with suppress(FilesInUse):
             if (free := free_bytes(machine_of(self.host), self.host.data_dir)) is not None:

@@ -10,7 +10,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine, machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
-PATHS: Final = load_script(__name__, "paths.sh")
+PATHS: Final = load_script(__name__, "paths.sh") + load_script(__name__, "mounts.sh")
 _SCRIPT: Final = PATHS + load_script(__name__, "directories.sh")
 
 
@@ -57,4 +57,4 @@ def create_directories(host: MemberHost) -> None:
     # etcd creates the WAL directory by renaming a temporary one beside it.
     is_separate = host.wal_dir and not host.wal_dir.startswith(f"{host.data_dir}/")
     wal_parent = os.path.dirname(host.wal_dir) if is_separate else ""
-    machine_of(host).run(_SCRIPT.call("create_directories", host.user, host.data_dir, wal_parent))
+    machine_of(host).run(_SCRIPT.call("create_directories", host.user, host.data_dir, wal_parent, host.wal_dir))

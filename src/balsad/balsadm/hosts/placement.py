@@ -47,8 +47,6 @@ def require_placeable(host: MemberHost) -> None:
         raise Problem("host-lacks-tool", code=REFUSED, tool=subject, member=host.name, host=host.place)
     if kind == "user":
         raise Problem("host-lacks-user", code=REFUSED, user=subject, member=host.name, host=host.place)
-    if kind == "mount":
-        raise Problem("disk-not-mounted", code=REFUSED, path=subject, member=host.name, host=host.place)
     if kind:
         raise Problem("directory-unwritable", code=REFUSED, path=subject, member=host.name, host=host.place)
 

@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154
-# Directories and disks. Needs paths.sh.
+# Directories and disks. Needs paths.sh and mounts.sh.
 
 nonempty_directories() {
     for path; do
@@ -40,9 +40,10 @@ pack_by_suffix() {
     if [ -e "$1" ]; then tar -chf - "$@" || test $? = 1; else head -c 1024 /dev/zero; fi
 }
 
-# USER DATA-DIR WAL-PARENT
+# USER DATA-DIR WAL-PARENT WAL-DIR
 create_directories() {
     set -e
+    require_mounted "$2" "$4"
     if [ -n "$1" ] && ! id "$1" > /dev/null 2>&1; then
         PATH=$PATH:/usr/sbin useradd --system --user-group --no-create-home --home-dir /nonexistent \
             --shell /usr/sbin/nologin "$1"

@@ -1,5 +1,6 @@
 # shellcheck shell=sh disable=SC2154,SC2174
-# Puts new data in place, and moves old data aside. Needs paths.sh, data_lock.sh, $stamp and the member's variables.
+# Puts new data in place, and moves old data aside.
+# Needs paths.sh, mounts.sh, data_lock.sh, $stamp and the member's variables.
 
 set -eu
 
@@ -95,16 +96,6 @@ has_owner() {
     if [ "$(id -u)" != 0 ] || [ -n "$(old_owner)" ] || is_user "$(owner_of "$data")"; then echo yes; fi
 }
 
-# Prints the first mount point above the path $1 that /etc/fstab has, but that is not mounted.
-unmounted() {
-    if [ ! -r /etc/fstab ]; then return; fi
-    awk -v path="$1/" '
-        FILENAME == "/proc/mounts" { mounted[$2]; next }
-        { sub(/\/+$/, "", $2) }
-        /^[ \t]*#/ || $2 == "" || $2 in mounted || $4 ~ /noauto|x-systemd.automount/ { next }
-        index(path, $2 "/") == 1 { print $2; exit }' /proc/mounts /etc/fstab
-}
-
 # Prints what would make place_data fail: a kind, and the path or name that it is about.
 find_obstacle() {
     for tool in tar gzip; do
@@ -116,13 +107,10 @@ find_obstacle() {
         if ! resolve_path "${path%/}" || [ ! -d "$nearest" ] || [ ! -w "$nearest" ]; then
             echo "directory $nearest"; return
         fi
-        if [ ! -d "$path" ]; then
-            point=$(unmounted "$resolved")
-            if [ -n "$point" ]; then echo "mount $point"; return; fi
-        fi
     done
 }
 require_placeable() {
+    require_mounted "$data" "$wal"
     obstacle=$(find_obstacle)
     if [ -n "$obstacle" ]; then echo "cannot put new data in place; check the $obstacle" >&2; exit 1; fi
 }
@@ -170,6 +158,7 @@ link_staged() {
 }
 
 place_data() {
+    require_mounted "$data" "$wal"
     # An earlier run may still be at work here, whose connection broke.
     if command -v flock > /dev/null; then
         exec 9> .lock
@@ -225,6 +214,7 @@ place_data() {
 }
 
 retire_data() {
+    require_mounted "$data" "$wal"
     make_private "$data"
     # A file replaces the member directory, so that an etcd started here cannot serve the old data.
     if [ ! -e "$aside" ] && [ -e "$data/member" ]; then require_unchanged; move_aside; fi
@@ -237,6 +227,7 @@ retire_data() {
 # SIZE. The directory is beside the data, where there is disk space. A connection that breaks ends the input too.
 receive_data() {
     work="${side:-$data}/repair.$stamp" archive=data.$$.tar.gz
+    require_mounted "$data" "$wal"
     make_private "$data"
     make_private "$work"
     cd "$work"

@@ -24,6 +24,7 @@ discard_staged() { rm -f "$work"/db.*; }
 
 # PART PROGRAM. Prints the checksum of what has arrived: a connection that breaks ends the input too.
 receive_db() {
+    require_mounted "$data" "$wal"
     make_private "$data"
     make_private "$work"
     discard_staged

@@ -10,6 +10,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.processes import process_questions, read_processes
 from balsad.balsadm.hosts.supervisors.interface import STOP_WAIT_S, Supervisor
 from balsad.balsadm.hosts.transport.machine import CALL_S, Machine, machine_of
@@ -30,9 +31,11 @@ class ShellSupervisor(Supervisor):
         self._call("stop_and_confirm", timeout_s, self.running())
 
     def start(self) -> None:
+        require_mounted(self.host)
         self._call("start_etcd")
 
     def restart(self, timeout_s: float = STOP_WAIT_S) -> None:
+        require_mounted(self.host)
         # One script: if balsadm is killed meanwhile, the host still starts the member.
         self._call("restart_etcd", timeout_s, self.running())
 

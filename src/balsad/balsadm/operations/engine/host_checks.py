@@ -8,9 +8,19 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
 from balsad.balsadm.operations.engine.installed_program import check_same_series, require_can_open
 from balsad.balsadm.operations.engine.intent import Intent
+
+
+def check_disks(host: MemberHost, intent: Intent) -> Finding | None:
+    """Raises Problem if a disk of the member is not mounted. Returns a warning if that could not be checked."""
+    if intent.is_manual or not host.data_dir:
+        return None
+    if reason := require_mounted(host).unchecked:
+        return Finding(id="mounts-unchecked", about=host.name, remedy="", facts={"host": host.place, "reason": reason})
+    return None
 
 
 def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Finding | None:

@@ -41,7 +41,7 @@ from balsad.balsadm.operations.engine.data_gate import DataGate
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import Goal
-from balsad.balsadm.operations.engine.host_checks import check_host
+from balsad.balsadm.operations.engine.host_checks import check_disks, check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
 from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, OutdatedError, refuse_second, unfinished
@@ -192,6 +192,7 @@ class Runner:
             self.output.say("recover.remaining" if is_dry_run else "recover.resumes", id=journal.id)
             with self._reporting_interruption(operation):
                 _require_same_cluster(operation)
+                on_all(intent.hosts, partial(_require_disks_if_reachable, intent))
                 access = FileAccess(self.output, self.confirm)
                 outdated = access.retrying(operation.outdated_steps)
                 journal.done.difference_update(outdated)
@@ -399,12 +400,19 @@ def run_action(session: ClusterSession, action: Action, interrupted: Journal | N
 def _check_hosts(output: Output, intent: Intent, endpoints: Sequence[str]) -> None:
     """Refuse members that would not start again, and name the services that are stopped with the members."""
     started = [host for host in intent.hosts if host.name in intent.started]
+    output.report(*filter(None, on_all(intent.hosts, lambda host: check_disks(host, intent))))
     output.report(*filter(None, on_all(intent.hosts, lambda host: check_host(host, intent, endpoints))))
     for host in intent.hosts:
         is_retired = host not in started and bool(intent.removed or intent.is_new_cluster)
         if host.dependents and (host in started or is_retired):
             finding = "dependents-stay-stopped" if is_retired else "dependents-restart"
             output.find(finding, about=host.name, host=host.place, units=", ".join(host.dependents))
+
+
+def _require_disks_if_reachable(intent: Intent, host: MemberHost) -> None:
+    """A host may have booted without a disk during the interruption. The remaining steps may not need every host."""
+    with suppress(HostUnreachable):
+        check_disks(host, intent)
 
 
 def plan_again(output: Output, confirmed: Operation[P], plan: Callable[[], Operation[P] | None]) -> Operation[P]:

@@ -25,6 +25,7 @@ from balsad.balsadm.hosts.inspection import inspect_installation, reinspect
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name, series_of
+from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -229,6 +230,7 @@ class RebuildPlanner:
             )
         else:
             hosts, relocation = on_all(present, self._find_host), Relocation()
+        on_all(hosts, require_mounted)  # before their data is compared: the missing disk may have the newest
         for host in hosts:
             report_data_dir(self.output, host)
         # --members names no client URLs.
