@@ -7,6 +7,7 @@ import pytest
 
 from balsad.balsadm.operations.engine.runner import KINDS
 from tests.kit.processes import sandbox
+from tests.kit.random_operator.goal_checks import CASES
 from tests.kit.random_operator.planted import ACTION
 from tests.kit.random_operator.scenarios import SCENARIOS
 
@@ -18,6 +19,18 @@ BY_KIND = {kind: [name for name, scenario in SCENARIOS.items() if scenario.kind 
 @pytest.mark.parametrize("kind", BY_KIND)
 def test_each_kind_of_operation_has_a_scenario(kind):
     assert BY_KIND[kind], "add one to tests/kit/random_operator/scenarios.py"
+
+
+@pytest.mark.parametrize("kind", BY_KIND)
+def test_each_kind_of_operation_has_a_case_for_its_goal_check(kind):
+    assert kind in CASES, "add one to tests/kit/random_operator/goal_checks.py"
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.timeout(1900)
+def test_each_goal_check_notices_what_no_other_check_does(tmp_path):
+    sandbox.run("+".join(CASES), tmp_path, 1800, body="tests.kit.random_operator.goal_checks")
 
 
 @pytest.mark.slow

@@ -299,7 +299,7 @@ class RandomOperator:
     # ---- one command
 
     def run_elsewhere(self, arguments):
-        return self._invoke(replace(self.workstation, name="ops2"), arguments, self._control_member)
+        return self._invoke(replace(self.workstation, name="ops2"), arguments, self.control_member)
 
     def _invoke(self, workstation, arguments, on_event):
         print(f"{workstation.name}$ balsadm {shlex.join(arguments)}")
@@ -337,7 +337,7 @@ class RandomOperator:
         self.oracle.check_single_cluster()
         return result
 
-    def _control_member(self, kind, subject):
+    def control_member(self, kind, subject):
         if kind in ("start", "stop"):
             name, unit = subject.split()
             self.hosts[name].control(kind, unit)
@@ -345,7 +345,7 @@ class RandomOperator:
     def _on_event(self, kind, subject):
         if kind == "operation":
             return
-        self._control_member(kind, subject)
+        self.control_member(kind, subject)
         self.has_begun |= kind != "prompt"
         if kind != "begun":
             print(f"    {kind} {subject} (after {time.monotonic() - self._began:.0f} s)")

@@ -1,5 +1,6 @@
 """Faults that balsadm must not have. Each disables a safeguard; the oracle must then report a violation."""
 
+import re
 from typing import NamedTuple
 
 from balsad.balsadm.operations.engine.steps import Action, Step
@@ -24,15 +25,15 @@ def _skip(*arguments, **options):
     return None
 
 
-def skip_step(step_id, address=""):
-    """Make a step do nothing and succeed. With an `address`, only its defragmentation of that member does."""
+def skip_step(pattern, address=""):
+    """Make the steps whose IDs match do nothing and succeed. With an `address`, only that member's defragmentation."""
     create_step, create_action, defragment = Step.__init__, Action.__init__, Maintenance.defragment
 
     def create_skipped_step(step, id, do, *arguments, **options):
-        create_step(step, id, _skip if id == step_id else do, *arguments, **options)
+        create_step(step, id, _skip if re.fullmatch(pattern, id) else do, *arguments, **options)
 
     def create_skipped_action(action, *, do, **options):
-        create_action(action, do=_skip if step_id == ACTION else do, **options)
+        create_action(action, do=_skip if pattern == ACTION else do, **options)
 
     async def defragment_others(maintenance, **options):
         if not any(f"//{address}:" in endpoint for endpoint in maintenance._channel.endpoints):

@@ -11,6 +11,7 @@ balsadm may exit with 0 only if the oracle finds the request fulfilled. No exit 
 
 import gc
 import logging
+import re
 import shutil
 import sys
 import time
@@ -37,17 +38,21 @@ class Saboteur(RandomOperator):
         self._step_id, self._before = "", set()
         self._pretence = ExitStack()
 
-    def sabotage(self, scenario):
-        """Returns the exit code."""
+    def prepare(self, scenario):
+        """Returns the task."""
         if self.oracle.processes():
             self.await_health()
             self.used.update(self.oracle.names())
             self.run_status()
-        task = scenario.prepare(self)
+        return scenario.prepare(self)
+
+    def sabotage(self, scenario):
+        """Returns the exit code."""
+        task = self.prepare(scenario)
         workstation, processes, writes = self.workstation, self.oracle.processes(), list(self.oracle.ledger.writes)
         if self._target:
             address = self.hosts[self._host_name].address if self._host_name else ""
-            workstation = replace(workstation, sabotage=(self._target, address))
+            workstation = replace(workstation, sabotage=(re.escape(self._target), address))
         self.revision_before = self.oracle.ledger.revision
         print(f"$ balsadm {' '.join(task.arguments)}")
         with self._pretence:
@@ -67,7 +72,7 @@ class Saboteur(RandomOperator):
         return result.code
 
     def _observe(self, event, subject):
-        self._control_member(event, subject)
+        self.control_member(event, subject)
         if event == "operation":
             self.kind = subject
         # Within a step, the journal may get its beginning again, and lines with other IDs.
