@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.client.errors import ClientClosedError, ClusterReplacedError
 from balsad.client.kv import Key, compare, delete_request, put_request, to_bytes
-from balsad.client.lock_queue import QueueEntry, is_place, oldest
+from balsad.client.lock_queue import QueueEntry, is_queued, oldest
+from balsad.client.lock_queue import is_place as is_place
 from balsad.client.loops import sleep
 from balsad.client.messages import Compare, Event, KeyValue, RangeResponse, ResponseHeader
 from balsad.errors import CompactedError, NoLeaderError, UnknownError
@@ -149,7 +150,7 @@ async def _first_put(client: Client, prefix: bytes, revision: int) -> tuple[Resp
     try:
         async for update in watcher:
             for event in update.events:
-                if event.type == Event.PUT and is_place(client, prefix, event.kv):
+                if event.type == Event.PUT and is_queued(client, prefix, event.kv):
                     header = update.header
                     header.revision = event.kv.mod_revision
                     return header, event.kv

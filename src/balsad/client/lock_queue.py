@@ -171,7 +171,7 @@ class QueueEntry:
         if not mine or mine[0].create_revision != self.revision:
             self.is_gone = True
             raise LeaseExpiredError
-        if older and not is_place(self._session.client, self._prefix, older[0]):
+        if older and not is_queued(self._session.client, self._prefix, older[0]):
             older = (await _skip_others(self._session.client, before, left)).kvs
         return older[0].key if older else b""
 
@@ -296,19 +296,30 @@ def queue_like_etcd(client: Client) -> Client:
     return client
 
 
-def is_place(client: Client, prefix: bytes, kv: KeyValue) -> bool:
+def is_queued(client: Client, prefix: bytes, kv: KeyValue) -> bool:
     """Whether a key with this prefix belongs to the queue.
 
     `a/b/694d...` belongs to the lock `a/b`, not to `a`; and a key without a lease is application data.
     """
-    return client._queues_like_etcd or (kv.lease != 0 and b"/" not in kv.key[len(prefix) :])
+    return client._queues_like_etcd or _is_own_key(prefix, kv)
+
+
+def is_place(*arguments: Any, **named: Any) -> bool:
+    """`is_queued` with the arguments of either release: `(prefix, kv)` or `(client, prefix, kv)`."""
+    if len(arguments) + len(named) == 2:
+        return _is_own_key(*arguments, **named)
+    return is_queued(*arguments, **named)
+
+
+def _is_own_key(prefix: bytes, kv: KeyValue) -> bool:
+    return kv.lease != 0 and b"/" not in kv.key[len(prefix) :]
 
 
 async def oldest(client: Client, prefix: bytes, *, timeout: float | None = None) -> RangeResponse:
     """The first key in the queue, if any."""
     request = get_request(prefix, prefix=True, limit=1, sort_order=RangeRequest.ASCEND, sort_target=RangeRequest.CREATE)
     response = await client.kv.do(request, timeout=timeout)
-    if response.kvs and not is_place(client, prefix, response.kvs[0]):
+    if response.kvs and not is_queued(client, prefix, response.kvs[0]):
         return await _skip_others(client, request, timeout)
     return response
 
@@ -322,7 +333,7 @@ async def _skip_others(client: Client, request: RangeRequest, timeout: float | N
     names = [candidate.key for candidate in response.kvs if not candidate.key[len(request.key) :].strip(_PLACE_LETTERS)]
     for name in names:
         candidate = await kv.get(name, timeout=timeout)
-        if candidate.kvs and is_place(client, request.key, candidate.kvs[0]):
+        if candidate.kvs and is_queued(client, request.key, candidate.kvs[0]):
             return candidate
     response.kvs = []
     return response

@@ -51,7 +51,7 @@ from balsad.ctl.go_text import humanize_bytes
 def run(context: Context) -> None:
     refuse_empty(context, "target", "recipient", "member", "every", "once-per")
     if context.flags.on("no-restore-test"):
-        context.reject_flags("read-all", because="--no-restore-test")
+        context.ignore_flags("read-all", because="--no-restore-test")
     if context.flags.on("unencrypted"):
         context.reject_flags("recipient", because="--unencrypted")
     every = context.flags.text("every")
@@ -372,6 +372,7 @@ def _row(context: Context, backup: Backup, now: datetime) -> tuple[str, ...]:
 
 
 def show(context: Context) -> None:
+    context.ignore_flags("identity", because=context.name)
     archive = context.backups.archive()
     _, backup = find_backup(context.backups, archive, context.args[0])
     manifest = backup.manifest
@@ -478,6 +479,7 @@ def _drill(context: Context, archive: Archive, backup: Backup, identities: Seque
 
 
 def prune(context: Context) -> None:
+    context.ignore_flags("identity", because=context.name)
     backup_place.for_each_target(context, _prune)
 
 

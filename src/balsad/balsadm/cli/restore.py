@@ -12,7 +12,7 @@ from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cli.rebuild import members_flag, print_hosts, rebuild
 from balsad.balsadm.cli.rollback import put_back
-from balsad.balsadm.cli.snapshots import reject_backup_flags
+from balsad.balsadm.cli.snapshots import ignore_backup_flags
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import verify_source
@@ -28,9 +28,9 @@ from balsad.server.storage import DataDir
 _DESTINATIONS = ("to-dir", "prefix", "print")
 _REQUIRED_FLAGS = {"delete-new": "prefix", "without-lease": "prefix", "name": "to-dir"}
 _IGNORED_FLAGS = {
-    "to-dir": ("delete-new", "without-lease", "only", "gone", "ca-key"),
+    "to-dir": ("delete-new", "only", "gone", "ca-key"),
     "prefix": ("name", "members", "only", "gone", "ca-key"),
-    "print": ("delete-new", "without-lease", "name", "ca-key"),
+    "print": ("delete-new", "name", "ca-key"),
 }
 
 
@@ -51,7 +51,9 @@ def _restore(context: Context) -> None:
     if context.args and context.args[0] in ("", "backup:", "file:"):
         raise Problem("empty-value", code=USAGE, name="BACKUP")
     if chosen:
-        context.reject_flags(*_IGNORED_FLAGS[chosen[0]], because=f"--{chosen[0]}")
+        if chosen != ["prefix"] and context.flags.on("without-lease"):  # The keys would keep their leases.
+            context.reject_flags("without-lease", because=f"--{chosen[0]}")
+        context.ignore_flags(*_IGNORED_FLAGS[chosen[0]], because=f"--{chosen[0]}")
     else:
         for flag, required in _REQUIRED_FLAGS.items():
             if context.flags.flags[flag].changed:
@@ -61,7 +63,7 @@ def _restore(context: Context) -> None:
     if not context.args and not when and not context.flags.text("timeline"):
         raise Problem("arguments", code=USAGE, use="balsadm restore BACKUP | --at TIME")
     source = context.args[0] if context.args else "backup:latest"
-    reject_backup_flags(context, source, uses_target=chosen in ([], ["print"]))
+    ignore_backup_flags(context, source, uses_target=chosen in ([], ["print"]))
     if not chosen:
         rebuild(context, source, when)
         return

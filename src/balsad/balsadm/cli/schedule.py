@@ -65,11 +65,12 @@ def set_up(context: Context, job: Job) -> None:
         raise Problem("schedule-kind", code=USAGE, kind=format, known=", ".join(formats))
     output.result.update(name=systemd.unit_name(job, "" if is_timer else ".service"), command=job.command)
     if context.flags.on("remove"):
-        context.reject_flags("print", "secret", "every", "time", "target", "identity", because="--remove")
+        context.reject_flags("print", because="--remove")
+        context.ignore_flags("secret", "every", "time", "target", "identity", because="--remove")
         systemd.remove(job, output)
         return
     if format not in ("kubernetes", "secret"):
-        context.reject_flags("secret", because=f"--print {format}" if format else "systemd")
+        context.ignore_flags("secret", because=f"--print {format}" if format else "systemd")
     for missing in job.requirements.unavailable:
         output.note(f"schedule.lacks-{missing}", name=job.cluster.name, path=job.cluster.path)
     if format in ("kubernetes", "secret"):

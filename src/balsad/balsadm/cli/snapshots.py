@@ -47,24 +47,24 @@ def selected_snapshot(context: Context, name: str) -> str:
     return snapshots[0].url if snapshots else ""
 
 
-def reject_backup_flags(context: Context, source: str, *, uses_target: bool) -> None:
-    """Raises Problem for a flag that applies only to balsadm's own backups, if the source is a file.
+def ignore_backup_flags(context: Context, source: str, *, uses_target: bool) -> None:
+    """Warn of a flag that applies only to balsadm's own backups, if the source is a file.
 
     `uses_target`: the command needs the target even for a local file, as a new cluster does for its first revision.
     """
     if not context.given("identity", "target"):
         return
     if (stored := stored_snapshot(context.backups, source)) is not None:
-        context.reject_flags("identity", because=stored.url)
+        context.ignore_flags("identity", because=stored.url)
     elif is_file(source):
         path = os.path.abspath(source.removeprefix("file:"))
-        context.reject_flags("identity", *([] if uses_target else ["target"]), because=path)
+        context.ignore_flags("identity", *([] if uses_target else ["target"]), because=path)
 
 
 def verify_snapshot(context: Context, name: str) -> None:
     """Always a restore test: a snapshot has no manifest to compare it with. Nothing is written beside it."""
     context.reject_flags("changes", because=name)
-    reject_backup_flags(context, name, uses_target=name not in context.args)
+    ignore_backup_flags(context, name, uses_target=name not in context.args)
     try:
         _test_restore(context, name)
     except Problem as problem:

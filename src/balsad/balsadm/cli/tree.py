@@ -153,16 +153,16 @@ def _protect() -> Command:
 
 def _backup() -> Command:
     once = [renamed("from", text("member")), *texts("every", "once-per", "metrics-file"), switch("read-all")]
-    once += [renamed("no-proof", switch("no-restore-test")), text("identity")]
-    schedule = [*texts("every", "time", "print", "secret", "identity"), switch("remove"), switch("follow")]
+    once.append(renamed("no-proof", switch("no-restore-test")))
+    schedule = [*texts("every", "time", "print", "secret"), switch("remove"), switch("follow")]
     return Command(
         "backup",
-        persistent_flags=texts("target"),
+        persistent_flags=_backup_flags(),
         commands=[
             _subcommand("run", "backups:run", *once, *lists("recipient"), switch("unencrypted"), *_keep_flags()),
-            _subcommand("follow", "follow:run", text("identity"), *_follow_flags()),
-            _subcommand("check", "backup_place:check", text("identity")),
-            _subcommand("list", "backups:list_all", *texts("max-age", "identity")),
+            _subcommand("follow", "follow:run", *_follow_flags()),
+            _subcommand("check", "backup_place:check"),
+            _subcommand("list", "backups:list_all", text("max-age")),
             _subcommand("show BACKUP", "backups:show", text("timeline")),
             _subcommand(
                 "verify [BACKUP]",
@@ -170,7 +170,7 @@ def _backup() -> Command:
                 renamed("drill", switch("restore-test")),
                 switch("read-all"),
                 switch("changes"),
-                *texts("timeline", "identity"),
+                text("timeline"),
             ),
             _subcommand("schedule", "schedule:run", *schedule),
             _subcommand("prune", "backups:prune", switch("dry-run"), *_keep_flags()),

@@ -86,10 +86,16 @@ class Context:
             raise Problem("arguments", code=USAGE, use=f"{self.command.path.rpartition(' ')[0]} {self.command.use}")
 
     def reject_flags(self, *names: str, because: str) -> None:
-        """Raises Problem if one of these flags was given. `because` is the flag or argument that voids them."""
+        """Raises Problem if one of these flags was given: with `because`, its request could not be met."""
         for name in names:
             if name in self.flags.flags and self.flags.flags[name].changed:
                 raise Problem("flag-without-effect", code=USAGE, flag=name, other=because)
+
+    def ignore_flags(self, *names: str, because: str) -> None:
+        """Warn of flags that `because` makes harmless. Scripts pass the same flags to several commands."""
+        for name in names:
+            if name in self.flags.flags and self.flags.flags[name].changed:
+                self.output.note("flags.ignored", flag=name, other=because)
 
     def flag(self, name: str) -> str:
         """The text of a flag; empty where the command does not have it."""

@@ -134,24 +134,34 @@ def test_a_comparison_of_nothing_fails(etcd):
 @pytest.mark.parametrize(
     "command",
     [
-        "restore latest --to-dir out --delete-new",
-        "restore latest --to-dir out --only m1",
-        "restore latest --prefix /app/ --members m1=http://127.0.0.1:1",
         "restore latest --print out --without-lease",
-        "backup run --no-proof --read-all",
+        "backup run --unencrypted --recipient age1x",
         "backup schedule --remove --print cron",
-        "backup schedule --print cron --secret backups",
         "guard install --remove --print systemd",
     ],
 )
-def test_a_flag_without_effect_is_rejected(command):
+def test_a_flag_is_rejected_if_ignoring_it_would_change_the_result(command):
     assert failure(*command.split(), code=2) == "flag-without-effect"
 
 
-@pytest.mark.parametrize("command", ["show latest", "prune"])
-def test_commands_that_decrypt_nothing_take_no_key(command):
-    answer = balsadm("backup", *command.split(), "--identity=key")
-    assert answer.code == 2 and "--identity" in answer.error
+@pytest.mark.parametrize(
+    "command",
+    [
+        "restore latest --to-dir out --delete-new",
+        "restore latest --to-dir out --only=m1",
+        "backup run --no-proof --read-all",
+        "backup schedule --print cron --secret=backups",
+        "backup show latest --identity=key",
+        "backup prune --identity=key",
+    ],
+)
+def test_a_harmless_flag_is_accepted_with_a_warning(command):
+    back_up("--target=one")
+
+    answer = balsadm(*command.split())
+
+    assert answer.code == 0, answer.error
+    assert f"{command.split()[-1].partition('=')[0]} has no effect" in answer.error
 
 
 def test_a_key_is_checked_against_the_backups(config, tmp_path, recipient):

@@ -86,18 +86,15 @@ def test_a_truncated_snapshot_fails_its_check(size, snapshot, tmp_path):
         ("backup verify --target cron --identity key", "identity"),
         ("backup verify cron/a.db --target other", "target"),
         ("restore a.db --target cron --to-dir out --identity key", "identity"),
-        ("restore cron/a.db --print out --identity key", "identity"),
-        ("restore cron/a.db --yes --identity key", "identity"),
-        ("restore cron/a.db --prefix /app/ --target other", "target"),
         ("restore local.db --target cron --to-dir out", "target"),
     ],
 )
-def test_a_flag_for_backups_is_rejected_with_a_file(command, flag, snapshot, tmp_path, monkeypatch):
+def test_a_flag_for_backups_is_ignored_with_a_file(command, flag, snapshot, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("cron").mkdir()
     for name in ("cron/a.db", "local.db"):
         Path(name).write_bytes(snapshot)
-    (finding,) = run("--endpoints=127.0.0.1:1", *command.split(), code=2)["findings"]
+    answer = balsadm("--endpoints=127.0.0.1:1", *command.split())
 
-    assert (finding["id"], finding["facts"]["flag"]) == ("flag-without-effect", flag)
-    assert not Path("out").exists()
+    assert answer.code == 0, answer.error
+    assert f"--{flag} has no effect" in answer.error

@@ -163,4 +163,5 @@ TEXTS: Final[dict[str, str]] = {
     "problem.snapshot-url": "{url} does not name a file. To list the snapshots there: balsadm backup list --target {url}",
     "problem.no-such-snapshot": "There is no file {name} in {url}. To list the snapshots there: balsadm backup list --target {url}",
     "problem.only-snapshots": "{url} has only snapshots of other tools for this cluster, so name the one to restore. The last modified one is {name}",
+    "flags.ignored": "Warning: --{flag} has no effect with {other}, and is ignored.",
 }

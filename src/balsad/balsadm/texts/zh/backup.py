@@ -163,4 +163,5 @@ TEXTS: Final[dict[str, str]] = {
     "problem.snapshot-url": "{url} 不是文件。列出其中的快照：balsadm backup list --target {url}",
     "problem.no-such-snapshot": "{url} 中没有文件 {name}。列出其中的快照：balsadm backup list --target {url}",
     "problem.only-snapshots": "对于此集群，{url} 中只有其他工具的快照，请指定要恢复的那一个。最近修改的是 {name}",
+    "flags.ignored": "警告：--{flag} 与 {other} 一起使用时不起作用，已忽略。",
 }
