@@ -25,6 +25,7 @@ nav:
   - Back up and monitor:
       - guides/backup.md
       - guides/bucket.md
+      - guides/maintain-backups.md
       - guides/existing-snapshots.md
       - guides/scheduling.md
       - guides/health.md

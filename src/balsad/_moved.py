@@ -177,6 +177,8 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.guard.sending": "balsad.balsadm.guard.channels",
     # balsadm: schedule
     "balsad.balsadm.cli.cron_job": "balsad.balsadm.backup.schedule.kubernetes",
+    "balsad.balsadm.cli.protect_policy": "balsad.balsadm.backup.protection.draft",
+    "balsad.balsadm.cli.recovery_sheet": "balsad.balsadm.backup.protection.sheet",
     "balsad.balsadm.cli.schedule_needs": "balsad.balsadm.backup.schedule.requirements",
     # balsadm: ui
     "balsad.balsadm.cli.ui_desk": "balsad.balsadm.ui.data_source",

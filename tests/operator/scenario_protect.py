@@ -3,6 +3,7 @@
 import json
 import logging
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -48,13 +49,14 @@ def etcdctl(cluster, *words):
 
 @contextmanager
 def prepared(cluster):
-    """Enable authentication. Yields the URL and settings of a bucket on the loopback interface of the first hosts."""
+    """Enable authentication. Yields the URL and settings of a bucket on the loopback interface of each host."""
     logging.getLogger("werkzeug").setLevel(logging.ERROR)
     for words in (f"user add root:{PASSWORD}", "user grant-role root root", "user add app:app", "auth enable"):
         etcdctl(cluster, *words.split())
     etcdctl(cluster, "put", "/config", "first")
     with s3(cluster.folder) as (url, settings):
-        for host in cluster.hosts[:2]:
+        for host in cluster.hosts:
+            host.run(f"hostname {cluster.name(host)}")
             serve_s3(f"/run/netns/{host.name}", urlsplit(settings["endpoint"]).port)
         yield url, settings
 
@@ -197,7 +199,7 @@ def second_host(cluster):
     with prepared(cluster) as (url, settings):
         for own in (host, other):
             on_host(own, f"protect prod --target {url} --user root:{PASSWORD} --yes", variables=keys_of(settings))
-        assert "protect-other-unencrypted" in findings(on_host(other, "protect --encrypt --yes"))
+        assert "protect-guard-outdated" in findings(on_host(other, "protect --encrypt --yes"))
 
         etcdctl(cluster, "put", "/config", "confidential")
         command = f"{BALSADM} get /config --at backup:latest"
@@ -208,6 +210,60 @@ def second_host(cluster):
         assert on_host(host, "protect --yes")["result"]["targets"][0]["encrypted"]
 
 
+def year(cluster):
+    """The commands of docs/guides/maintain-backups.md, in order."""
+    first, second, spare = cluster.hosts
+    blocks = iter(re.findall(r"```sh\n(.*?)```", GUIDE.read_text(), re.DOTALL))
+    with prepared(cluster) as (url, settings):
+        keys = f"export {keys_of(settings)}"
+
+        def follow(block, host, *, typed="", shell="true"):
+            script = re.sub(r"^(balsadm protect.*)", r"\1 --yes", block.replace("s3://backups/prod", url), flags=re.M)
+            script = script.replace("balsadm ", f"{BALSADM} ")
+            host.write("/tmp/step", f"exec 2>&1\n{shell}\n{script}")
+            output = host.run(f"echo {typed} | sh -e /tmp/step; echo exit $?", timeout_s=600)
+            print(f"{host.name}$ {block}{output}", flush=True)
+            assert output.strip().endswith("exit 0")
+            return output
+
+        def guards(host):
+            (target,) = json.loads(host.run(f"{BALSADM} -w json status", check=False))["result"]["targets"]
+            return sorted(guard["role"] for guard in target["guards"])
+
+        def assert_protected(host, value):
+            etcdctl(cluster, "put", "/config", value)
+            command = f"{BALSADM} get /config --at backup:latest --identity /root/prod.key"
+            wait_until(lambda: value in host.run(command, check=False), "the change is stored", interval_s=2)
+            wait_until(lambda: guards(host) == ["active", "standby"], "both guards work", interval_s=2)
+
+        for host in (first, second):
+            on_host(host, f"protect prod --target {url} --encrypt --user root:{PASSWORD} --yes", variables=f"{keys};")
+        spare.write("/root/prod.key", first.run("cat /etc/balsad/prod.key"))
+        assert "config" in follow(next(blocks), spare, shell=keys)
+
+        follow(next(blocks), first)
+        new_key = next(line for line in first.run("cat /etc/balsad/prod.key").splitlines() if line.startswith("AGE"))
+        for host in cluster.hosts:
+            host.write("/root/prod.key", f"{new_key}\n")
+        assert "policy-outdated" in findings(on_host(first, "status", 1))
+        follow(next(blocks), second)
+
+        cluster.request(lambda client: client.auth.user_change_password("root", "new-password"))
+        block = next(blocks)
+        for host in (first, second):
+            follow(block, host, typed="new-password")
+
+        follow(next(blocks), first, shell=keys)
+        assert "NEW-SECRET" in first.run("cat /etc/balsad/*.secret")
+        assert_protected(first, "with-new-secrets")
+
+        follow(next(blocks), first)
+        follow(next(blocks), spare, typed="new-password", shell=keys)
+        assert_protected(spare, "on-a-new-host")
+        assert next(blocks, None) is None
+
+
+GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "maintain-backups.md"
 CHANNEL = '[clusters.prod.guard.notify.file]\ncommand = ["sh", "-c", "cat >> /srv/alerts"]\n'
 
 if __name__ == "__main__":

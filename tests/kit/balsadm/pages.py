@@ -57,7 +57,9 @@ class Pages:
 
 
 @contextmanager
-def balsadm_ui(folder: Path, *flags: str, listen: str = "127.0.0.1:0", language: str = "en") -> Iterator[Pages]:
+def balsadm_ui(
+    folder: Path, *flags: str, listen: str = "127.0.0.1:0", language: str = "en", end: int = signal.SIGINT
+) -> Iterator[Pages]:
     """Run the UI on a free port until the block ends. Without `language` it follows the browser's."""
     places = {"BALSAD_CONFIG": str(folder / "clusters.toml"), "BALSAD_STATE_DIR": str(folder / "state")}
     environ = {name: text for name, text in os.environ.items() if not name.startswith("ETCDCTL_")} | places
@@ -75,5 +77,5 @@ def balsadm_ui(folder: Path, *flags: str, listen: str = "127.0.0.1:0", language:
             assert match, output
             yield Pages(*match.groups())
         finally:
-            process.send_signal(signal.SIGINT)
+            process.send_signal(end)
             assert process.wait(120) == 0

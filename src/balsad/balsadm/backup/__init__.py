@@ -9,6 +9,8 @@
     spool.py          local files, from which an interrupted backup is resumed
     retention.py      which backups and segments expire
     policy.py         the policy's copy in the target; access.py checks the cluster's credentials
+    generations.py    which policy is current; guard_records.py lists the guards that run with it
+    protection/       what `protect` decides, the recovery sheet, and the findings about guards
     settings.py       flags and the cluster file; target_setup.py checks a new target
     targets/          directories, object stores and SFTP behind one interface
 

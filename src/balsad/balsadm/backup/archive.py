@@ -67,16 +67,35 @@ class Backup:
         return self.is_complete and self.state != "failed" and not self.manifest.member.behind
 
 
+@dataclass(frozen=True, slots=True)
+class Scope:
+    """What a reader needs of a target that has piled up files. See `timelines/listing.py`."""
+
+    window_s: float | None = None
+    """It needs no time before this long ago. With None, it needs every time that can be restored."""
+    accepts_summary: bool = False
+    """It reads no segments but the newest, and needs to know only which revisions the others cover."""
+    is_exhaustive: bool = False
+    """It needs even the files that nothing can be restored from, in order to delete them."""
+
+
+RESTORABLE: Final = Scope()
+EVERYTHING: Final = Scope(is_exhaustive=True)
+
+
 class Archive:
     """After a read, `notes` lists the manifests of other tools, and `damaged` the backups with damaged manifests."""
 
-    def __init__(self, target: Target) -> None:
+    def __init__(self, target: Target, scope: Scope = RESTORABLE) -> None:
         self.target = target
+        self.scope = scope
         self.metadata = MetadataCache(target)
         self.notes: list[str] = []
         self.damaged: list[str] = []
         self.items: list[Item] = []
-        """The last listing of the whole target."""
+        """The last listing of the target."""
+        self.skipped: frozenset[str] = frozenset()
+        """The segment directories of which that listing left out some segments."""
 
     # ---- finding
 
@@ -98,7 +117,7 @@ class Archive:
 
     def find(self, name: str) -> Backup:
         """A backup by its name or a unique prefix of it. Raises Problem."""
-        directories = self._directories(self.target.list(name if _NAME.match(name) else ""))
+        directories = self._directories(self.target.list(name) if name[:1].isdecimal() else ())
         names = [
             candidate
             for candidate, files in directories.items()
@@ -238,7 +257,7 @@ class Archive:
 
     def remove_incomplete(self, now: datetime) -> int:
         """Remove old claims, and the files of runs that never wrote a manifest. Returns the number of such runs."""
-        items = self.target.list()
+        items = self.items or self.target.list()
         count = 0
         for name, files in self._directories(items).items():
             is_own = all(_OWN_FILE.fullmatch(file) for file in files)

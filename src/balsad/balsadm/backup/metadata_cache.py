@@ -21,9 +21,9 @@ from balsad.balsadm.base.problem import Problem
 
 _FORMAT: Final = 1
 _NAME: Final = re.compile(r"cache/(\d{8})\.json\.gz", re.ASCII)
-_FILES_MIN: Final = 12
+_FILES_MIN: Final = 5
 """Fewer files are not worth a cache."""
-_UNCACHED_MAX: Final = 4
+_UNCACHED_MAX: Final = 2
 _ENCODING: Final = "latin-1"
 """It preserves the bytes of a damaged file."""
 
@@ -39,8 +39,8 @@ class MetadataCache:
         self._saved: set[tuple[str, str]] = set()
         self._names: list[str] = []
 
-    def refresh(self, items: Sequence[Item]) -> None:
-        """Take in a listing of the whole target. Raises Problem."""
+    def refresh(self, items: Sequence[Item], *, is_partial: bool = False) -> None:
+        """Take in a listing of the target, or its first part. Raises Problem."""
         names = [item.name for item in items if _NAME.fullmatch(item.name)]
         files = self._files.copy()
         if names[-1:] != self._names[-1:]:
@@ -48,7 +48,7 @@ class MetadataCache:
             files, self._saved = saved | files, set(saved)
         self._names = names
         self._listed = {item.name: item.etag for item in items if item.etag}
-        self._files = {key: data for key, data in files.items() if self._listed.get(key[0]) == key[1]}
+        self._files = {key: data for key, data in files.items() if is_partial or self._listed.get(key[0]) == key[1]}
 
     def get(self, name: str) -> bytes | None:
         """A file as of the last listing. Raises Problem."""

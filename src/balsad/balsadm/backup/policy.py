@@ -3,7 +3,8 @@
     policy/NAME-IN-HEX/00000003.json    {"format": 1, "backup": {"target": ..., "recipients": [...]}, "sha256": ...}
 
 The highest number counts. `backup` is the table of the cluster file, without credentials and without paths of the
-machine that wrote it. All functions raise Problem if the target fails.
+machine that wrote it. Any host writes this copy, so it yields to the generation that `protect` has stored
+(generations.py). All functions raise Problem if the target fails.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
+from balsad.balsadm.backup.generations import load_generation, policy_prefix
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.targets import Target, is_same_target
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
@@ -23,13 +25,14 @@ from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.config.cluster_file import is_valid_backup_table
+from balsad.balsadm.config.target_kinds import SETTINGS, Value
 
 ENCRYPTION_CHECK_S: Final = 60.0
-"""How often an archiver without recipients checks whether another host has turned encryption on."""
+"""How often an archiver without recipients checks whether another host has turned encryption on without `protect`."""
 _FORMAT: Final = 1
 _FILE: Final = re.compile(r"policy/[0-9a-f]+/\d{8}\.json", re.ASCII)
 _SHARED: Final = ("every", "time", "keep", "max-lag", "recipients", "expect")
-_ADDRESS: Final = ("target", "endpoint", "region", "addressing", "checksum", "account")
+_ADDRESS: Final = ("target", *(name for name, setting in SETTINGS.items() if setting.value is Value.ADDRESS))
 
 
 def public_policy(policy: Mapping[str, Any]) -> dict[str, Any]:
@@ -56,20 +59,25 @@ def store_policy(settings: BackupSettings, target: Target) -> None:
     if settings.overrides.get("recipient"):
         policy["recipients"] = settings.recipients()
     public, names = public_policy(policy), _names(target, cluster)
-    if public == _read(target, names):
+    if public == _read(target, names) or load_generation(target, cluster).updates_for(own_table(settings)):
         return
     number = int(names[-1].rpartition("/")[2][:8]) + 1 if names else 1
-    if target.put_new(f"{_prefix(cluster)}{number:08}.json", encode_checksummed({"backup": public}, _FORMAT)) and names:
+    if (
+        target.put_new(f"{policy_prefix(cluster)}{number:08}.json", encode_checksummed({"backup": public}, _FORMAT))
+        and names
+    ):
         with suppress(Problem):  # Some targets refuse all deletes.
             target.delete(names)
 
 
-def _prefix(cluster: str) -> str:
-    return f"policy/{cluster.encode().hex()}/"
+def own_table(settings: BackupSettings) -> dict[str, Any]:
+    """This host's settings of a target, as they are compared with its generation."""
+    return {**settings.table, "recipients": settings.overrides.get("recipient") or settings.table.get("recipients")}
 
 
 def _names(target: Target, cluster: str) -> list[str]:
-    return [item.name for item in target.list(_prefix(cluster)) if _FILE.fullmatch(item.name)] if cluster else []
+    items = target.list(policy_prefix(cluster)) if cluster else []
+    return [item.name for item in items if _FILE.fullmatch(item.name)]
 
 
 def _read(target: Target, names: list[str]) -> dict[str, Any] | None:
@@ -100,8 +108,9 @@ def histories_at(catalog: Catalog, cluster: ClusterIdentity) -> list[ClusterHist
 
 def stored_recipients(archive: Archive, cluster: ClusterIdentity) -> list[str]:
     """The keys for which a target's backups of a cluster are encrypted: by its policy, or else by its newest backup."""
-    if (policy := load_policy(archive.target, cluster.name)) is not None:
-        return list(policy.get("recipients", ()))
+    policy, generation = load_policy(archive.target, cluster.name), load_generation(archive.target, cluster.name)
+    if policy is not None or generation.settings:
+        return list(generation.applied_to(generation.settings if policy is None else policy).get("recipients", ()))
     catalog = load_catalog(archive)
     history = catalog.history_of(cluster)
     # After the loss of the cluster file, the cluster may have been added under another name.

@@ -7,14 +7,14 @@
 
 A branch is a run of timelines without a proved break between them. Each branch keeps its own newest backup in a period,
 so a restored or emptied cluster never displaces the backups from before. Each branch also keeps its last verified
-backup, and the backup that its end is restored from. The backups that point-in-time recovery needs within
-`keep.changes` are kept whatever the other rules say.
+backup, and the backup that its end is restored from, until `keep.replaced` after it has ended. The backups
+that point-in-time recovery needs within `keep.changes` are kept whatever the other rules say.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -48,6 +48,8 @@ class Keep:
     within: timedelta = timedelta()
     changes: timedelta = timedelta()
     """How far back any point in time stays restorable."""
+    replaced: timedelta = timedelta()
+    """How long an ended branch is kept; zero for no limit."""
 
     @property
     def is_set(self) -> bool:
@@ -57,6 +59,7 @@ class Keep:
 
 def kept(history: ClusterHistory, keep: Keep, now: datetime) -> set[str]:
     """The names of the backups that are retained."""
+    history = _without_expired_branches(history, keep, now)
     if not keep.is_set:
         return {backup.name for backup in history.backups}
     names = {backup.name for backup in history.backups if now - backup.manifest.taken <= keep.within}
@@ -83,6 +86,16 @@ def kept(history: ClusterHistory, keep: Keep, now: datetime) -> set[str]:
             names |= {source.chain.base.name, source.chain.users_base.name}
     # Without the newest backup, even a failed one, the resolver could not tell that the end of a branch lacks data.
     return names | {backup.name for branch in branches for backup in branch[-1].backups[:1]}
+
+
+def _without_expired_branches(history: ClusterHistory, keep: Keep, now: datetime) -> ClusterHistory:
+    """A branch expires only after a later one has a verified backup."""
+    first, limit_ms = 0, (now - keep.replaced).timestamp() * 1000
+    for branch in history.branches()[1:] if keep.replaced else ():
+        is_verified = any(own.state == "proven" and own.is_usable for stored in branch for own in stored.backups)
+        if is_verified and branch[0].timeline.started_ms < limit_ms:
+            first = history.timelines.index(branch[0])
+    return replace(history, timelines=history.timelines[first:])
 
 
 def _window_bases(stored: StoredTimeline, start_ms: int) -> Iterator[str]:

@@ -275,7 +275,11 @@ class BackupRun:
             recipients=tuple(options.recipients),
             taken_ms=int(taken.timestamp() * 1000) + options.clock_offset_ms,
         )
-        draft = placement.propose(draft, spool.snapshot, position)
+        try:
+            draft = placement.propose(draft, spool.snapshot, position)
+        except Problem:
+            spool.clear()
+            raise
         spool.begin({**draft.facts, "claim": held.name, "name": held.backup, "url": self._archive.target.url})
         self._outcome.seconds["snapshot"] = time.monotonic() - begin
         self._progress.snapshot_taken(draft)

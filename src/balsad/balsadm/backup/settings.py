@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.archive import Archive, Scope
 from balsad.balsadm.backup.packing import make_packer, read_identity
 from balsad.balsadm.backup.retention import Keep
 from balsad.balsadm.backup.targets import Target, is_same_target, normalize_url, open_target
@@ -23,11 +23,14 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.keys import STORE
+from balsad.balsadm.config.target_kinds import kind_of
 
 _PERIODS = ("hourly", "daily", "weekly", "monthly")
 _KEEP_CHANGES = "7d"
 FULL_BACKUP_INTERVAL = "24h"
-KEEP_RULES = (*_PERIODS, "within", "changes")
+KEEP = {"within": "1d", "daily": 14, "weekly": 8}
+"""The retention of a new target. A manual backup before a change is kept for at least a day."""
+KEEP_RULES = (*_PERIODS, "within", "changes", "replaced")
 KEEP_FLAGS = tuple(f"keep-{rule}" for rule in KEEP_RULES)
 OVERRIDES = ("target", "identity", "recipient", "unencrypted", "max-lag", "metrics-file", "timeline", *KEEP_FLAGS)
 
@@ -144,6 +147,10 @@ class BackupSettings:
     def archive(self, *, patient: bool = True) -> Archive:
         return Archive(self.target(patient=patient))
 
+    def recent_archive(self, *, patient: bool = True, accepts_summary: bool = True) -> Archive:
+        """For a reader that needs nothing from before the window of point-in-time recovery."""
+        return Archive(self.target(patient=patient), Scope(self.keep().changes.total_seconds(), accepts_summary))
+
     def validate(self) -> None:
         """Check the settings of each target, without a request."""
         for settings in self.each_target():
@@ -161,9 +168,8 @@ class BackupSettings:
         return parse_time_of_day(text) if (text := self.text("time")) else None
 
     def max_lag_s(self, url: str) -> float:
-        """How far the target may be behind. Object stores charge for each request, so their default is larger."""
-        is_object_store = url.partition("://")[0] in ("s3", "gs", "az")
-        return parse_duration(self.text("max-lag") or ("5s" if is_object_store else "1s"))
+        """How far the target may be behind."""
+        return parse_duration(self.text("max-lag") or kind_of(url).max_lag)
 
     def keep(self) -> Keep:
         """The retention rules."""
@@ -177,4 +183,9 @@ class BackupSettings:
             text = self.overrides.get(f"keep-{name}") or configured.get(name) or default
             return timedelta(seconds=parse_duration(text) if text else 0)
 
-        return Keep(**counts, within=duration("within"), changes=duration("changes", _KEEP_CHANGES))
+        return Keep(
+            **counts,
+            within=duration("within"),
+            changes=duration("changes", _KEEP_CHANGES),
+            replaced=duration("replaced"),
+        )

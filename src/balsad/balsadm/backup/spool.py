@@ -17,6 +17,7 @@ import os
 import shutil
 import time
 from dataclasses import asdict
+from pathlib import Path
 from typing import Any, Final, Self
 
 from balsad.balsadm.backup.manifest import FileFacts
@@ -91,7 +92,7 @@ class Spool:
             fcntl.flock(lock, fcntl.LOCK_EX)
 
     def clear_others(self) -> None:
-        """Remove stale snapshots that runs for other targets left behind."""
+        """Remove stale snapshots and segments that runs for other targets left behind."""
         above = os.path.dirname(self.directory)
         for name in os.listdir(above):
             other = Spool(os.path.join(above, name))
@@ -99,6 +100,11 @@ class Spool:
                 if other.directory != self.directory and time.time() - os.stat(other.snapshot).st_mtime > STALE_S:
                     with other:
                         other.clear()
+        # The archiver of a target that is no longer used may have been killed before it merged its segments.
+        for path in Path(above).glob("*-changes/*/*.[0-9]"):
+            with contextlib.suppress(OSError):
+                if time.time() - path.stat().st_mtime > STALE_S:
+                    path.unlink()
 
     def unfinished(self) -> dict[str, Any] | None:
         """The draft of an unfinished run, if its snapshot is complete."""

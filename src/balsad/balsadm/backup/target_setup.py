@@ -61,3 +61,8 @@ def is_target_full(settings: BackupSettings, archive: Archive) -> bool:
         return spool_of(settings, archive).is_target_full
     except Problem:
         return False  # Without a state directory, nothing on this machine has written a backup.
+
+
+def changes_directory(settings: BackupSettings, archive: Archive) -> str:
+    """Where an archiver queues its segments. Raises Problem."""
+    return f"{spool_of(settings, archive).directory}-changes"

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.claims import probe_target
 from balsad.balsadm.backup.packing import can_decrypt
 from balsad.balsadm.backup.policy import identity_of, store_policy, stored_recipients
 from balsad.balsadm.backup.run import BackupOutcome
-from balsad.balsadm.backup.settings import settings_of_flags
+from balsad.balsadm.backup.settings import KEEP, settings_of_flags
 from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
 from balsad.balsadm.backup.targets import is_same_target
 from balsad.balsadm.base.problem import Problem
@@ -21,9 +21,6 @@ from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.invocation.context import Context
-
-KEEP: Final = {"within": "1d", "daily": 14, "weekly": 8}
-"""The retention of a new target. A manual backup before a change is kept for at least a day."""
 
 
 def for_each_target(context: Context, work: Callable[[Context], None]) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -11,14 +12,15 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from balsad.balsadm.backup.archive import Archive, Backup
+from balsad.balsadm.backup.archive import EVERYTHING, Archive, Backup
 from balsad.balsadm.backup.claims import OtherRunner
+from balsad.balsadm.backup.generations import OUTDATED, load_generation
 from balsad.balsadm.backup.manifest import Manifest, format_time
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, make_packer
-from balsad.balsadm.backup.policy import require_encryption
-from balsad.balsadm.backup.retention import expired_backups, remove_expired_segments
+from balsad.balsadm.backup.policy import own_table, require_encryption
+from balsad.balsadm.backup.retention import Keep, expired_backups, remove_expired_segments
 from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress, ensure_backup
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import JobKind
@@ -41,7 +43,7 @@ from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.snapshots import print_snapshots, selected_snapshot, verify_snapshot
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import FAILURES
-from balsad.balsadm.history.stored_snapshots import list_snapshots
+from balsad.balsadm.history.stored_snapshots import StoredSnapshot, list_snapshots, newest_snapshot
 from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.console import Exit
@@ -79,7 +81,7 @@ def _back_up(context: Context, once_per_s: int) -> None:
     handshake = Handshake(JobKind.BACKUP, title, is_copy=context.selects_copy)
     request = handshake.pending() if context.flag("once-per") else None
     try:
-        archive = context.backups.archive()
+        archive = context.backups.recent_archive()
         outcome = _take_backup(context, archive, once_per_s, must_be_own=request is not None)
     except FAILURES:
         with suppress(Problem):  # the failure of the backup is the error to report
@@ -108,6 +110,13 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
         require_encryption(
             context.backups, archive, ClusterIdentity(options.cluster, options.cluster_id, options.addresses)
         )
+        generation, table = load_generation(archive.target, options.cluster), own_table(context.backups)
+        if options.recipients and generation.is_replaced_key(options.recipients):
+            generation.require_current(table, archive.target.url)
+        if generation.updates_for(table):
+            options = replace(options, keep=Keep())  # The backup is still useful, but it removes nothing.
+            facts = generation.outdated_facts(table, archive.target.url)
+            context.output.find(OUTDATED, remedy="balsadm protect", host=socket.gethostname(), **facts)
         progress = _Progress(context)
         outcome = ensure_backup(
             lambda own: BackupRun(source, archive, spool, own, progress).run(), archive, spool, options, progress
@@ -273,7 +282,7 @@ def _write_metrics(context: Context, outcome: BackupOutcome | None, seconds: flo
 
 def list_all(context: Context) -> None:
     refuse_empty(context, "max-age")
-    archive = context.backups.archive()
+    archive = context.backups.recent_archive()
     revision = cluster_revision(context.session)
     catalog = load_catalog(archive)
     own = _own_history(context, catalog)
@@ -300,9 +309,9 @@ def list_all(context: Context) -> None:
     if not listed and not snapshots:
         context.output.say("backup.none", url=archive.target.url)
     is_full = is_target_full(context.backups, archive)
-    keys = context.backups.readable_keys()
+    keys, max_lag_s = context.backups.readable_keys(), context.backups.max_lag_s(archive.target.url)
     health = [
-        assess(history, revision, now.timestamp(), is_target_full=is_full, keys=keys)
+        assess(history, revision, now.timestamp(), is_target_full=is_full, keys=keys, max_lag_s=max_lag_s)
         if history is own
         else assess(history, 0, now.timestamp(), is_target_full=is_full)
         for history in clusters
@@ -320,7 +329,7 @@ def list_all(context: Context) -> None:
     if (second := context.backups.for_copy()) is not None:
         command = command_line("balsadm", "backup", "list", "--target", second.text("target"))
         context.output.say("backup.list-copy", command=context.output.advice(command))
-    _check_age(context, own.backups if own else [backup for _, _, backup in listed], now)
+    _check_age(context, own.backups if own else [backup for _, _, backup in listed], snapshots, now)
 
 
 def _as_warning(finding: Finding) -> Finding:
@@ -333,11 +342,15 @@ def _own_history(context: Context, catalog: Catalog) -> ClusterHistory | None:
     return None
 
 
-def _check_age(context: Context, backups: Sequence[Backup], now: datetime) -> None:
+def _check_age(context: Context, backups: Sequence[Backup], snapshots: Sequence[StoredSnapshot], now: datetime) -> None:
     if max_age := context.flags.text("max-age"):
         age = timedelta(seconds=parse_duration(max_age))
+        if snapshots and not backups:
+            newest = newest_snapshot(snapshots, context.output).item
+            if not newest.size or abs(now.timestamp() - newest.modified) > age.total_seconds():
+                context.output.find("snapshot-old", severity="error", about=newest.name, age=max_age)
         # A backup from a clock that was far ahead says nothing about today.
-        if not any(
+        elif not any(
             backup.state == "proven" and backup.is_usable and abs(now - backup.manifest.taken) <= age
             for backup in backups
         ):
@@ -373,7 +386,7 @@ def _row(context: Context, backup: Backup, now: datetime) -> tuple[str, ...]:
 
 def show(context: Context) -> None:
     context.ignore_flags("identity", because=context.name)
-    archive = context.backups.archive()
+    archive = context.backups.recent_archive()
     _, backup = find_backup(context.backups, archive, context.args[0])
     manifest = backup.manifest
     verification = archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") if backup.verdicts else None
@@ -437,7 +450,7 @@ def verify(context: Context) -> None:
 
 
 def _verify_backup(context: Context, name: str) -> None:
-    archive = context.backups.archive()
+    archive = context.backups.recent_archive(accepts_summary=False)
     history, backup = find_backup(context.backups, archive, name)
     stored = history.timeline_of(backup.name)
     assert stored is not None
@@ -484,16 +497,18 @@ def prune(context: Context) -> None:
 
 
 def _prune(context: Context) -> None:
-    archive = context.backups.archive()
+    archive = Archive(context.backups.target(), EVERYTHING)
     keep, now = context.backups.keep(), datetime.now(UTC)
     history = _prunable(context, load_catalog(archive))
+    generation = load_generation(archive.target, context.session.connection.name, archive.items)
+    generation.require_current(own_table(context.backups), archive.target.url)
     expired = expired_backups(history, keep, now)
     kept = {backup.name for backup in history.backups} - {backup.name for backup in expired}
     context.output.result.update(kept=sorted(kept), removed=[backup.name for backup in expired])
     context.output.table(
         ("backup", "age"), [(backup.name, context.text.ago(now - backup.manifest.taken)) for backup in expired]
     )
-    if not keep.is_set:
+    if not keep.is_set and not expired:
         context.output.say("backup.keeps-all", count=len(kept))
     if context.flags.on("dry-run"):
         context.output.say("backup.would-prune", kept=len(kept), removed=len(expired))

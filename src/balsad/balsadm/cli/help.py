@@ -22,7 +22,7 @@ _VALUE_NAMES: Final = {
         "FILE": "ca-key cacert cert key identity metrics-file ui-cert ui-key log etcd",
         "DIR": "to-dir program-dir root print csr",
         "DURATION": "every once-per max-age max-lag keep-within keep-changes observe older-than timeout within "
-        "duration window",
+        "duration window keep-replaced",
         "TIME": "since until top.at",
         "POINT": "at diff.from diff.to rollback.to",
         "URL": "endpoints peer-url target copy",

@@ -8,23 +8,29 @@ from __future__ import annotations
 
 import fcntl
 import os
+import socket
 import time
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.backup.archive import Archive, Backup
+from balsad.balsadm.backup.changes.archiver import read_runner
+from balsad.balsadm.backup.changes.store import Pulses
+from balsad.balsadm.backup.generations import load_generation
+from balsad.balsadm.backup.guard_records import Role, read_guards, remove_guard
 from balsad.balsadm.backup.packing import AGE
-from balsad.balsadm.backup.policy import identity_of, stored_recipients
+from balsad.balsadm.backup.protection.findings import load_guards
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.target_setup import changes_directory
 from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError, Refusal, Request
 from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import load_history
+from balsad.balsadm.backup.timelines.store import open_for_writing
 from balsad.balsadm.backup.verify import drill_backup
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
@@ -41,6 +47,8 @@ _START_S_MAX: Final = 120.0
 _BACKUP_S_MAX: Final = 3600.0
 _FIXED_BY_RESTART: Final = ("job-silent", "part-missing", "part-altered", "backup-altered", "manifest-altered")
 """A new process responds, and takes a new backup."""
+_ACTIVE_S_MAX: Final = 180.0
+"""Longer than a takeover from a silent archiver, and the pulse after it."""
 _HEARTBEAT_S_MAX: Final = 90.0
 """Longer than an archiver takes to back up a change of users."""
 
@@ -54,6 +62,8 @@ class Observed:
     is_restored: bool
     """False without the secret key: the restore test then ran before encryption."""
     is_standby: bool
+    active_host: str = ""
+    """Where the active archiver runs; empty for a timer."""
 
 
 class Installation:
@@ -137,8 +147,9 @@ class Installation:
             if not self._was_enabled:
                 systemd.systemctl("disable", self.unit, check=False)
             systemd.systemctl("reset-failed", self._service, check=False)
+            if not self._was_active:
+                forget_own_guard(self._context)
             saved.restore()
-            self._keep_encryption()
             systemd.systemctl("daemon-reload")
             if self._was_active:
                 systemd.systemctl("start", self.unit)
@@ -146,22 +157,6 @@ class Installation:
             output.note("install.not-undone", reason=output.text(f"problem.{problem.id}", **problem.facts))
         else:
             output.note("install.undone-earlier" if self._was_active else "install.undone", unit=self.unit)
-
-    def _keep_encryption(self) -> None:
-        """Once an encrypted backup is in the earlier target, the earlier settings alone would be refused there."""
-        earlier, policy, session = self._earlier, self._job.cluster.backup, self._context.session
-        if earlier is None or earlier.backup.get("recipients") or not policy.get("recipients"):
-            return
-        session.connection = replace(session.connection, cluster=earlier)
-        for settings in BackupSettings(session, {}).each_target():
-            recipients = []
-            with suppress(Problem):  # That target may be the reason for the failure.
-                recipients = stored_recipients(settings.archive(patient=False), identity_of(settings))
-            if recipients:
-                keys = {"recipients": recipients, "identity": policy.get("identity")}
-                cluster_file.note_backup(earlier.path, earlier.name, keys)
-                self._context.output.note("install.encryption-kept", path=earlier.path)
-                return
 
     # ---- observation
 
@@ -218,7 +213,7 @@ class Installation:
             time.sleep(_POLL_S)
 
     def _verify(self, settings: BackupSettings, response: Response) -> Observed:
-        archive, identities = settings.archive(), settings.identities()
+        archive, identities = settings.recent_archive(), settings.identities()
         backup, url = archive.find(response.backup), redact(archive.target.url)
         is_readable = AGE not in backup.manifest.packed or bool(identities)
         if is_readable:
@@ -231,11 +226,43 @@ class Installation:
             archive.read(backup, identities, None)
         if backup.state != "proven" or not backup.is_usable:
             raise Problem("job-backup-unusable", name=backup.name, url=url)
+        host, is_standby = "", response.is_standby
         if self._job.kind is not JobKind.BACKUP:
+            host, is_standby = (
+                self._await_active_archiver(settings, archive) if is_standby else (socket.gethostname(), False)
+            )
             self._await_heartbeat(settings, archive)
         text_id = "install.restored" if is_readable else "install.read-back"
         self._context.output.say(text_id, name=backup.name, url=url, keys=backup.manifest.keys)
-        return Observed(url, backup, is_readable, response.is_standby)
+        return Observed(url, backup, is_readable, is_standby, host)
+
+    def _await_active_archiver(self, settings: BackupSettings, archive: Archive) -> tuple[str, bool]:
+        """Wait until the active archiver is seen to work with the current policy.
+
+        Returns its host, and whether the job is still a standby: it takes over from one that is dead or outdated.
+        """
+        target, name, url = archive.target, self._job.cluster.name, redact(archive.target.url)
+        deadline = time.monotonic() + _ACTIVE_S_MAX + 2 * settings.max_lag_s(target.url)
+        watched: tuple[object, Pulses] | None = None
+        while time.monotonic() < deadline:
+            current = load_history(settings, archive).timelines[-1]
+            store, generation = open_for_writing(target, current), load_generation(target, name, archive.items)
+            turn = store.turn()
+            guards = [own for own in read_guards(target, name, archive.items) if own.host == turn.host]
+            is_outdated = any(own.role == Role.ACTIVE and generation.updates_for(own.settings) for own in guards)
+            if not turn.runner or is_outdated or generation.is_replaced_key(turn.candidate.recipients):
+                watched = None
+            elif not turn.candidate.pulse_s:
+                self._context.output.find("protect-earlier-release", about=turn.host, url=url)
+                return turn.host, True
+            elif watched is None or watched[0] != (current.timeline.id, turn.number):
+                watched = (current.timeline.id, turn.number), Pulses(store, turn.number)
+                watched[1].find_newest()
+            elif watched[1].read_new() is not None:
+                is_local = turn.runner == read_runner(changes_directory(settings, archive))[0]
+                return turn.host, not is_local or any(own.role == Role.STANDBY for own in guards)
+            time.sleep(2 * _POLL_S)
+        raise Problem("job-without-heartbeat", unit=self._service, url=url)
 
     def _await_heartbeat(self, settings: BackupSettings, archive: Archive) -> None:
         """Wait until the target shows an archiver's observation of the cluster, and `restore latest` is accepted."""
@@ -244,7 +271,7 @@ class Installation:
             history, is_late = load_history(settings, archive), time.monotonic() > deadline
             try:
                 with advising(self._context.sources, ""):
-                    resolve(history, Request())
+                    base = resolve(history, Request()).chain.base.name
             except EmptiedClusterError as refusal:
                 self._context.output.find(refusal.id, about="", severity="warning", remedy="", **refusal.facts)
                 return
@@ -252,11 +279,25 @@ class Installation:
                 if is_late:
                     raise
             else:
-                if history.timelines[-1].observations:
+                # Another host may have completed a backup with the replaced key since.
+                keys = next(set(own.manifest.recipients) for own in history.backups if own.name == base)
+                if history.timelines[-1].observations and keys == set(settings.recipients()):
                     return
                 if is_late:
                     raise Problem("job-without-heartbeat", unit=self._service, url=redact(archive.target.url))
             time.sleep(_POLL_S)
+
+
+def forget_own_guard(context: Context) -> None:
+    """After this host's guard was removed, so that the others do not report it as lost."""
+    name, host = context.session.connection.name, socket.gethostname()
+    try:
+        for settings in BackupSettings(context.session, {}).each_target():
+            for record in load_guards(settings):
+                if record.host == host and not record.is_running(time.time()):
+                    remove_guard(settings.target(patient=False), name, record, time.time())
+    except Problem as problem:
+        context.output.note("install.record-remains", reason=context.text.reason(problem.id, problem.facts))
 
 
 def _responses(handshakes: Sequence[Handshake]) -> list[Response]:

@@ -1,12 +1,17 @@
 """`balsadm protect`: from the installation to a cluster whose backups were seen to restore.
 
 find the cluster -> check its credentials -> decide the policy -> plan -> test the targets
-    -> install and observe the guard (installation.py) -> recovery sheet -> what is still unprotected
+    -> store its generation -> install and observe the guard (installation.py) -> recovery sheet -> what is unprotected
+
+The decisions are made in `backup/protection`.
 """
 
 from __future__ import annotations
 
 import os
+import socket
+import stat
+import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -15,31 +20,39 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from balsad.balsadm.backup.access import require_backup_access
+from balsad.balsadm.backup.changes.continuity import has_diverged
+from balsad.balsadm.backup.changes.standby import is_elsewhere, refuse_live_history
 from balsad.balsadm.backup.claims import probe_target
+from balsad.balsadm.backup.generations import load_generation
+from balsad.balsadm.backup.guard_records import GuardRecord, Role, remove_guard, without_succeeded
 from balsad.balsadm.backup.packing import AGE
-from balsad.balsadm.backup.policy import ENCRYPTION_CHECK_S, histories_at, store_policy, stored_recipients
+from balsad.balsadm.backup.policy import histories_at, store_policy
+from balsad.balsadm.backup.protection.draft import Draft, begin, finish, read_catalog
+from balsad.balsadm.backup.protection.findings import load_guards
+from balsad.balsadm.backup.protection.keys import backups_of_other_keys, last_expiry
+from balsad.balsadm.backup.protection.publication import Publication, plan_publications, published
+from balsad.balsadm.backup.protection.sheet import recovery_sheet
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
-from balsad.balsadm.backup.schedule.requirements import scheme_of
 from balsad.balsadm.backup.settings import FULL_BACKUP_INTERVAL, BackupSettings
 from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
+from balsad.balsadm.backup.timelines.store import newest_anchor, open_for_writing
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
-from balsad.balsadm.base.files import PRIVATE_FILE, PUBLIC_FILE
+from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.cli import guard, protect_policy
+from balsad.balsadm.cli import guard
 from balsad.balsadm.cli.clusters import ask_cluster, credentials_of, require_valid_name
 from balsad.balsadm.cli.installation import Installation, Observed
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.protect_policy import Draft
-from balsad.balsadm.cli.recovery_sheet import recovery_sheet
 from balsad.balsadm.cluster.connection import connection_of_cluster, login_of
 from balsad.balsadm.cluster.member_records import Membership, listed_members
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.config.file_changes import FileChange
+from balsad.balsadm.config.target_kinds import DIRECTORY, kind_of_store
 from balsad.balsadm.guard.settings import load_settings
 from balsad.balsadm.invocation.context import Context
 
@@ -48,20 +61,19 @@ _NOT_EMPTY: Final = ("target", "copy", "recipient", "every", "time", "metrics-fi
 
 
 def run(context: Context) -> None:
-    refuse_empty(context, *_NOT_EMPTY, "keep-within", "keep-changes", "user", "target-option", "copy-option")
+    _check_flags(context)
     session, output = context.session, context.output
     earlier = _known_cluster(context)
-    draft = protect_policy.begin(context, earlier.backup if earlier else {})
+    given = {name: flag.value for name, flag in context.flags.flags.items() if flag.changed}
+    draft = begin(given, earlier.backup if earlier else {})
     systemd.require_systemd()
     settings, members = _connect(context, earlier)
     require_backup_access(session)
-
     identity = _identify(context, earlier, settings, draft)
     path = earlier.path if earlier else cluster_file.path_to_write(os.environ)
     directory = os.path.dirname(os.path.abspath(path))
-    protect_policy.finish(context, draft, identity, directory)
-    targets = [protect_policy.open_store(store) for store in draft.stores]
-    protect_policy.save_credentials(draft, identity.name, directory)
+    _finish_draft(context, draft, identity, directory, earlier)
+    _require_own_history(context, draft, identity, members)
     _save_password(context, settings, draft, os.path.join(directory, f"{identity.name}.password"))
     cluster = KnownCluster(name=identity.name, path=path, settings={**settings, "backup": draft.policy})
     session.connection, session.cluster_name = replace(session.connection, cluster=cluster), cluster.name
@@ -71,51 +83,80 @@ def run(context: Context) -> None:
     has_channels = bool(load_settings(context).channels)
 
     installation = Installation(context, Job(kind=JobKind.GUARD, cluster=cluster), earlier, draft.secrets)
-    sheet = FileChange(
-        os.path.join(directory, f"{cluster.name}-recovery.txt"), recovery_sheet(context, cluster, members), PUBLIC_FILE
-    )
+    sheet = recovery_sheet(context.text, cluster, [*session.recorded, members])
+    publications = plan_publications(draft, identity)
     is_needed = installation.is_needed
     output.result.update(name=cluster.name, path=path, unit=installation.unit, sheet=sheet.path, changed=is_needed)
     if draft.continues:
         output.say("protect.continues", url=redact(draft.continues))
     if is_needed or context.flags.on("dry-run"):
         output.say("protect.plan", name=cluster.name)
-        context.confirm(list(_plan(context, earlier, cluster, draft, installation, sheet)))
+        context.confirm(list(_plan(context, earlier, cluster, draft, installation, sheet, publications)))
     else:
         output.say("protect.unchanged", name=cluster.name)
 
-    for policy, archive in zip(policies, targets, strict=True):
-        spool = spool_of(policy, archive)
-        archive.target.check(is_new=spool.is_new, was_used=spool.was_used)
-        report_capabilities(output, archive.target.url, probe_target(archive.target, datetime.now(UTC)))
-    if context.flags.on("unencrypted"):  # The guard would refuse, as long as the stored policy has recipients.
-        for policy, archive in zip(policies, targets, strict=True):
-            store_policy(policy, archive.target)
-    begins_encryption = [
-        bool(policy.recipients()) and not stored_recipients(archive, identity)
-        for policy, archive in zip(policies, targets, strict=True)
-    ]
-    if draft.key is not None:
-        draft.key.apply()
-    observed = installation.run(restarts=False)
+    observed = _install(context, draft, policies, installation, publications)
     if sheet.is_needed:
         sheet.apply()
-    if urls := [own.url for own, begins in zip(observed, begins_encryption, strict=True) if begins and own.is_standby]:
-        _await_other_archiver(context, ", ".join(urls))
     with suppress(Problem):
         session.probe()  # records the members, for use when the cluster is unreachable
     if has_channels and is_needed:
         guard.test(context)
     _report(context, policies, observed, sheet.path)
-    _report_gaps(context, cluster, policies, observed, members, has_channels=has_channels)
+    _report_old_keys(context, draft, identity, policies)
+    partners = _review_guards(context, policies, observed)
+    _report_gaps(context, cluster, policies, observed, members, partners, has_channels=has_channels)
 
 
-def _await_other_archiver(context: Context, urls: str) -> None:
-    """The active archiver does not have the new policy, and stores unencrypted changes until its next check."""
-    context.output.say("protect.awaits-encryption", url=urls, seconds=int(ENCRYPTION_CHECK_S))
-    context.output.console.flush()
-    time.sleep(ENCRYPTION_CHECK_S)
-    context.output.find("protect-other-unencrypted", url=urls)
+def _check_flags(context: Context) -> None:
+    refuse_empty(
+        context, *_NOT_EMPTY, "keep-within", "keep-changes", "keep-replaced", "user", "target-option", "copy-option"
+    )
+    if context.flags.on("no-copy"):
+        context.reject_flags("copy", "copy-option", "copy-keep", because="--no-copy")
+    if context.flags.on("unencrypted"):
+        context.reject_flags("encrypt", "recipient", "new-key", because="--unencrypted")
+    if context.flags.on("new-key"):
+        context.reject_flags("recipient", "identity", because="--new-key")
+
+
+def _finish_draft(
+    context: Context, draft: Draft, identity: ClusterIdentity, directory: str, earlier: KnownCluster | None
+) -> None:
+    has_guard = earlier is not None and any(own.job.kind is JobKind.GUARD for own in installed_jobs(earlier))
+    try:
+        finish(draft, identity, directory, has_guard=has_guard)
+    except Problem:
+        if len(draft.stored) == 1 and "copy" in draft.policy and not context.given("copy", "copy-option", "copy-keep"):
+            context.output.note("protect.copy-unread", url=redact(draft.policy["copy"]["target"]))
+        raise
+
+
+def _install(
+    context: Context,
+    draft: Draft,
+    policies: Sequence[BackupSettings],
+    installation: Installation,
+    publications: Sequence[Publication],
+) -> list[Observed]:
+    output, host = context.output, socket.gethostname()
+    for policy, state in zip(policies, draft.stored, strict=True):
+        target, spool = state.archive.target, spool_of(policy, state.archive)
+        target.check(is_new=spool.is_new, was_used=spool.was_used)
+        report_capabilities(output, target.url, probe_target(target, datetime.now(UTC)))
+    if draft.key is not None:
+        draft.key.apply()
+
+    def report(publication: Publication, problem: Problem) -> None:
+        reason = context.text.reason(problem.id, problem.facts)
+        output.note("protect.not-withdrawn", url=redact(publication.target.url), reason=reason)
+
+    # A guard that has been failing would report its last error, even if the cause has just been fixed.
+    is_failing = any(own.host == host and own.role == Role.FAILING for state in draft.stored for own in state.guards)
+    with published(publications, context.session.connection.name, report):
+        for policy, state in zip(policies, draft.stored, strict=True):
+            store_policy(policy, state.archive.target)  # Guards of earlier releases read only this copy.
+        return installation.run(restarts=is_failing)
 
 
 # ---- the cluster
@@ -149,6 +190,7 @@ def _connect(context: Context, earlier: KnownCluster | None) -> tuple[dict[str, 
     user = context.flag("user")
     if user and user != earlier.text("user") and not context.given("password"):
         session.connection = session.connection.of_user(user, "")  # not the password that is saved
+    _log_in(context)
     session.check_cluster()
     listed = session.call(session.client.cluster.members(linearizable=False, timeout=session.timeout_s))
     settings = dict(earlier.settings)
@@ -156,6 +198,20 @@ def _connect(context: Context, earlier: KnownCluster | None) -> tuple[dict[str, 
         settings["endpoints"] = list(session.connection.endpoints)
     settings |= credentials_of(session.connection, referenced=settings.get("kubernetes", ()))
     return settings, listed_members(listed, 0, context.name)
+
+
+def _log_in(context: Context) -> None:
+    """Ask for the password if the saved one has been changed."""
+    session, connection = context.session, context.session.connection
+    try:
+        session.cluster_id()
+    except Problem as problem:
+        is_saved = connection.password and not context.given("password")
+        if problem.id != "wrong-password" or not is_saved or not (context.given("user") or sys.stdin.isatty()):
+            raise
+        context.output.note("protect.password-changed", user=connection.user_name)
+        session.close()
+        session.connection = connection.of_user(connection.user_name, "")
 
 
 def _identify(
@@ -166,7 +222,7 @@ def _identify(
     cluster = ClusterIdentity(
         name, settings.get("id") or context.session.cluster_id(), addresses_of(settings["endpoints"])
     )
-    catalog = protect_policy.read_catalog(draft.policy)
+    catalog = read_catalog(draft.policy)
     own = [history.name for history in histories_at(catalog, cluster) if history.timelines[-1].names]
     if not name:
         name = own[0] if len(own) == 1 else _DEFAULT_NAME
@@ -174,12 +230,28 @@ def _identify(
         if is_taken or name in context.session.cluster_file.clusters:
             raise Problem("protect-name", code=USAGE, name=name)
         require_valid_name(name)
-    cluster = replace(cluster, name=name)
-    current = catalog.history_of(cluster).current
-    if current and name not in own and current.timeline.addresses and current.timeline.cluster_id != cluster.cluster_id:
-        addresses = ", ".join(current.timeline.addresses)
-        context.output.find("protect-name-in-use", about=name, url=redact(catalog.url), addresses=addresses)
-    return cluster
+    return replace(cluster, name=name)
+
+
+def _require_own_history(context: Context, draft: Draft, identity: ClusterIdentity, members: Membership) -> None:
+    """Raises Problem while a guard archives another cluster under this name."""
+    session, output = context.session, context.output
+    urls = addresses_of(url for member in members.members for url in member.client_urls)
+    cluster = replace(identity, addresses=(*identity.addresses, *urls))
+
+    def on_wait(host: str, seconds: float) -> None:
+        output.note("protect.awaits-other", host=host, name=cluster.name, seconds=round(seconds))
+
+    for state in draft.stored:
+        target, current = state.archive.target, state.catalog.history_of(cluster).current
+        if current is None:
+            continue
+        anchor = newest_anchor(open_for_writing(target, current), current)
+        if session.call(has_diverged(session.client, current.timeline.cluster_id, anchor, session.timeout_s)):
+            refuse_live_history(target, state.catalog, current, cluster, on_wait)
+        if is_elsewhere(current, cluster):
+            addresses = ", ".join(current.timeline.addresses)
+            output.find("protect-name-in-use", about=cluster.name, url=redact(target.url), addresses=addresses)
 
 
 def _save_password(context: Context, settings: dict[str, Any], draft: Draft, path: str) -> None:
@@ -204,19 +276,26 @@ def _plan(
     draft: Draft,
     installation: Installation,
     sheet: FileChange,
+    publications: Sequence[Publication],
 ) -> Iterator[str]:
     text = context.text
     yield text("protect.step-test", urls=", ".join(redact(store["target"]) for store in draft.stores))
     if draft.key is not None:
-        yield text("protect.step-key", path=draft.key.path)
+        yield text(
+            "protect.step-new-key" if os.path.lexists(draft.key.path) else "protect.step-key", path=draft.key.path
+        )
     if secrets := [change.path for change in draft.secrets if change.is_needed]:
         yield text("protect.step-secrets", paths=", ".join(dict.fromkeys(secrets)))
     old, new = (cluster_file.without_secrets(known.settings) if known else {} for known in (earlier, cluster))
-    if draft.key is not None:
-        del new["backup"]["recipients"]  # The key of a dry run is not the one that will be created.
+    if draft.key is not None:  # The key of a dry run is not the one that will be created.
+        for settings in (old, new):
+            settings.get("backup", {}).pop("recipients", None)
     if changes := list(_lines(cluster_file.changes_between(old, new), text("protect.removed"))):
         step = text("protect.step-save" if earlier else "protect.step-add", name=cluster.name, path=cluster.path)
         yield "\n       ".join([step, *changes])
+    outdated = {guard.host for own in publications for guard in own.outdated} - {socket.gethostname()}
+    if outdated:
+        yield text("protect.step-outdate", hosts=", ".join(sorted(outdated)))
     if installation.is_needed:
         yield text("protect.step-start", unit=installation.unit)
     yield text("protect.step-observe", unit=installation.unit)
@@ -251,6 +330,7 @@ def _report(context: Context, policies: Sequence[BackupSettings], observed: Sequ
     rows = []
     for policy, own in zip(policies, observed, strict=True):
         keep = {"changes": "7d", **policy.table.get("keep", {})}
+        keep.setdefault("replaced", "forever")
         is_encrypted = text("backup.is-encrypted" if AGE in own.backup.manifest.packed else "backup.is-plain")
         rows.append((own.url, own.backup.name, is_encrypted, ",".join(f"{rule}={keep[rule]}" for rule in keep)))
     output.table(("target", "backup", "encrypted", "retention"), rows, header=True)
@@ -259,18 +339,71 @@ def _report(context: Context, policies: Sequence[BackupSettings], observed: Sequ
         output.say("protect.keep-key", path=first.text("identity"))
 
 
+def _report_old_keys(
+    context: Context, draft: Draft, identity: ClusterIdentity, policies: Sequence[BackupSettings]
+) -> None:
+    """After a change of the key: which backups still need an earlier one."""
+    if draft.earlier.get("recipients") in (None, draft.policy.get("recipients")):
+        return
+    for policy, state in zip(policies, draft.stored, strict=True):
+        history = state.catalog.history_of(identity)
+        if old := backups_of_other_keys(history.backups, policy.recipients()):
+            keep, branches = policy.keep(), history.branches()
+            has_ended = any(own in old for branch in branches[:-1] for stored in branch for own in stored.backups)
+            until = last_expiry(old, keep, policy.every_s())
+            if until is not None and has_ended:
+                until = max(until, datetime.now(UTC) + keep.replaced) if keep.replaced else None
+            context.output.find(
+                "protect-old-key",
+                severity="info",
+                state="expires" if until else "stays",
+                url=redact(state.archive.target.url),
+                first=old[-1].name,
+                last=old[0].name,
+                count=len(old),
+                recipients=", ".join(sorted({key for backup in old for key in backup.manifest.recipients})),
+                until=f"{until:%Y-%m-%d}" if until else "",
+            )
+
+
+def _review_guards(
+    context: Context, policies: Sequence[BackupSettings], observed: Sequence[Observed]
+) -> list[GuardRecord]:
+    """Stop expecting the guards that are lost, and name those that stand by. Returns the partners that work."""
+    output, name, here = context.output, context.session.connection.name, socket.gethostname()
+    partners, lost, outdated = [], set(), set()
+    for policy, own in zip(policies, observed, strict=True):
+        target, now = policy.target(), time.time()
+        generation, records = load_generation(target, name), load_guards(policy)
+        current = without_succeeded(records, now)
+        for record in records:
+            if record.is_lost(now) or record not in current:
+                remove_guard(target, name, record, now)
+                lost |= {record.host} - {own.host for own in current if not own.is_lost(now)}
+            elif record.host != here and generation.updates_for(record.settings):
+                outdated.add(record.host)
+            elif record.host != here and record.is_partner(now, own.active_host) and not policy.is_copy:
+                partners.append(record)
+    for host in sorted(lost):
+        output.find("protect-guard-forgotten", about=host, severity="info")
+    for host in sorted(outdated):
+        output.find("protect-guard-outdated", about=host, remedy="balsadm protect")
+    return partners
+
+
 def _report_gaps(
     context: Context,
     cluster: KnownCluster,
     policies: Sequence[BackupSettings],
     observed: Sequence[Observed],
     members: Membership,
+    partners: Sequence[GuardRecord],
     *,
     has_channels: bool,
 ) -> None:
     """What is still unprotected."""
     find, first = context.output.find, policies[0]
-    if not any(scheme_of(policy.table) for policy in policies):
+    if all(kind_of_store(policy.table) is DIRECTORY for policy in policies):
         find("protect-only-directories", remedy="balsadm protect --copy s3://BUCKET/PREFIX")
     elif len(policies) == 1:
         find("protect-one-target", severity="info", remedy="balsadm protect --copy URL")
@@ -282,11 +415,21 @@ def _report_gaps(
         find("protect-keeps-all", remedy="balsadm protect --keep-daily 14 --keep-weekly 8")
     if not has_channels:
         find("protect-no-alerts", name=cluster.name, path=cluster.path)
+    if _has_public_secrets(cluster):
+        find("protect-public-secrets", remedy=command_line("chmod", "600", cluster.path), path=cluster.path)
     if standby := [own.url for own in observed if own.is_standby]:
         find("protect-standby", severity="info", url=", ".join(standby))
+    elif partners:
+        context.output.say("protect.partners", hosts=", ".join(record.host for record in partners))
     elif len(members.members) > 1 and cluster.settings.get("kubernetes") is None:
         find("protect-one-guard", severity="info")
     for installed in installed_jobs(cluster):
         if installed.job.kind is not JobKind.GUARD:
             remedy = command_line(*installed.installer, "--remove")
             find("protect-other-job", about=installed.unit, severity="info", remedy=remedy)
+
+
+def _has_public_secrets(cluster: KnownCluster) -> bool:
+    guard_table = cluster.settings.get("guard", {})
+    secrets = [guard_table.get("heartbeat"), *(own.get("webhook") for own in guard_table.get("notify", {}).values())]
+    return any(secrets) and bool(os.stat(cluster.path).st_mode & stat.S_IROTH)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.damaged_data import salvage_member
@@ -117,6 +118,9 @@ def _from_snapshot(context: Context, snapshot: str, name: str) -> None:
         planner = _planner(context, cluster, journal)
         choose_source = partial(planner.from_snapshot, snapshot, name, in_snapshot)
         runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, choose_source), _goal(context))
+    known = context.session.connection.cluster
+    if known is None or not any(installed_jobs(known)):
+        context.output.say("protect.after-restore")
 
 
 def _goal(context: Context) -> RebuildGoal:

@@ -10,13 +10,12 @@ from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.cron import cron_line
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
-from balsad.balsadm.backup.settings import BackupSettings, parse_time_of_day
+from balsad.balsadm.backup.settings import KEEP, BackupSettings, parse_time_of_day
 from balsad.balsadm.backup.targets import is_same_target, normalize_url
 from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.cli.backup_place import KEEP
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.config.cluster_file import KnownCluster, note_backup
 from balsad.balsadm.invocation.context import Context
@@ -68,6 +67,10 @@ def set_up(context: Context, job: Job) -> None:
         context.reject_flags("print", because="--remove")
         context.ignore_flags("secret", "every", "time", "target", "identity", because="--remove")
         systemd.remove(job, output)
+        if job.kind is JobKind.GUARD:
+            from balsad.balsadm.cli.installation import forget_own_guard
+
+            forget_own_guard(context)
         return
     if format not in ("kubernetes", "secret"):
         context.ignore_flags("secret", because=f"--print {format}" if format else "systemd")

@@ -121,6 +121,7 @@ TARGET: Final = {
     "encrypted": Maybe(bool),
     "last_proven_backup": Maybe(str),
     "changes": Maybe(CHANGES),
+    "guards": Maybe([{"host": str, "role": str, "age_s": int, "tests": bool}]),
 }
 CERTIFICATE: Final = {
     **dict.fromkeys(("host", "path", "subject", "issuer", "expires"), str),

@@ -11,11 +11,12 @@ from balsad.balsadm.backup.archive import LATEST
 from balsad.balsadm.backup.drill import Drill
 from balsad.balsadm.backup.manifest import format_time
 from balsad.balsadm.backup.run import read_revisions
+from balsad.balsadm.backup.timelines.listing import list_needed
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.sources import is_file, snapshot_file, stored_snapshot
-from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots
+from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, newest_snapshot
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import humanize_bytes
 
@@ -40,11 +41,11 @@ def selected_snapshot(context: Context, name: str) -> str:
     """The snapshot that `backup verify NAME` means; `latest` is the last modified one. Empty if there is none."""
     if name != LATEST:
         return name if is_file(name) or find_snapshot(context.backups, name) else ""
-    archive = context.backups.archive()
-    snapshots = list_snapshots(archive.target, archive.target.list())
+    archive = context.backups.recent_archive()
+    snapshots = list_snapshots(archive.target, list_needed(archive))
     if snapshots:
         context.output.say("snapshots.newest", count=len(snapshots), url=archive.target.url)
-    return snapshots[0].url if snapshots else ""
+    return newest_snapshot(snapshots, context.output).url if snapshots else ""
 
 
 def ignore_backup_flags(context: Context, source: str, *, uses_target: bool) -> None:

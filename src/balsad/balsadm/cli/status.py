@@ -149,6 +149,10 @@ def _show_backups(context: Context, report: Report) -> None:
         if note := range_note(health):
             fields["changes"] = range_fields(health)
             output.say(note.text_id, **note.facts)
+        if health.guards:
+            fields["guards"] = guards = [guard.summary(datetime.now(UTC).timestamp()) for guard in health.guards]
+            names = (f"{own['host']} ({context.text('status.guard-' + str(own['role']))})" for own in guards)
+            output.say("status.guards", guards=", ".join(names))
         if not is_copy and "last_proven_backup" in fields:
             output.result["last_proven_backup"] = fields["last_proven_backup"]
         if not is_copy and "changes" in fields:

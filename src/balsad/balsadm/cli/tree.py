@@ -146,7 +146,7 @@ def _restore_point_flags() -> list[Flag]:
 
 def _protect() -> Command:
     targets = [text("target"), *repeated("target-option"), text("copy"), *repeated("copy-option"), switch("no-copy")]
-    encryption = [switch("encrypt"), *lists("recipient"), text("identity"), switch("unencrypted")]
+    encryption = [switch("encrypt"), switch("new-key"), *lists("recipient"), text("identity"), switch("unencrypted")]
     schedule = [*texts("every", "time", "max-lag", "metrics-file"), *_keep_flags(), *lists("copy-keep")]
     return _subcommand("protect [NAME]", "protect:run", *targets, *encryption, *schedule, *change_flags())
 
@@ -180,7 +180,7 @@ def _backup() -> Command:
 
 def _keep_flags() -> list[Flag]:
     return [number(f"keep-{period}") for period in ("hourly", "daily", "weekly", "monthly")] + texts(
-        "keep-within", "keep-changes"
+        "keep-within", "keep-changes", "keep-replaced"
     )
 
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import os
+import signal
+import threading
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -29,8 +31,18 @@ RETRY_S: Final = 2.0
 
 def run(context: Context) -> None:
     host, port = _address(context.flags.text("listen"))
-    with suppress(KeyboardInterrupt):
-        asyncio.run(_serve(context, host, port))
+    with suppress(KeyboardInterrupt, asyncio.CancelledError):
+        asyncio.run(_serve_until_signal(context, host, port))
+
+
+async def _serve_until_signal(context: Context, host: str, port: int) -> None:
+    """SIGTERM and SIGHUP end it like Ctrl+C, so that the databases that it has restored are removed."""
+    serving = asyncio.create_task(_serve(context, host, port))
+    if threading.current_thread() is threading.main_thread():
+        for number in (signal.SIGTERM, signal.SIGHUP):
+            if signal.getsignal(number) is signal.SIG_DFL:
+                asyncio.get_running_loop().add_signal_handler(number, serving.cancel)
+    await serving
 
 
 def _address(text: str) -> tuple[str, int]:

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any, Final
 
+from balsad.balsadm.config.target_kinds import SETTINGS, Value
+
 
 class Kind(Enum):
     """The type of a value, as error messages and the manual name it."""
@@ -55,22 +57,13 @@ _KEEP: Final = {
     "monthly": Key(Kind.INTEGER, "The same for months."),
     "within": Key(Kind.DURATION, "Keep every backup younger than this."),
     "changes": Key(Kind.DURATION, "How far back point-in-time recovery reaches. Default: `7d`."),
+    "replaced": Key(
+        Kind.DURATION, "How long the last backups before a restore or data loss are kept after it. Default: forever."
+    ),
 }
 STORE: Final = {
-    "endpoint": _string("URL of the object store, if it is not the provider's default."),
-    "region": _string("S3 region. Default: `AWS_REGION`, then `us-east-1`."),
-    "addressing": _string("S3 addressing style: `path` or `virtual`."),
-    "checksum": _string("Checksum sent with S3 uploads: `sha256` or `crc64nvme`."),
-    "credentials": _string("`instance` uses the cloud instance's own credentials. They are not used otherwise."),
-    "profile": _string("Profile in the AWS credentials file."),
-    "access-key-id": _string("S3 access key ID."),
-    "secret-access-key": _secret("S3 secret access key."),
-    "secret-access-key-file": _path("File with the S3 secret access key."),
-    "account": _string("Azure storage account."),
-    "account-key-file": _path("File with the key of the Azure storage account."),
-    "service-account": _path("File with the key of a Google service account."),
-    "ssh-key": _path("Private key for SFTP. Default: the user's ssh keys."),
-    "known-hosts": _path("`known_hosts` file for SFTP."),
+    name: Key(Kind.PATH if setting.is_path else Kind.STRING, setting.description, setting.value is Value.SECRET)
+    for name, setting in SETTINGS.items()
 }
 """The settings that say how one target is reached."""
 _COPY: Final = {
@@ -83,7 +76,10 @@ _BACKUP: Final = {
     "every": Key(Kind.DURATION, "Interval between full backups. Default: `24h`, and `1h` for `backup schedule`."),
     "time": _string("Local time of day of a full backup, such as `02:30`. The others follow at the interval."),
     "keep": _KEEP,
-    "max-lag": Key(Kind.DURATION, "Longest time until continuous backup has stored a change. Default: `1s`."),
+    "max-lag": Key(
+        Kind.DURATION,
+        "Longest time until continuous backup has stored a change. Default: `1s`; `5s` for object stores.",
+    ),
     "recipients": Key(Kind.STRINGS, "age public keys for which backups are encrypted."),
     "identity": _path("File with an age private key, for reading encrypted backups."),
     "expect": Named("PREFIX", Key(Kind.INTEGER, "Minimum number of keys that a backup must have under this prefix.")),

@@ -370,7 +370,7 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
     if (second := sources.backups.for_copy()) is not None:
         gatherer.facts = _with_copy(sources, gatherer.facts, second, revision)
-    archive = sources.backups.archive(patient=False)
+    archive = sources.backups.recent_archive(patient=False)
     try:
         health = backup_health(sources.backups, revision, archive)
     except Problem as problem:
@@ -400,6 +400,8 @@ def _with_copy(sources: Sources, facts: Facts, settings: BackupSettings, revisio
             "run",
         )
     remedy = command_line("balsadm", "backup", command, "--target", url)
+    if cause in ("policy-outdated", "guard-keys-differ", "backups-of-other-cluster"):
+        remedy = "balsadm protect"
     fields = {"url": url, "cause": cause, "reason": reason}
     finding = Finding(id="backup-copy-failing", remedy=remedy, facts=fields)
     return replace(facts, backup_findings=(*facts.backup_findings, finding))

@@ -11,6 +11,8 @@ from typing import Final
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
+from balsad.balsadm.backup.guard_records import Role
+from balsad.balsadm.backup.protection.findings import load_guards, remedy_for
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import quote
@@ -21,12 +23,17 @@ from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.invocation.archiving import log_event
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.continuous import ContinuousBackup
+from balsad.balsadm.invocation.presence import can_test_restores
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
 
 _RESTORE_TEST_S: Final = 86400.0
 _RESTORE_TEST_RETRY_S: Final = 3600.0
 _BACKUP_S_MAX: Final = 3600.0
+_FAILURE_S: Final = 60.0
+"""How long an error of the archiver must last to be an alert."""
+_SEGMENTS_BEHIND: Final = 3
 COPY_FAILING: Final = "backup-copy-failing"
+STALLED: Final = "guard-follow"
 _BACKUP: Final = "guard-backup"
 _VERIFICATION: Final = "guard-verify"
 _RESTORE_TEST: Final = "guard-drill"
@@ -46,7 +53,7 @@ class Backups:
         self._current_at = time.time()
         """When the archiver was last seen to keep up."""
         self._backing_up_until = 0.0
-        self._last_failure = ""
+        self._tests_for_active = False
         self._failures = dict.fromkeys(_REMEDIES, "")
         """By alert ID, why the last attempt failed."""
         self._stop = threading.Event()
@@ -95,21 +102,32 @@ class Backups:
 
     def _about_copy(self, alert: Alert, url: str) -> Alert:
         text = self._context.text("finding.backup-copy-failing", url=url, reason=alert.text)
-        return replace(alert, id=COPY_FAILING, text=text, remedy=f"{alert.remedy} --target {quote(url)}")
+        remedy = f"{alert.remedy} --target {quote(url)}" if alert.remedy.startswith("balsadm backup") else alert.remedy
+        return replace(alert, id=COPY_FAILING, text=text, remedy=remedy)
 
     def _alerts(self, now: float) -> list[Alert]:
         texts, archiver, alerts = self._context.text, self._archiver, []
+        behind_s = self._timings.behind_s
         if archiver is not None:
-            status = archiver.status()
+            status, behind_s = archiver.status(), max(behind_s, _SEGMENTS_BEHIND * archiver.segment_s)
             if archiver.is_standby:
                 self._current_at = now
-                self.forget_failures((_BACKUP, _RESTORE_TEST))
-            elif status.works and status.behind_s < self._timings.behind_s:
+                self.forget_failures((_BACKUP,) if self._tests_for_active else (_BACKUP, _RESTORE_TEST))
+            elif status.works and status.behind_s < behind_s:
                 self._current_at = now - status.behind_s
-        if now - self._current_at >= self._timings.behind_s:
-            since = format_local_time(self._current_at)
-            text = texts("finding.guard-follow", since=since, reason=self._last_failure or "-")
-            alerts.append(Alert(id="guard-follow", severity=ERROR, text=text, remedy="balsadm backup check"))
+        failure = self._continuous.failure(min(behind_s, _FAILURE_S))
+        if failure is not None or now - self._current_at >= behind_s:
+            failure = failure or self._continuous.failure()
+            reason = problem_text(texts, failure) if failure else "-"
+            text = texts("finding.guard-follow", since=format_local_time(self._current_at), reason=reason)
+            alerts.append(
+                Alert(
+                    id=STALLED,
+                    severity=ERROR,
+                    text=text,
+                    remedy=remedy_for(failure.id if failure else "", self._context.session.connection.user_name),
+                )
+            )
         for id, remedy in _REMEDIES.items():
             if reason := self._failures[id]:
                 text = texts(f"finding.{id}", reason=reason)
@@ -129,16 +147,19 @@ class Backups:
             self._failures[_BACKUP], self._backing_up_until = reason, time.time()
         elif isinstance(event, events.VerificationFailed | events.Verified):
             self._failures[_VERIFICATION] = reason
-        elif isinstance(event, events.Interrupted | events.TargetUnavailable):
-            self._last_failure = reason
 
     def _test_restores(self) -> None:
-        """The guard with the active archiver restores the newest backup once a day."""
+        """The active guard restores the newest backup once a day, or a standby if the active one lacks the key."""
         context, retry_at = self._context, 0.0
         while not self._stop.wait(self._timings.second_look_s):
             archiver, now = self._archiver, time.time()
-            if now < max(self.tested_at + _RESTORE_TEST_S, retry_at) or archiver is None or not archiver.status().works:
+            if now < max(self.tested_at + _RESTORE_TEST_S, retry_at) or archiver is None:
                 continue
+            if not archiver.status().works:
+                self._tests_for_active = archiver.is_standby and self._has_key_that_active_lacks()
+                if not self._tests_for_active:
+                    retry_at = now + _RESTORE_TEST_RETRY_S if archiver.is_standby else 0
+                    continue
             try:
                 # Without an identity the backups are unreadable here. Each was tested before it was encrypted.
                 if context.backups.identities() or not context.backups.recipients():
@@ -148,3 +169,10 @@ class Backups:
                 retry_at = now + _RESTORE_TEST_RETRY_S
             else:
                 self._failures[_RESTORE_TEST], self.tested_at = "", now
+
+    def _has_key_that_active_lacks(self) -> bool:
+        settings = self._context.backups
+        with suppress(Problem):
+            if settings.recipients() and can_test_restores(settings):
+                return any(own.role == Role.ACTIVE and not own.can_test_restores for own in load_guards(settings))
+        return False

@@ -22,13 +22,15 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.backup.changes.archiver import load_runner
+from balsad.balsadm.backup.generations import OUTDATED
 from balsad.balsadm.backup.metrics import write_metrics
+from balsad.balsadm.backup.protection.sheet import refresh_sheet
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.guard import checks, state
 from balsad.balsadm.guard.actions import Actions
-from balsad.balsadm.guard.alerts import Alert, CheckResult
-from balsad.balsadm.guard.backups import COPY_FAILING, Backups
+from balsad.balsadm.guard.alerts import ERROR, Alert, CheckResult
+from balsad.balsadm.guard.backups import COPY_FAILING, STALLED, Backups
 from balsad.balsadm.guard.channels import Channel
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.messages import Log, problem_text
@@ -46,8 +48,8 @@ _FLUSH_S: Final = 25.0
 """How long the archivers may take to store their last changes. systemd kills the service after 30 s."""
 _NO_BACKUPS: Final = checks.OUTAGES | {"backup-target-full", "backup-target-unreachable", "cluster-mismatch"}
 _EXPLAINED_BY: Final[Mapping[str, frozenset[str]]] = {
-    "guard-follow": _NO_BACKUPS | {"changes-behind"},
-    "guard-backup": _NO_BACKUPS | {"alarm-corrupt", "hash-differs", "guard-follow"},
+    STALLED: _NO_BACKUPS,
+    "guard-backup": _NO_BACKUPS | {"alarm-corrupt", "hash-differs", STALLED},
     COPY_FAILING: checks.OUTAGES | {"cluster-mismatch", "alarm-corrupt", "hash-differs"},
     "guard-drill": _NO_BACKUPS | {"backup-verification-failed"},
     "guard-verify": _NO_BACKUPS | {"backup-verification-failed"},
@@ -150,6 +152,7 @@ class Guard:
             if self._actions.ended_count != ended_count:
                 return False  # an action ended during the check, and may have fixed what the check found
             self._notifier.process(result, may_publish=self._backups.has_verified_target)
+        self._refresh_sheet()
         self._notifier.heartbeat(self._settings.heartbeat)
         self._save(result.now)
         return True
@@ -163,14 +166,31 @@ class Guard:
             texts = self._context.text
             text = texts("finding.guard-config", reason=problem_text(texts, error))
             own.append(Alert(id="guard-config", about=socket.gethostname(), text=text, remedy="balsadm guard status"))
+        if any(alert.key == (OUTDATED, socket.gethostname()) for alert in result.found):
+            own = [alert for alert in own if alert.id not in (STALLED, COPY_FAILING)]  # It stands by on purpose.
+        if any(alert.id == STALLED for alert in own):
+            result = _without_stall_findings(result)
         # A cause that has just ended still counts: the archiver needs a moment to catch up.
         causes = {alert.id for alert in (*result.found, *own)} | {alert.id for alert in known if alert.told}
         causes |= {id for id, _ in result.symptoms}
         symptoms = {alert.key for alert in own if causes.intersection(_EXPLAINED_BY.get(alert.id, ()))}
         # A failed attempt is repeated much later. It must not become an alert when its cause ends.
         self._backups.forget_failures(id for id, _ in symptoms - {alert.key for alert in known if alert.told})
+        if (STALLED, "") in symptoms:  # No changes are stored, so the cause is more than a warning.
+            found = [replace(one, severity=ERROR) if one.id in _NO_BACKUPS else one for one in result.found]
+            result = replace(result, found=found)
         own_alerts = checks.for_cluster(self._context, (alert for alert in own if alert.key not in symptoms))
         return replace(result, found=[*result.found, *own_alerts], symptoms=result.symptoms | symptoms)
+
+    def _refresh_sheet(self) -> None:
+        session = self._context.session
+        try:
+            if path := refresh_sheet(session):
+                text = self._context.text("guard.sheet-rewritten", path=path)
+                self._log.line(text)
+                self._notifier.announce(Alert(id="recovery-sheet-rewritten", severity="info", text=text))
+        except Problem as problem:  # `doctor` goes on reporting the stale sheet.
+            self._log.problem(problem)
 
     def _save(self, now: float) -> None:
         try:
@@ -209,6 +229,13 @@ class Guard:
             self._backups.restart()
             self._copies.restart()
         self._log.say("guard.reloaded")
+
+
+def _without_stall_findings(result: CheckResult) -> CheckResult:
+    """The archiver's own error says more than what `doctor` sees of it from outside."""
+    keys = {alert.key for alert in result.found if alert.id == "changes-behind"}
+    keys.add(("guard-failing", socket.gethostname()))
+    return replace(result, found=[own for own in result.found if own.key not in keys], symptoms=result.symptoms | keys)
 
 
 def _archiver_settings(connection: Connection) -> tuple[Connection, dict[str, object]]:

@@ -9,6 +9,7 @@ from typing import Any
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.config.target_kinds import DIRECTORY, kind_of
 from balsad.balsadm.guard.alerts import Alert, Notification
 from balsad.balsadm.guard.channels import Channel, is_http_url
 from balsad.balsadm.guard.formats import FORMATS, Format, fill_template, object_of
@@ -38,12 +39,12 @@ def load_settings(context: Context) -> GuardSettings:
     }
     if "" in channels:
         raise Problem("guard-channel-name", code=USAGE, path=cluster.path, place=f"{place}.notify")
-    scheme, separator, _ = (context.flag("target") or str(cluster.backup.get("target", ""))).partition("://")
+    kind = kind_of(context.flag("target") or str(cluster.backup.get("target", "")))
     policy = Policy(
         actions={name: _parse_hours(cluster, name, text) for name, text in table.get("actions", {}).items()},
         host=table.get("host", ""),
         machine=socket.gethostname(),
-        is_shared=bool(separator) and scheme != "file",  # each machine may have its own directory of that name
+        is_shared=kind is not DIRECTORY,  # each machine may have its own directory of that name
     )
     return GuardSettings(channels=channels, policy=policy, heartbeat=heartbeat)
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.backup.archive import LATEST, Archive
+from balsad.balsadm.backup.archive import LATEST, RESTORABLE, Archive, Scope
 from balsad.balsadm.backup.changes.continuity import compare_cluster, has_diverged
 from balsad.balsadm.backup.changes.observing import read_auth
 from balsad.balsadm.backup.changes.segment import Moment, Segment
@@ -50,6 +50,8 @@ _RELOADS_MAX: Final = 3
 ARCHIVER_WAIT_S: Final = 20.0
 """How long a request for a time waits for an active archiver to store the changes around it."""
 _ARCHIVER_POLL_S: Final = 0.5
+_LAST_DAY: Final = Scope(86400.0)
+"""For the end of a history. It includes the full backup before the newest, in case that is damaged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,9 +85,11 @@ class BackupSource:
     """A key that the command has read from the running cluster; empty if it has not."""
 
     @classmethod
-    def open(cls, sources: Sources, name: str = LATEST, *, patient: bool = True) -> tuple[BackupSource, Request]:
+    def open(
+        cls, sources: Sources, name: str = LATEST, *, patient: bool = True, scope: Scope = RESTORABLE
+    ) -> tuple[BackupSource, Request]:
         """The selected cluster's backups, or those of the cluster that has the backup `name`. Raises Problem."""
-        archive = sources.backups.archive(patient=patient)
+        archive = Archive(sources.backups.target(patient=patient), scope)
         request = Request(timeline=sources.backups.timeline)
         if name in ("", LATEST):
             return cls(sources, archive, load_history(sources.backups, archive)), request
@@ -144,7 +148,8 @@ class BackupSource:
 
     def _wait_for_archiver(self, revision: int) -> None:
         """If the cluster has a later revision, let an active archiver store the next change with its time."""
-        current, deadline = self.history.timelines[-1], time.monotonic() + ARCHIVER_WAIT_S
+        current, max_lag_s = self.history.timelines[-1], self.sources.backups.max_lag_s(self.archive.target.url)
+        deadline = time.monotonic() + ARCHIVER_WAIT_S * max(1, max_lag_s / 10)
         store, stored = self.store_of(current), max(current.segments_end, current.timeline.start_revision)
         while revision > stored and (turn := store.turn()).runner and time.monotonic() < deadline:
             if turn.stored >= revision:
@@ -354,7 +359,7 @@ def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool)
     backup, at, revision = name.rpartition("@")
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
-    source, request = BackupSource.open(sources, name)
+    source, request = BackupSource.open(sources, name, scope=RESTORABLE if when else _LAST_DAY)
     if not source.history.timelines and (snapshots := list_snapshots(source.archive.target, source.archive.items)):
         # Copying changes the time of a file, so that is no evidence for which one is the latest.
         raise Problem("only-snapshots", code=USAGE, url=source.archive.target.url, name=snapshots[0].url)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
@@ -21,7 +21,7 @@ from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import USAGE, Problem, ignored, os_errors_as
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.snapshot_file import may_be_snapshot
+from balsad.balsadm.history.snapshot_file import may_be_snapshot, opened_snapshot
 from balsad.balsadm.output.printer import Output
 
 _HEAD_BYTES: Final = 512
@@ -34,7 +34,9 @@ _NOT_A_SNAPSHOT: Final = re.compile(r"(\.(json|part|tmp)|(^|/)Incr-[^/]*|\.log(\
 """Also an unfinished download, and the changes that etcd-backup-restore stores between its snapshots."""
 _SNAPSHOT: Final = re.compile(r"\.(db|snap|snapshot|gz|tgz|zip|xz|zst|bz2|tar)$")
 """Such a file counts whatever it contains: one that a failing job left empty must fail its check, not be skipped."""
-_BACKUP_NAME: Final = re.compile(r"(latest|\d[\dTZ-]*)?(@\d+)?")
+_BACKUP_NAME: Final = re.compile(r"latest|(latest|\d[\dTZ-]*)?@\d+|")
+"""A plain time may name a file too: a backup of that name would be a directory."""
+_ARCHIVE: Final = re.compile(r"\.(zip|tgz|tar(\.\w+)?)$")
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +61,29 @@ def list_snapshots(target: Target, items: Iterable[Item]) -> list[StoredSnapshot
     found = [item for item, is_found in zip(others, in_order(is_snapshot, others), strict=True) if is_found]
     found.sort(key=lambda item: (item.modified, item.name), reverse=True)
     return [StoredSnapshot(target, item) for item in found]
+
+
+def newest_snapshot(snapshots: Sequence[StoredSnapshot], output: Output) -> StoredSnapshot:
+    """The last modified one, except for archives of other files, such as certificates, that a job stores beside them.
+
+    An archive without a snapshot does count if the one before it in its series has one: then the job has begun to fail.
+    """
+    series: dict[str, list[StoredSnapshot]] = {}
+    for snapshot in snapshots:
+        series.setdefault(re.sub(r"\d+", "", snapshot.item.name), []).append(snapshot)
+    candidates = (own[0] for own in series.values() if not all(_is_other_archive(one, output) for one in own[:2]))
+    return snapshots[0] if len(series) == 1 else next(candidates, snapshots[0])
+
+
+def _is_other_archive(snapshot: StoredSnapshot, output: Output) -> bool:
+    if not _ARCHIVE.search(snapshot.item.name):
+        return False
+    with local_file(snapshot, output) as path:
+        try:
+            with opened_snapshot(path):
+                return False
+        except Problem as problem:  # Any other fault is reported when the file is tested.
+            return problem.id == "snapshot-none-inside"
 
 
 def find_snapshot(settings: BackupSettings, name: str) -> StoredSnapshot | None:

@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import Final
 
 from balsad.balsadm.backup.archive import Archive
@@ -15,15 +15,17 @@ from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.changes.options import Options, Timings
 from balsad.balsadm.backup.changes.scheduler import BackupActions
+from balsad.balsadm.backup.generations import OUTDATED, Generation, GenerationReader
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, Packer, make_packer
-from balsad.balsadm.backup.policy import ENCRYPTION_CHECK_S, identity_of, require_encryption
+from balsad.balsadm.backup.policy import ENCRYPTION_CHECK_S, identity_of, own_table, require_encryption
 from balsad.balsadm.backup.settings import KEEP_FLAGS
-from balsad.balsadm.backup.target_setup import check_new_target, spool_of
+from balsad.balsadm.backup.target_setup import changes_directory, check_new_target, spool_of
 from balsad.balsadm.backup.timelines.timeline import Reason
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import FAILED, Problem, ignored
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client, page_tls
+from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
@@ -32,6 +34,7 @@ _SEGMENT_SHARE: Final = 0.7
 """A segment is cut after this share of the permitted lag; the rest is for the upload."""
 BACKUP_FLAGS: Final = (*CONNECTION, "recipient", "metrics-file", *KEEP_FLAGS)
 _METRICS_S: Final = 15.0
+TIMINGS: Final = Timings()
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +48,12 @@ class _LiveSettings:
     """The settings that apply without a restart. The cluster file is read again when it has changed."""
 
     def __init__(self, context: Context, archive: Archive) -> None:
+        self.endpoints: tuple[str, ...] = ()
+        """Those of the last connection."""
         self._context, self._archive = context, archive
+        self._table = own_table(context.backups)
+        """The archiver keeps these settings, except for the recipients."""
+        self._generations = GenerationReader(context.session.connection.name)
         self._plain_until: tuple[_Settings | None, float] = (None, 0.0)
         self._connection = context.session.connection
         self._cached: tuple[object, _Settings] | None = None
@@ -67,9 +75,22 @@ class _LiveSettings:
             self._plain_until = settings, time.monotonic() + ENCRYPTION_CHECK_S
         return settings.packer
 
+    def check_policy(self) -> Generation:
+        """Raises Problem if the stored policy is newer."""
+        generation = self._generations.read(self._archive.target)
+        table = {**self._table, "recipients": self.get().packer.public_keys}
+        generation.require_current(table, self._archive.target.url, code=FAILED)
+        return generation
+
     def read_connection(self) -> Connection:
-        """Not cached, because the password file may have changed. Raises Problem."""
-        return self._read().connection
+        """Not cached, because the password file and the members may have changed. Raises Problem."""
+        connection = self._read().connection
+        with closing(SilentContext(self._context)) as silent, suppress(*FAILURES):  # The archiver reports it.
+            silent.session.connection = connection
+            if silent.session.other_urls:  # A session turns to these if the configured endpoints are gone.
+                connection = replace(connection, endpoints=tuple(silent.session.client.endpoints))
+        self.endpoints = connection.endpoints
+        return connection
 
     def _file_version(self) -> object:
         cluster = self._connection.cluster
@@ -87,18 +108,20 @@ class _LiveSettings:
             connection = current if current.name == connection.name else connection
         with closing(SilentContext(self._context)) as silent:
             silent.session.connection = connection
-            return _Settings(connection, make_packer(silent.backups.recipients()), silent.session.recorded_id)
+            packer = make_packer(silent.backups.recipients())
+            return _Settings(connection, packer, silent.session.recorded_id)
 
 
 def make_archiver(context: Context, on_event: events.Listener, take_backup: Callable[[Context], object]) -> Archiver:
     """The archiver of the selected cluster. Raises Problem for invalid settings or an unavailable target."""
-    archive = context.backups.archive()
+    archive = context.backups.recent_archive()
     spool = spool_of(context.backups, archive)
     live = _LiveSettings(context, archive)
     identities = context.backups.identities()
     options = Options(
-        directory=f"{spool.directory}-changes",
+        directory=changes_directory(context.backups, archive),
         packer=live.packer,
+        check_policy=live.check_policy,
         cluster=context.session.connection.name,
         expected_id=lambda: live.get().cluster_id,
         user=context.session.connection.user_name,
@@ -106,14 +129,18 @@ def make_archiver(context: Context, on_event: events.Listener, take_backup: Call
         keep_s=context.backups.keep().changes.total_seconds(),
         every_s=context.backups.every_s(context.flag("every")),
         time_of_day_s=context.backups.time_of_day_s(),
-        timings=Timings(segment_s=_SEGMENT_SHARE * context.backups.max_lag_s(archive.target.url)),
-        member_http=lambda: MemberHttp(live.get().connection.endpoints, page_tls(live.get().connection)),
+        timings=replace(TIMINGS, segment_s=_SEGMENT_SHARE * context.backups.max_lag_s(archive.target.url)),
+        member_http=lambda: MemberHttp(
+            live.endpoints or live.get().connection.endpoints, page_tls(live.get().connection)
+        ),
     )
     can_read = AGE not in live.get().packer.steps or bool(identities)
     context.session.cluster_id()  # Report wrong credentials now, instead of retrying them forever.
     check_new_target(context.output, archive, spool)
     archive.target.check(was_used=spool.was_used)
-    live.packer()
+    with ignored(OUTDATED):  # The archiver stands by until that has changed.
+        live.check_policy()
+        live.packer()
 
     def verify_chain(name: str) -> None:
         run_backup(context, "verify", CONNECTION, "--changes", name)

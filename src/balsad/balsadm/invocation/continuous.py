@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
+import os
 import threading
 import time
 from contextlib import closing, suppress
+from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
+from balsad.balsadm.backup.generations import OUTDATED
+from balsad.balsadm.backup.guard_records import Role
 from balsad.balsadm.backup.manifest import FILE_NAME
 from balsad.balsadm.backup.schedule.handshake import Handshake, Request, Response
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.config.target_kinds import FILE_SETTINGS, Value, kind_of
+from balsad.balsadm.invocation import archiving
 from balsad.balsadm.invocation.archiving import BACKUP_FLAGS, export_metrics, make_archiver
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.presence import Presence
 from balsad.balsadm.invocation.subcommand import run_backup
 
 _POLL_S: Final = 0.5
+_LAST_RECORD_S: Final = 5.0
+_DISPLACED_S: Final = 3600.0
 _FAILURE_S: Final = 10.0
 """How long an error must last before an installer is told that the service does not work."""
 
@@ -32,11 +41,19 @@ class ContinuousBackup:
         self._stop = threading.Event()
         self._reconfigure = threading.Event()
         self._is_archiving = False
-        self._failure: tuple[float, Problem] | None = None
-        """Since when no changes are stored, and why."""
+        self._failures: dict[type[events.Failure], tuple[float, Problem]] = {}
+        """Since when reading or storing has failed, and why. The dictionary is replaced, never changed."""
+        self._inputs: object = None
+        """The files from which the archiver was built."""
+        self._displaced_s: list[float] = []
         self._backup_lock = threading.Lock()
         self._last_backup = (0.0, "")
         """When this process last completed a full backup, and its name."""
+
+    def failure(self, lasting_s: float = 0.0) -> Problem | None:
+        """Why no changes are stored, if that has lasted this long."""
+        since_s, problem = min(self._failures.values(), key=lambda own: own[0], default=(0.0, None))
+        return problem if time.monotonic() - since_s >= lasting_s else None
 
     def restart(self) -> None:
         """Replace the archiver with one that has the current settings."""
@@ -54,28 +71,42 @@ class ContinuousBackup:
         Raises Problem for invalid settings, unless it `retries_all`.
         """
         threading.Thread(target=self._serve_installers, name="handshake", daemon=True).start()
+        has_ended = threading.Event()
+        supervising = threading.Thread(target=self._supervise, args=(has_ended,), name="presence", daemon=True)
+        supervising.start()
+        try:
+            return self._archive(retries_all=retries_all)
+        finally:
+            has_ended.set()
+            supervising.join(_LAST_RECORD_S)
+
+    def _archive(self, *, retries_all: bool) -> Archiver | None:
         reported, archiver = "", None
         while not self._stop.is_set():
             self._reconfigure.clear()
             context = self._context.separate()  # An archiver keeps the settings with which it was created.
-            if reported and not retries_all:
+            if (reported or archiver is not None) and not retries_all:
                 context.session.close()  # Only the guard watches the cluster file, which may have been corrected.
             with closing(context.session):
                 try:
+                    if not retries_all:
+                        self._context.session.connection = context.session.connection
                     if not context.has_target:
+                        self._failures = {}
                         self._reconfigure.wait(self._retry_s)
                         continue
+                    self._inputs = _read_inputs(context)
                     archiver = make_archiver(context, self._listen, self._take_backup)
                 except FAILURES as error:
                     problem = context.session.problem_of(error)
-                    if problem.code != FAILED and not retries_all:
+                    if problem.code != FAILED and not retries_all and archiver is None:
                         raise
                     if problem.id != reported:
                         self._listen(events.Interrupted(problem))
                     reported = problem.id
                     self._reconfigure.wait(self._retry_s)
                     continue
-                self.archiver, self._failure, reported = archiver, None, ""
+                self.archiver, self._failures, reported = archiver, {}, ""
                 if self._stop.is_set() or self._reconfigure.is_set():
                     archiver.request_stop()
                 export_metrics(context, archiver)
@@ -84,12 +115,20 @@ class ContinuousBackup:
         return archiver
 
     def _listen(self, event: events.Event) -> None:
+        failures = dict(self._failures)
         if isinstance(event, events.Interrupted | events.TargetUnavailable):
-            self._failure = (self._failure[0] if self._failure else time.monotonic()), event.problem
-        elif isinstance(event, events.Resumed | events.TargetRecovered):
-            self._failure = None
-        elif isinstance(event, events.Archiving):
-            self._is_archiving = True
+            since_s, _ = failures.get(type(event), (time.monotonic(), None))
+            failures[type(event)] = since_s, event.problem
+        elif isinstance(event, events.Resumed):
+            failures.pop(events.Interrupted, None)
+        elif isinstance(event, events.TargetRecovered):
+            failures.pop(events.TargetUnavailable, None)
+        elif isinstance(event, events.Archiving | events.Standby):
+            failures, self._is_archiving = {}, isinstance(event, events.Archiving)
+        elif isinstance(event, events.Replaced):
+            self._displaced_s = [*self._displaced_s[-9:], time.monotonic()]
+        if failures != self._failures:
+            self._failures = failures
         self._on_event(event)
 
     def _take_backup(self, context: Context, age_s_max: float = 0.0) -> str:
@@ -103,6 +142,33 @@ class ContinuousBackup:
                 elif not age_s_max:
                     return str(result["name"])
             return self._last_backup[1]
+
+    # ---- supervision
+
+    def _supervise(self, has_ended: threading.Event) -> None:
+        """Publish the record, and rebuild a failing archiver whose inputs have changed.
+
+        With the same inputs it is left alone: it keeps queueing changes while the target is unavailable.
+        """
+        record_s = archiving.TIMINGS.record_s
+        presence = Presence(self._context, record_s)
+        while not has_ended.wait(_POLL_S):
+            if self._failures and self.archiver is not None and not self._reconfigure.is_set():
+                with closing((context := self._context.separate()).session), suppress(*FAILURES):
+                    if _read_inputs(context) != self._inputs:
+                        self.restart()
+            error, since_s = self.failure(), time.monotonic() - _DISPLACED_S
+            error = error if error is not None and error.id == OUTDATED else self.failure(record_s)
+            presence.update(self._role(error), error, sum(at_s > since_s for at_s in self._displaced_s))
+        presence.leave()
+
+    def _role(self, error: Problem | None) -> Role:
+        archiver = self.archiver
+        if error is not None:
+            return Role.FAILING
+        if archiver is not None and archiver.is_standby:
+            return Role.STANDBY
+        return Role.ACTIVE if archiver is not None and archiver.status().works else Role.STARTING
 
     # ---- installers
 
@@ -118,12 +184,12 @@ class ContinuousBackup:
 
     def _response(self, request: Request) -> Response | None:
         """None while the archiver is starting."""
-        archiver, failure, context = self.archiver, self._failure, self._context.separate()
+        archiver, context = self.archiver, self._context.separate()
         with closing(context.session):
             try:
-                if failure is not None and time.monotonic() - failure[0] >= _FAILURE_S:
-                    raise failure[1]
-                if failure is not None or archiver is None:
+                if (failure := self.failure(_FAILURE_S)) is not None:
+                    raise failure
+                if self._failures or archiver is None:
                     return None
                 is_standby = archiver.is_standby
                 if not (is_standby or (self._is_archiving and archiver.status().works)):
@@ -138,3 +204,19 @@ class ContinuousBackup:
                 is_child = problem.id == "follow-run"
                 text = problem.facts["reason"] if is_child else context.text(f"problem.{problem.id}", **problem.facts)
                 return Response(request.nonce, error=str(text))
+
+
+def _read_inputs(context: Context) -> list[bytes | None]:
+    """The contents of the files that open the target. Those for the cluster are read for each connection."""
+    cluster, table = context.session.connection.cluster, context.backups.table
+    paths = [cluster.path if cluster else "", *(table.get(name, "") for name in ("identity", *FILE_SETTINGS))]
+    kind = kind_of(context.backups.text("target"))
+    paths += [os.environ.get(own.variables[0], "") for own in kind.credentials if own.value is Value.FILE]
+    paths += [own.path(os.environ) for own in kind.login_files if table.get(own.setting)]
+    contents: list[bytes | None] = []
+    for path in filter(None, paths):
+        try:
+            contents.append(Path(path).read_bytes())
+        except OSError:
+            contents.append(None)
+    return contents

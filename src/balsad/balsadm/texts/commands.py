@@ -57,6 +57,8 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(("k8s-kind", "k8s-kind-near"), ("balsadm k8s ls",)),
     **dict.fromkeys(("only-member", "no-survivor"), ("balsadm recover data", "balsadm restore latest")),
     **dict.fromkeys(("quorum-would-be-lost", "salvage-which"), ("balsadm recover quorum",)),
+    "policy-outdated": ("balsadm protect",),
+    "policy-changed": ("balsadm protect",),
     "target-empty": ("balsadm backup check",),
     "target-full": ("balsadm backup prune --keep-daily 7",),
     "follow-run": ("balsadm backup run",),

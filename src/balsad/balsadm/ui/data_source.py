@@ -255,7 +255,7 @@ class ClusterDataSource(Past):
     def _list_backups(self) -> Kept:
         now = datetime.now(UTC)
         with closing(SilentContext(self._context)) as silent:
-            health = backup_health(silent.backups, cluster_revision(silent.session), silent.backups.archive())
+            health = backup_health(silent.backups, cluster_revision(silent.session), silent.backups.recent_archive())
         return Kept(health.target, health.backups, health.expiring, range_note(health), health.timelines, now)
 
     async def stored_versions(

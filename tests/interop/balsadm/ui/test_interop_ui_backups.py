@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 from pathlib import Path
 
 import pytest
@@ -49,3 +50,18 @@ def test_ui_shows_the_stored_history(tmp_path: Path, monkeypatch: pytest.MonkeyP
                 "deleted",
                 "added",
             ]
+
+
+def test_sigterm_removes_the_restored_databases(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    with start(real(), tmp_path / "data") as member:
+        assert balsadm("cluster", "add", "test", "--endpoints", member.client_url).code == 0
+        assert balsadm("backup", "run", "--no-proof", "--target", tmp_path / "backups").code == 0
+        with balsadm_ui(tmp_path, end=signal.SIGTERM) as pages:
+            cookie = pages.log_in()
+            wait_until(
+                lambda: pages.ask("/keys?at=backup:latest", cookie=cookie) and list(tmp_path.glob("state/restores/*"))
+            )
+
+    assert not list(tmp_path.glob("state/restores/*"))

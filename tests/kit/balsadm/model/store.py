@@ -54,6 +54,9 @@ class MemoryTarget:
         self._request()
         return self.files.get(name)
 
+    def get_range(self, name: str, start: int, length: int) -> bytes:
+        return (self.get(name) or b"")[start : start + length]
+
     def list(self, prefix: str = "") -> list[Item]:
         self._request()
         return [Item(name, len(data)) for name, data in sorted(self.files.copy().items()) if name.startswith(prefix)]

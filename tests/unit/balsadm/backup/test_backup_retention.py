@@ -65,6 +65,16 @@ def test_a_restored_or_emptied_cluster_does_not_displace_earlier_backups() -> No
     assert kept([empty, before, restored], Keep(hourly=1), NOW) == {backup.name for backup in (empty, before, restored)}
 
 
+def test_the_last_backup_before_a_restore_expires_only_by_its_own_rule() -> None:
+    before, after = taken("10-01 10:00", 5000), taken("11-01 10:00", 9000, cluster_id="b")
+    unverified = taken("11-01 10:00", 9000, cluster_id="b", proven=False)
+
+    assert kept([before, after], Keep(daily=1), NOW) == {before.name, after.name}
+    assert kept([before, after], Keep(daily=1, replaced=timedelta(60)), NOW) == {before.name, after.name}
+    assert kept([before, after], Keep(daily=1, replaced=timedelta(30)), NOW) == {after.name}
+    assert before.name in kept([before, unverified], Keep(daily=1, replaced=timedelta(30)), NOW)
+
+
 def test_two_clusters_of_one_name_do_not_remove_each_others_backups() -> None:
     ours = [taken(f"12-17 {hour}:00", 9000 + hour) for hour in range(10, 20)]
     theirs = [taken(f"12-17 {hour}:05", 100 + hour, cluster_id="b") for hour in range(10, 20)]

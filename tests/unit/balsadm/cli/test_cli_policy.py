@@ -1,18 +1,26 @@
 """The backup policy: what a backup saves, encryption that is never dropped, the second target, and `protect`'s plan."""
 
 import shutil
+import time
 import tomllib
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.packing import new_identity
+from balsad.balsadm.backup.changes.segment import Segment
+from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.generations import Generation, agreed_settings, publish_generation
+from balsad.balsadm.backup.packing import can_decrypt, make_packer, new_identity
 from balsad.balsadm.backup.policy import load_policy
+from balsad.balsadm.backup.protection.keys import choose_keys
+from balsad.balsadm.backup.protection.sheet import refresh_sheet
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.guard_process import guard_context
 
 pytest.importorskip("pyrage")
 SAMPLE = Path(__file__).parents[1] / "backup" / "samples" / "policy"
@@ -288,3 +296,69 @@ def test_a_missing_key_file_is_reported(config, tmp_path, recipient):
     assert causes() == []
     (tmp_path / "key").unlink()
     assert causes() == ["key-missing"]
+
+
+# ---- a policy that another host has replaced
+
+
+def replace_policy(config, **changes):
+    earlier = policy_in(config)
+    generation = Generation().successor(earlier | changes, [agreed_settings(earlier)])
+    publish_generation(DirectoryTarget(earlier["target"]), "prod", generation)
+
+
+def test_a_host_with_a_replaced_key_stores_nothing_until_it_adopts_the_new_one(units, config, recipient):
+    back_up("--target=one", f"--recipient={recipient}", "--identity=key")
+    replace_policy(config, recipients=[new := new_identity()[1]])
+
+    assert failure("backup", "run", code=3) == "policy-outdated"
+    assert "policy-outdated" in [finding["id"] for finding in run("status")["findings"]]
+    assert planned() >= {f"backup.recipients = {new}", "backup.identity = (removed)"}
+
+
+def test_a_host_with_replaced_retention_removes_nothing(config):
+    back_up("--target=one", "--keep-within=1ms")
+    replace_policy(config, keep={"daily": 30})
+
+    assert [back_up()["result"]["removed"] for _ in range(2)] == [[], []]
+    assert failure("backup", "prune", code=3) == "policy-outdated"
+
+
+def test_a_new_key_is_added_to_the_earlier_ones(tmp_path, recipient):
+    policy = {"recipients": [recipient], "identity": str(tmp_path / "key")}
+
+    choose_keys({"new-key": True}, policy, str(tmp_path / "prod.key"), is_adopted=False).apply()
+
+    assert policy["recipients"] != [recipient]
+    assert all(can_decrypt(keys, policy["identity"]) for keys in (policy["recipients"], [recipient]))
+    assert (tmp_path / "prod.key").stat().st_mode & 0o777 == 0o600
+
+
+def test_status_tries_the_key_on_the_newest_segment(config, tmp_path, recipient, etcd):
+    result = back_up("--target=one", f"--recipient={recipient}", "--identity=key")["result"]
+    revision = etcd.put("/app/c", "3")
+    store = ChangeStore(DirectoryTarget("one"), result["timeline"]["directory"])
+    store.put(Segment(revision, revision, int(time.time() * 1000)), make_packer([new_identity()[1]]).pack(b"changes"))
+
+    assert "other-key" in [finding["facts"].get("cause") for finding in run("status", code=1)["findings"]]
+
+
+def test_a_cluster_on_new_hosts_is_not_advised_to_restore_the_backups_of_the_old_one(config, tmp_path):
+    back_up("--target=one")
+    with Member() as other:
+        cluster_id = other.call(lambda client: client.maintenance.status()).header.cluster_id
+        config.write_text(f'[clusters.prod]\nendpoints = ["{other.endpoint}"]\nid = "{cluster_id:x}"\n')
+        with_policy(config, f'target = "{tmp_path}/one"')
+        findings = [own for own in run("status", code=1)["findings"] if "cause" not in own]
+
+    assert [own["id"] for own in findings] == ["backups-of-other-cluster"]
+
+
+def test_a_sheet_with_other_members_is_reported_and_rewritten(config, tmp_path, etcd):
+    back_up("--target=one")
+    (sheet := tmp_path / "prod-recovery.txt").write_text("Members:\n    gone=http://127.0.0.1:1\n")
+    assert "recovery-sheet-stale" in [finding["id"] for finding in run("status")["findings"]]
+
+    with closing(guard_context().session) as session:
+        assert [refresh_sheet(session) for _ in range(2)] == [str(sheet), ""]
+    assert etcd.peer_url in sheet.read_text()

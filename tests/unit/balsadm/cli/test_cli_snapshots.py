@@ -4,6 +4,8 @@ import gzip
 import os
 import subprocess
 import sys
+import tarfile
+import time
 from pathlib import Path
 
 import pytest
@@ -98,3 +100,18 @@ def test_a_flag_for_backups_is_ignored_with_a_file(command, flag, snapshot, tmp_
 
     assert answer.code == 0, answer.error
     assert f"--{flag} has no effect" in answer.error
+
+
+def test_a_cron_job_s_directory_is_understood(snapshot, tmp_path):
+    (cron := tmp_path / "cron").mkdir()
+    (cron / "20261225T020000Z").write_bytes(snapshot)
+    (tmp_path / "ca.crt").write_text("a certificate")
+    with tarfile.open(cron / "pki.tar.gz", "w:gz") as archive:
+        archive.add(tmp_path / "ca.crt", "ca.crt")
+    os.utime(cron / "20261225T020000Z", (time.time() - 7200,) * 2)
+    flags = "--endpoints=127.0.0.1:1", f"--target={cron}"
+
+    for name in ("20261225T020000Z", "latest"):
+        assert run("backup", "verify", name, *flags)["result"]["name"].endswith("20261225T020000Z")
+    run("backup", "list", "--max-age=3h", *flags)
+    assert run("backup", "list", "--max-age=1h", *flags, code=1)["findings"][0]["id"] == "snapshot-old"

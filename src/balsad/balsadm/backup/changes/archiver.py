@@ -26,16 +26,24 @@ from typing import Final
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.continuity import check_newer_backup, find_break, identify, read_anchor, read_digests
-from balsad.balsadm.backup.changes.leadership import TakeoverTimer
 from balsad.balsadm.backup.changes.member import StreamEndedError, choose_endpoint
-from balsad.balsadm.backup.changes.observing import Heartbeats
+from balsad.balsadm.backup.changes.observing import Heartbeats, Pulsing
 from balsad.balsadm.backup.changes.options import Options
-from balsad.balsadm.backup.changes.outbox import QUEUED, Outbox
+from balsad.balsadm.backup.changes.outbox import QUEUED, Outbox, remove_unmerged
 from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
 from balsad.balsadm.backup.changes.segment import SegmentError
-from balsad.balsadm.backup.changes.store import ChangeStore, ReplacedError
+from balsad.balsadm.backup.changes.standby import (
+    IDLE_POLLS,
+    Standby,
+    Verdict,
+    is_elsewhere,
+    may_have_rival,
+    refuse_live_history,
+)
+from balsad.balsadm.backup.changes.store import Candidate, ChangeStore, Election, ReplacedError
 from balsad.balsadm.backup.changes.times import ClusterClock
 from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks
+from balsad.balsadm.backup.generations import OUTDATED
 from balsad.balsadm.backup.manifest import format_time
 from balsad.balsadm.backup.packing import AGE
 from balsad.balsadm.backup.timelines import store as timelines
@@ -43,7 +51,7 @@ from balsad.balsadm.backup.timelines.anchor import Anchor, Break
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.timelines.emptied import NewHistory, classify_break
 from balsad.balsadm.backup.timelines.observations import parse_record
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline
+from balsad.balsadm.backup.timelines.timeline import DIVERGED, ClusterIdentity, Reason, Timeline
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.client.client import Client
@@ -54,8 +62,6 @@ from balsad.server.storage import StorageError
 
 _LOCK: Final = "lock"
 _TIMELINE_PAUSE_S_MAX: Final = 600.0
-_IDLE_POLLS: Final = 5
-"""While nothing changes, only one in this many polls reads the target."""
 _ERRORS: Final = (RequestError, Problem, OSError, SegmentError, OpsError, StorageError, StreamEndedError)
 
 
@@ -95,6 +101,7 @@ class Archiver:
     ) -> None:
         self.stored = 0
         """The last revision that this archiver stored."""
+        self.segment_s = options.timings.segment_s
         self.is_standby = False
         self.has_queued_segments = False
         """Whether it left changes on the local disk that the target lacks."""
@@ -123,6 +130,10 @@ class Archiver:
         """The anchor of `_timeline`, if this archiver has just started it."""
         self._timeline_started_s = -_TIMELINE_PAUSE_S_MAX
         self._timeline_pause_s = 0.0
+        self._rival: tuple[str, Problem] | None = None
+        """A timeline that was seen to be another cluster's. It stays that while its archiver restarts."""
+        self._needs_backup = threading.Event()
+        """The last segments may be encrypted for a replaced key."""
 
     # ---- for any thread
 
@@ -201,6 +212,7 @@ class Archiver:
     # ---- finding the timeline
 
     def _attempt(self) -> None:
+        self._check_policy()
         # Queued segments may be all that is left of the cluster: store them without waiting for it.
         catalog = timelines.load_catalog(self._archive)
         if self._timeline is not None and not catalog.timelines:
@@ -223,6 +235,13 @@ class Archiver:
             self.is_standby = False
             for opened in clients:
                 loop.run(opened.close())
+
+    def _check_policy(self) -> None:
+        try:
+            self._options.check_policy()
+        except Problem:
+            remove_unmerged(self._options.directory)
+            raise
 
     def _history_in(self, catalog: Catalog, cluster: ClusterIdentity) -> ClusterHistory:
         history = catalog.history_of(cluster)
@@ -247,6 +266,10 @@ class Archiver:
         if self._timeline is None or self._timeline.id != current.timeline.id:
             self._adopt(attempt.history, current.timeline, is_new=self._timeline is not None)
         store = timelines.open_for_writing(self._archive.target, current, self._options.identities)
+        turn = store.turn()
+        is_contested = turn.candidate.runner != self._runner and may_have_rival(current, turn, attempt.cluster)
+        if is_contested and not self._may_compete(attempt, store, current):
+            return
         if not self._win_election(attempt, store, current):
             return
         resume = timelines.segment_anchor(store, current) or timelines.backup_anchor(current)
@@ -344,38 +367,60 @@ class Archiver:
 
     # ---- the election
 
+    def _may_compete(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
+        """Raises Problem if the timeline is another cluster's. Returns False if the catalog must be read again."""
+        if self._rival is not None and self._rival[0] == current.timeline.id:
+            raise self._rival[1]
+        newest = timelines.newest_anchor(store, current)
+        why = attempt.loop.run(find_break(attempt.member, current, newest, None, self._timings.request_s))
+        if why is None or why.reason not in DIVERGED:
+            return True
+        target = self._archive.target
+        try:
+            refuse_live_history(target, attempt.catalog, current, attempt.cluster, sleep=self._stop.wait)
+        except Problem as problem:
+            if problem.id == "history-in-use" and is_elsewhere(current, attempt.cluster):
+                self._rival = current.timeline.id, problem
+            raise
+        return not (self._stop.is_set() or timelines.has_newer_timeline(target, attempt.catalog))
+
     def _win_election(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
         """Returns False if the archiver must stop, or must read the catalog again first."""
         turn = store.turn()
-        if turn.runner not in self._own_runners:
+        if not self._may_replace(turn):
             self.is_standby, self._break, self._new_anchor = True, None, None
             self.dropped_revision = 0
+            remove_unmerged(self._options.directory)
             self._clear_error()
-            self._emit(events.Standby(turn.runner.partition(":")[0]))
-            if not self._wait_for_takeover(attempt, store, current):
+            self._emit(events.Standby(turn.host))
+            if not self._wait_for_takeover(attempt, Standby(store, attempt.catalog, turn, self._timings), current):
                 return False
             turn = store.turn()
+        if self._has_replaced_key(turn):
+            self._needs_backup.set()
         at = format_time(datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC))
-        has_won = store.take_turn(turn.number + 1, self._runner, at)
+        keys = sorted(self._options.packer().public_keys)
+        candidate = Candidate(segment_s=self._timings.segment_s, pulse_s=self._timings.pulse_s, recipients=keys)
+        has_won = store.take_turn(turn.number + 1, self._runner, at, candidate)
         # The previous archiver may have stored more since the catalog was read.
-        is_stale = (
-            self.is_standby or max((segment.last for segment in store.segments()), default=0) > current.segments_end
-        )
+        later = store.segments(current.segments[-1].first if current.segments else 0)
+        is_stale = self.is_standby or max((segment.last for segment in later), default=0) > current.segments_end
         return has_won and not is_stale
 
-    def _wait_for_takeover(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline) -> bool:
-        timer = TakeoverTimer(self._timings.takeover_s + self._timings.election_poll_s / 2)
-        turn, polls = store.turn(), count(1)
+    def _may_replace(self, turn: Election) -> bool:
+        return turn.runner in self._own_runners or self._has_replaced_key(turn)
+
+    def _has_replaced_key(self, turn: Election) -> bool:
+        """Raises Problem if this archiver's own policy is outdated."""
+        return self._options.check_policy().is_replaced_key(turn.candidate.recipients) and bool(turn.number)
+
+    def _wait_for_takeover(self, attempt: _Attempt, standby: Standby, current: StoredTimeline) -> bool:
         while not self._stop.wait(self._timings.election_poll_s):
             header = attempt.loop.run(attempt.member.maintenance.status(timeout=self._timings.request_s)).header
-            revision = header.revision if f"{header.cluster_id:x}" == current.timeline.cluster_id else -1
-            if revision != turn.stored or next(polls) % _IDLE_POLLS == 0:
-                if timelines.has_newer_timeline(self._archive.target, attempt.catalog):
-                    return False
-                turn = store.turn()
-            if turn.runner in self._own_runners:
-                return True
-            if timer.should_take_over(time.monotonic(), revision, turn.stored, turn.heartbeat):
+            verdict = standby.poll(header.revision if f"{header.cluster_id:x}" == current.timeline.cluster_id else -1)
+            if verdict is not Verdict.WAIT:
+                return verdict is Verdict.TAKE_OVER
+            if standby.is_due and self._may_replace(standby.turn):
                 return True
         return False
 
@@ -384,7 +429,9 @@ class Archiver:
     def _watch(self, attempt: _Attempt, store: ChangeStore, current: StoredTimeline, anchor: Anchor) -> Break | None:
         """Extend the current timeline until a break, until it is superseded, or until the archiver must stop."""
         timeline, options = current.timeline, self._options
-        scheduler = Scheduler(self._archive, timeline, options, self._actions, self._clock.now_ms, self._emit)
+        scheduler = Scheduler(
+            self._archive, timeline, options, self._actions, self._clock.now_ms, self._emit, self._needs_backup
+        )
         is_done, is_superseded, is_replaced = threading.Event(), threading.Event(), threading.Event()
 
         def emit(event: events.Event) -> None:
@@ -487,6 +534,7 @@ class Archiver:
         """In a thread: the blocking checks of the active archiver."""
         catalog, own = attempt.catalog, attempt.history.timelines[-1].timeline.id
         heartbeats, polls, pause_s = Heartbeats(store, self._timings.heartbeat_s), count(), 0.0
+        pulsing = Pulsing(store, self._timings, self._emit)
         clock_s = time.monotonic() + self._timings.clock_check_s
         while not is_done.wait(pause_s):
             pause_s, now_s = self._timings.election_poll_s, time.monotonic()
@@ -498,10 +546,13 @@ class Archiver:
             try:
                 if (active := self._active) is not None:
                     outbox, watcher = active
+                    if outbox.error is None:
+                        pulsing.poll(now_s, watcher.observer.last, outbox.stored)
                     heartbeats.poll(now_s, watcher.observer.last, outbox.stored)
-                if next(polls) % _IDLE_POLLS:
+                if next(polls) % IDLE_POLLS:
                     continue
                 store.check_elected()
+                self._options.check_policy()
                 if timelines.has_newer_timeline(self._archive.target, catalog):
                     catalog = timelines.load_catalog(self._archive)
                     current = catalog.history_of(attempt.cluster).current
@@ -509,8 +560,9 @@ class Archiver:
                         is_superseded.set()
             except ReplacedError:
                 is_replaced.set()
-            except Problem:
-                continue  # The outbox reports a failing target.
+            except Problem as problem:  # A failing target is reported by the outbox and the pulses.
+                if problem.id == OUTDATED:
+                    is_superseded.set()
 
 
 def _anchor_time_ms(stored: StoredTimeline, anchor: Anchor) -> int:
@@ -535,6 +587,15 @@ def load_runner(lock: int) -> str:
         number = os.urandom(8).hex()
         os.pwrite(lock, number.encode(), 0)
     return f"{socket.gethostname()}:{number}"
+
+
+def read_runner(directory: str) -> tuple[str, float]:
+    """The runner of a local directory, and since when it exists; an empty name if no archiver has run there."""
+    with suppress(OSError):
+        lock = Path(directory, _LOCK)
+        if number := lock.read_bytes()[:32].decode(errors="replace"):
+            return f"{socket.gethostname()}:{number}", lock.stat().st_mtime
+    return "", time.time()
 
 
 def _try_lock(lock: int) -> bool:

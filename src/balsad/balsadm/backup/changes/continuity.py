@@ -25,7 +25,7 @@ async def identify(member: Client, name: str, endpoints: Iterable[str], timeout_
 
 
 async def find_break(
-    member: Client, stored: StoredTimeline, newest: Anchor, resume: Anchor, timeout_s: float
+    member: Client, stored: StoredTimeline, newest: Anchor, resume: Anchor | None, timeout_s: float
 ) -> Break | None:
     """Compare a cluster with a timeline's `newest` anchor. The watch itself compares the anchor that it resumes from.
 
@@ -41,7 +41,7 @@ async def find_break(
     if stored.is_directory_shared:
         return Break(Reason.UNVERIFIED)
     # A backup of an earlier release has no anchor; the segments are the only evidence then.
-    if newest.revision == resume.revision or newest.first > newest.revision:
+    if (resume is not None and newest.revision == resume.revision) or newest.first > newest.revision:
         return None
     with closing(await open_overlap(member, newest.first, newest.revision)) as overlap:
         return overlap.check(newest)

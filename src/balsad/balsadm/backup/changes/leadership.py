@@ -1,7 +1,8 @@
 """The election of the active archiver: one stores changes, and the standbys take over if it fails.
 
     standby --the stored revision stops following the cluster's--> active
-       ^    --the cluster is idle, and the heartbeats stopped---->   |
+       ^    --the cluster is idle, and the pulses stopped-------->   |
+       |    --the active one encrypts for a replaced key--------->   |
        '-------------another archiver took a higher number-----------'
 
 An archiver becomes active by creating the next numbered file in `changes/DIRECTORY/followers/`.
@@ -13,9 +14,10 @@ from dataclasses import dataclass
 from typing import Final
 
 TAKEOVER_S: Final = 5.0
-"""Longer than a segment normally waits to be stored."""
+"""Longer than an upload normally takes."""
+SILENT_PULSES: Final = 2.5
 HEARTBEAT_S: Final = 300.0
-"""The archiver of an idle cluster writes nothing but heartbeats."""
+"""Earlier releases send no pulses, and watch only heartbeats while the cluster is idle."""
 SILENCE_S: Final = 3 * HEARTBEAT_S
 
 

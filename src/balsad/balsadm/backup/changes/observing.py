@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
+from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.member import read_position, status_code
+from balsad.balsadm.backup.changes.options import Timings
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.timelines.observations import AuthState, Observation
@@ -100,6 +102,43 @@ class Observer:
                 self._record(before)
                 self._record(self._last_with_auth)
             raise
+
+
+class Pulsing:
+    """Sends a pulse soon after changes were stored, and now and then while the cluster is seen to be idle.
+
+    While it is idle, only pulses reveal that the target has stopped accepting writes.
+    """
+
+    def __init__(self, store: ChangeStore, timings: Timings, emit: events.Listener) -> None:
+        self._store, self._pulses, self._emit = store, store.own_pulses(), emit
+        self._idle_s = timings.pulse_s
+        self._busy_s = min(timings.pulse_s, 2 * max(timings.segment_s, timings.election_poll_s))
+        self._sent_s = -self._idle_s
+        self._stored = -1
+        self._observation: Observation | None = None
+        self._error_id = ""
+
+    def poll(self, now_s: float, observation: Observation | None, stored: int) -> None:
+        """`observation` is the archiver's latest. Raises Problem, ReplacedError."""
+        is_progress, is_seen = stored != self._stored, observation != self._observation
+        self._observation = observation
+        if observation is None or not (is_progress or is_seen):
+            return
+        if now_s - self._sent_s < (self._busy_s if is_progress else self._idle_s):
+            return
+        try:
+            self._store.check_elected()
+            self._pulses.send(stored)
+        except Problem as problem:
+            if problem.id != self._error_id:
+                self._emit(events.TargetUnavailable(problem))
+            self._error_id = problem.id
+            raise
+        self._sent_s, self._stored = now_s, stored
+        if self._error_id:
+            self._error_id = ""
+            self._emit(events.TargetRecovered())
 
 
 class Heartbeats:

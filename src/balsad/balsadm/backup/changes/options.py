@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, TAKEOVER_S
+from balsad.balsadm.backup.generations import Generation
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.packing import Packer
 
@@ -29,6 +30,13 @@ class Timings:
     election_poll_s: float = 2.0
     heartbeat_s: float = HEARTBEAT_S
     takeover_s: float = TAKEOVER_S
+    """How long a standby waits for a change to be stored, in addition to two of the active archiver's segments."""
+    pulse_s: float = 30.0
+    """The time between two pulses while the cluster is idle."""
+    record_s: float = 60.0
+    """How often a guard publishes its record."""
+    unmerged_s: float = 4 * 3600.0
+    """How long a stored segment may wait on the local disk, unencrypted, to be merged."""
     retry_s: float = 0.5
     retry_s_max: float = 8.0
     drain_s: float = 10.0
@@ -49,6 +57,8 @@ class Options:
     """The local directory for queued segments. One archiver at a time uses it."""
     packer: Callable[[], Packer]
     """Called for each segment, so that changed recipients apply at once. May raise Problem."""
+    check_policy: Callable[[], Generation] = Generation
+    """Returns the stored policy. Raises Problem if the archiver's own is older."""
     cluster: str = ""
     """The name in the cluster file."""
     expected_id: Callable[[], str] = str

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import threading
+import time
 import zlib
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
@@ -52,6 +53,8 @@ class Outbox:
         self._changed = threading.Condition()
         self._is_closing = False
         self._marks = 0
+        self._merge_by_s: float | None = None
+        """When the unmerged segments must leave the local disk, by the monotonic clock."""
         self._undeleted: list[Segment] = []
         """Segments that were merged, but that the target refused to delete."""
 
@@ -121,10 +124,14 @@ class Outbox:
 
     def finish(self) -> None:
         """Merge the remaining segments, after `send` has returned."""
-        for level in range(LEVELS):
-            self._merge(self._merging.close(level), level)
+        self._merge_all()
         if self._marks:
             self._remove_old_marks()
+
+    def _merge_all(self) -> None:
+        for level in range(LEVELS):
+            self._merge(self._merging.close(level), level)
+        self._merge_by_s = None
 
     def _write(self, segment: Segment, data: bytes) -> None:
         path = self._path(segment, QUEUED)
@@ -173,7 +180,10 @@ class Outbox:
 
     def _next(self) -> Callable[[], None] | None:
         with self._changed:
-            self._changed.wait_for(lambda: self._queue or self._records or self._is_closing)
+            left_s = None if self._merge_by_s is None else self._merge_by_s - time.monotonic()
+            has_work = self._changed.wait_for(lambda: self._queue or self._records or self._is_closing, left_s)
+            if not has_work or (left_s is not None and left_s <= 0):
+                return self._merge_all
             if self._records:
                 return partial(self._send_record, self._records[0])
             return partial(self._send, *self._queue[0]) if self._queue else None
@@ -247,6 +257,8 @@ class Outbox:
         run = self._merging.add(segment, level)
         if segment in run or self._merging.needs(segment):
             os.rename(self._path(segment, suffix), self._path(segment, f".{level}"))
+            if self._merge_by_s is None:
+                self._merge_by_s = time.monotonic() + min(self._options.timings.unmerged_s, self._options.keep_s)
         else:
             os.unlink(self._path(segment, suffix))
         self._merge(run, level)
@@ -281,6 +293,13 @@ class Outbox:
             return False
         self._undeleted.clear()
         return True
+
+
+def remove_unmerged(directory: str) -> None:
+    """Remove the stored segments from all outboxes below a directory, whose archiver will not merge them."""
+    for level in range(LEVELS):
+        for path in Path(directory).glob(f"*/*.{level}"):
+            path.unlink(missing_ok=True)
 
 
 def pack_together(paths: Iterable[str], step: str) -> bytes:

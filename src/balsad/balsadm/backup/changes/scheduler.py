@@ -8,16 +8,18 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.archive import EVERYTHING, Archive
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.chain import reach
 from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.changes.verification import needs_verification
+from balsad.balsadm.backup.generations import OUTDATED
 from balsad.balsadm.backup.retention import remove_expired_segments
 from balsad.balsadm.backup.timelines.anchor import make_anchor
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.listing import SUMMARIES, lacks_summary, save_summary
 from balsad.balsadm.backup.timelines.observations import AuthState
 from balsad.balsadm.backup.timelines.store import load_catalog, write_record
 from balsad.balsadm.backup.timelines.timeline import Timeline
@@ -27,6 +29,8 @@ from balsad.balsadm.backup.timelines.users import (
 from balsad.balsadm.base.problem import Problem, reason
 
 _RETRY_S_MAX: Final = 900.0
+_PURGE_S: Final = 86400.0
+"""The least time between two listings of all files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +86,11 @@ class Scheduler:
         actions: BackupActions,
         now_ms: Callable[[], int],
         emit: events.Listener,
+        needs_backup: threading.Event,
     ) -> None:
+        """While `needs_backup` is set, a full backup is due whatever the target shows."""
+        self._needs_backup = needs_backup
+        self._purge_s = 0.0
         self._archive = archive
         self._timeline = timeline
         self._options = options
@@ -145,8 +153,8 @@ class Scheduler:
         self._next_backup_s = time.monotonic() + pause_s
         return pause_s
 
-    def _load(self) -> tuple[ClusterHistory, StoredTimeline]:
-        for history in load_catalog(self._archive).clusters():
+    def _load(self, archive: Archive | None = None) -> tuple[ClusterHistory, StoredTimeline]:
+        for history in load_catalog(archive or self._archive).clusters():
             for stored in history.timelines:
                 if stored.timeline.id == self._timeline.id:
                     return history, stored
@@ -158,14 +166,22 @@ class Scheduler:
 
     def _check(self) -> float:
         """Do what is due. Returns the time until the next check."""
+        try:
+            generation = self._options.check_policy()
+        except Problem as problem:
+            if problem.id != OUTDATED:
+                raise
+            return self._timings.backup_check_s  # The archiver is about to stand by.
         history, stored = self._load()
         every_s, now_ms = self._options.every_s, self._now_ms()
         self._archive.metadata.save()
-        keys = None if self._keys == self._saved_keys else self._keys
+        is_replaced = any(generation.is_replaced_key(backup.manifest.recipients) for backup in stored.backups[:1])
+        keys = None if self._keys == self._saved_keys and not is_replaced else self._keys
         offset_ms, time_of_day_s = 0, self._options.time_of_day_s
         if time_of_day_s is not None:
             offset_ms = 1000 * (time_of_day_s - time.localtime(now_ms / 1000).tm_gmtoff)
-        if cause := backup_cause(stored, now_ms, every_s, self._auth, keys, offset_ms):
+        cause = backup_cause(stored, now_ms, every_s, self._auth, keys, offset_ms)
+        if cause := cause or (BackupCause.KEY if self._needs_backup.is_set() else None):
             pause_s = self._next_backup_s - time.monotonic()
             return pause_s if pause_s > 0 else self._take_backup(stored, cause)
         if self._has_failed:
@@ -173,7 +189,7 @@ class Scheduler:
             self._emit(events.BackupNotDue())
         self._verify_chain(stored)
         try:
-            remove_expired_segments(self._archive.target, history, now_ms - int(self._options.keep_s * 1000))
+            self._remove_expired(history, stored, now_ms - int(self._options.keep_s * 1000))
             self._is_delete_refused = False
         except Problem as problem:
             if not self._is_delete_refused:
@@ -181,6 +197,25 @@ class Scheduler:
             self._is_delete_refused = True
         check_s = self._timings.backup_check_s
         return min(check_s, every_s - (now_ms - offset_ms) / 1000 % every_s + 1) if every_s else check_s
+
+    def _remove_expired(self, history: ClusterHistory, stored: StoredTimeline, before_ms: int) -> None:
+        """Raises Problem if the target refuses deletes. Its segments are summarized instead, as they pile up."""
+        archive, directory = self._archive, stored.timeline.directory
+        is_unsummarized = lacks_summary(archive, directory, stored.segments)
+        if archive.skipped or is_unsummarized:
+            try:
+                archive.target.delete([f"{SUMMARIES}{directory}/test"])
+            except Problem:
+                if is_unsummarized:
+                    save_summary(archive.target, directory, stored.segments)
+                raise
+        if archive.skipped:
+            if time.monotonic() < self._purge_s:
+                return
+            self._purge_s, whole = time.monotonic() + _PURGE_S, Archive(archive.target, EVERYTHING)
+            history = self._load(whole)[0]
+            archive.target.delete([item.name for item in whole.items if item.name.startswith(SUMMARIES)])
+        remove_expired_segments(archive.target, history, before_ms)
 
     def _take_backup(self, before: StoredTimeline, cause: BackupCause) -> float:
         if self._is_stopped:
@@ -194,6 +229,7 @@ class Scheduler:
             return self._back_off()  # Another process may still be taking it.
         self._emit(events.BackupFinished(new_backups[0].name, new_backups[0].manifest.revision))
         self._saved_keys, self._has_failed = keys, False
+        self._needs_backup.clear()
         self._retry_s = self._timings.backup_retry_s
         self._next_backup_s = started_s + (self._timings.backup_pause_s if keys == self._keys else 0)
         return 0

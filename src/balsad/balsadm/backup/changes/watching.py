@@ -100,6 +100,7 @@ class Watcher:
         self._timings = options.timings
         self._hooks = hooks
         self._anchor = anchor
+        self._anchor_ms = anchor_ms
         self._is_new = is_new
         self._term = anchor.term
         self._index = anchor.index
@@ -296,7 +297,8 @@ class Watcher:
         self._cut()
 
     def _cut(self) -> None:
-        delay = self._builder.delay
+        if (delay := self._builder.delay) is not None and delay.since_ms < self._anchor_ms < delay.time_ms:
+            delay = replace(delay, since_ms=self._anchor_ms)  # Earlier times are in the stored segments.
         lists = self._lister.take(self._builder.next_revision - 1) if self._builder.size else []
         done = self._builder.cut(self._leases.ttls, self._term, lists)
         if done is not None:

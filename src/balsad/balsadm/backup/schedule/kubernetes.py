@@ -15,17 +15,22 @@ from typing import Any, Final
 from balsad import __version__
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.schedule.requirements import (
-    AWS_CREDENTIALS,
     CA_DIRECTORY,
     CA_FILE,
-    GOOGLE_CREDENTIALS,
     credential_variables,
-    scheme_of,
 )
 from balsad.balsadm.backup.targets import normalize_url
 from balsad.balsadm.backup.targets.objects import profile_text, read_text
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.config.cluster_file import toml_of, without_secrets
+from balsad.balsadm.config.target_kinds import (
+    AWS_CREDENTIALS,
+    DIRECTORY,
+    FILE_SETTINGS,
+    GOOGLE_CREDENTIALS,
+    KINDS,
+    kind_of_store,
+)
 from balsad.balsadm.k8s import to_yaml
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 from balsad.balsadm.texts import Note
@@ -36,14 +41,7 @@ _OTHER_MOUNT: Final = "/run/balsad"
 _STATE_DIR: Final = "/var/lib/balsad"
 _CLUSTER_FILE: Final = "clusters.toml"
 _CERTIFICATE_SETTINGS: Final = ("cacert", "cert", "key")
-_CREDENTIAL_SETTINGS: Final = (
-    "identity",
-    "secret-access-key-file",
-    "account-key-file",
-    "service-account",
-    "ssh-key",
-    "known-hosts",
-)
+_CREDENTIAL_SETTINGS: Final = ("identity", *FILE_SETTINGS)
 _NODE_SETTINGS: Final = ("spool", "metrics-file")
 _FILE_VARIABLES: Final = {GOOGLE_CREDENTIALS: "google-credentials.json", CA_FILE: "ca-bundle.pem"}
 _LOCAL_VARIABLES: Final = ("BALSAD_CONFIG", "BALSAD_STATE_DIR", "HOME", "XDG_CONFIG_HOME", "PATH")
@@ -137,7 +135,7 @@ class Manifests:
     def _node_directories(self) -> dict[str, bool]:
         """The directories of the node that the pod mounts, and whether it writes to each; none if it needs no node."""
         job, cluster = self._job, self._job.cluster
-        targets = [normalize_url(store["target"]) for store in job.stores if not scheme_of(store)]
+        targets = [normalize_url(store["target"]) for store in job.stores if kind_of_store(store) is DIRECTORY]
         if self._statefulset:
             if targets:
                 raise Problem("schedule-directory-for-pods", code=USAGE, path=targets[0])
@@ -221,7 +219,7 @@ class Manifests:
         names = list(self._job.requirements.secrets)
         if self._is_secret_separate:
             needed = (name for store in self._job.stores for name in credential_variables(store))
-            names += [name for name in needed if name != "AWS_SESSION_TOKEN"]
+            names += [name for name in needed if all(name != kind.token_variable for kind in KINDS)]
         return list(dict.fromkeys(names))
 
     # ---- the pod

@@ -12,26 +12,12 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
-from balsad.balsadm.backup.targets.objects import INSTANCE
 from balsad.balsadm.config.cluster_file import SYSTEM_FILE, KnownCluster
+from balsad.balsadm.config.target_kinds import Value, kind_of_store
 
-GOOGLE_CREDENTIALS: Final = "GOOGLE_APPLICATION_CREDENTIALS"
-AWS_CREDENTIALS: Final = "AWS_SHARED_CREDENTIALS_FILE"
 CA_FILE: Final = "SSL_CERT_FILE"
 CA_DIRECTORY: Final = "SSL_CERT_DIR"
-_OBJECT_STORES: Final[Mapping[str, Mapping[str, str]]] = {
-    "s3": {
-        "AWS_REGION": "region",
-        "AWS_DEFAULT_REGION": "region",
-        "AWS_ENDPOINT_URL_S3": "endpoint",
-        "AWS_ENDPOINT_URL": "endpoint",
-    },
-    "gs": {},
-    "az": {"AZURE_STORAGE_ACCOUNT_NAME": "account"},
-}
-"""The variables that each kind of store reads, in order, with the setting that overrides each."""
 _PROXIES: Final = ("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy")
-_S3_KEYS: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
 _PASSWORD_OR_QUERY: Final = re.compile(r"^\w+://([^/@]*:[^/]*@|.*\?.*=)")
 
 
@@ -64,15 +50,14 @@ def find_requirements(
     paths = ["BALSAD_CONFIG", "BALSAD_STATE_DIR"]
     needs_home = needs_agent = False
     for store in stores:
-        scheme = scheme_of(store)
-        names += [name for name, setting in _OBJECT_STORES.get(scheme, {}).items() if not store.get(setting)]
-        if scheme == "gs" and not store.get("service-account"):
-            paths.append(GOOGLE_CREDENTIALS)
-        if scheme == "s3" and store.get("profile"):
-            paths.append(AWS_CREDENTIALS)
-        needs_home |= scheme == "sftp" or bool(store.get("profile"))
-        needs_agent |= scheme == "sftp" and not store.get("ssh-key")
-    if calls_webhooks or any(scheme_of(store) in _OBJECT_STORES for store in stores):
+        kind = kind_of_store(store)
+        names += [name for own in kind.named(Value.ADDRESS) if not store.get(own.name) for name in own.variables]
+        paths += [own.variables[0] for own in kind.credentials_from_environment(store) if own.value is Value.FILE]
+        login_files = [own.variable for own in kind.login_files if store.get(own.setting)]
+        paths += login_files
+        needs_home |= bool(kind.ssh_key or login_files)
+        needs_agent |= bool(kind.ssh_key) and not store.get(kind.ssh_key)
+    if calls_webhooks or any(kind_of_store(store).is_object_store for store in stores):
         names += [*_PROXIES, CA_DIRECTORY]
         paths.append(CA_FILE)
     kubernetes = cluster.settings.get("kubernetes", {})
@@ -95,7 +80,7 @@ def find_requirements(
             variables[name] = value
 
     unavailable = []
-    if "AWS_SESSION_TOKEN" in secrets:
+    if any(kind_of_store(store).token_variable in secrets for store in stores):
         unavailable.append(Unavailable.SESSION_TOKEN)
     if needs_agent and environ.get("SSH_AUTH_SOCK"):
         unavailable.append(Unavailable.SSH_AGENT)
@@ -105,25 +90,8 @@ def find_requirements(
     return Requirements(variables, secrets, tuple(unavailable))
 
 
-def scheme_of(store: Mapping[str, Any]) -> str:
-    """Empty for a directory."""
-    scheme, separator, _ = str(store.get("target", "")).partition("://")
-    return scheme.lower() if separator and scheme != "file" else ""
-
-
-def address_in(environ: Mapping[str, str], store: Mapping[str, Any]) -> dict[str, str]:
-    """The settings that a store lacks, and that `open_target` would take from variables."""
-    variables = reversed(list(_OBJECT_STORES.get(scheme_of(store), {}).items()))
-    return {setting: environ[name] for name, setting in variables if environ.get(name) and not store.get(setting)}
-
-
-def credential_variables(settings: Mapping[str, Any]) -> tuple[str, ...]:
-    """The variables from which `open_target` would take credentials."""
-    scheme = scheme_of(settings)
-    if settings.get("credentials") == INSTANCE:
-        return ()
-    if scheme == "s3" and not settings.get("access-key-id") and not settings.get("profile"):
-        return _S3_KEYS
-    if scheme == "az" and not settings.get("account-key-file"):
-        return ("AZURE_STORAGE_ACCOUNT_KEY",)
-    return ()
+def credential_variables(store: Mapping[str, Any]) -> tuple[str, ...]:
+    """The variables from which `open_target` would take secrets."""
+    kind = kind_of_store(store)
+    names = [own.variables[0] for own in kind.credentials_from_environment(store) if own.value is not Value.FILE]
+    return (*names, kind.token_variable) if names and kind.token_variable else tuple(names)

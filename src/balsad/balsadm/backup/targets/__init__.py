@@ -1,4 +1,4 @@
-"""Backup targets: a directory, `s3://`, `gs://`, `az://` or `sftp://`, all behind the `Target` protocol.
+"""Backup targets, all behind the `Target` protocol. `config/target_kinds.py` declares their kinds.
 
 File names are relative and use `/`. Files are small enough to be sent in one request.
 """
@@ -6,13 +6,19 @@ File names are relative and use `/`. Files are small enough to be sent in one re
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from importlib import import_module
+from itertools import chain
 from typing import Any, Final, Protocol
 
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.config.target_kinds import KINDS, kind_of
 
-_SCHEMES: Final = ("s3", "gs", "az", "sftp", "file")
+PAGE_ITEMS: Final = 1000
+"""What an object store lists in one request."""
+_SCHEMES: Final = ("file", *(kind.scheme for kind in KINDS if kind.scheme))
+_DESCENDING_MAX: Final = 10**19 - 1
 TEMPORARY_PREFIX: Final = ".aside-"
 """The name prefix of a file that is still being written."""
 
@@ -69,26 +75,42 @@ def is_versioned(target: Target) -> bool:
     return bool(getattr(target, "is_versioned", False))
 
 
+def list_pages(target: Target, prefix: str = "", after: str = "") -> Iterator[list[Item]]:
+    """The files with this prefix whose names follow `after`. An object store sends each page when it is needed."""
+    if (pages := getattr(target, "pages", None)) is not None:
+        yield from pages(prefix, after)
+    else:
+        yield [item for item in target.list(prefix) if item.name > after]
+
+
+def list_after(target: Target, prefix: str = "", after: str = "") -> Iterator[Item]:
+    return chain.from_iterable(list_pages(target, prefix, after))
+
+
+def first_page(target: Target, prefix: str) -> list[Item]:
+    """For a prefix below which files pile up if the target refuses deletes."""
+    return next(list_pages(target, prefix), [])
+
+
+def descending(number: int) -> str:
+    """A number as part of a name, so that a listing begins with the highest."""
+    return f"{_DESCENDING_MAX - number:019}"
+
+
+def of_descending(text: str) -> int:
+    return _DESCENDING_MAX - int(text)
+
+
 def open_target(url: str, settings: Mapping[str, Any], environ: Mapping[str, str], *, patient: bool = True) -> Target:
     """The target of a URL. `settings` are those of `[clusters.NAME.backup]`. Raises Problem.
 
     With `patient=False`, requests time out after a few seconds and are not retried.
     """
-    scheme, separator, rest = url.strip().partition("://")
-    scheme = scheme.lower()
-    if not separator or scheme == "file":
-        from balsad.balsadm.backup.targets.directory import DirectoryTarget
-
-        return DirectoryTarget(_local_path(rest if separator else url))
-    if scheme in ("s3", "gs", "az"):
-        from balsad.balsadm.backup.targets.objects import open_objects
-
-        return open_objects(scheme, rest, settings, environ, patient=patient)
-    if scheme == "sftp":
-        from balsad.balsadm.backup.targets.sftp import SftpTarget
-
-        return SftpTarget(url.strip(), settings, patient=patient)
-    raise Problem("target-scheme", code=USAGE, url=url)
+    module, _, function = kind_of(url).opener.partition(":")
+    if not module:
+        raise Problem("target-scheme", code=USAGE, url=url)
+    target: Target = getattr(import_module(f"{__name__}.{module}"), function)(url, settings, environ, patient=patient)
+    return target
 
 
 def normalize_url(url: str) -> str:

@@ -14,7 +14,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, is_listed
+from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, is_listed, normalize_url
 from balsad.balsadm.base.disk_space import RESERVE_BYTES
 from balsad.balsadm.base.files import private_opener, sync_directory
 from balsad.balsadm.base.problem import Problem, os_errors_as, reason
@@ -24,6 +24,10 @@ from balsad.server.env.portable import sync
 # Some file systems have no hard links.
 _NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS)
 _LARGE_BYTES: Final = 1 << 20
+
+
+def open_directory(url: str, *_: object, patient: bool = True) -> DirectoryTarget:
+    return DirectoryTarget(normalize_url(url))
 
 
 class DirectoryTarget:

@@ -10,27 +10,38 @@ checksum, deletes objects one by one, or checks a name before writing it if the 
 
 from __future__ import annotations
 
-import os
 import re
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from http.client import HTTPException
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from balsad.balsadm.backup.targets import Item, Target
+from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package, reason
+from balsad.balsadm.config.target_kinds import AWS_PROFILES, INSTANCE, kind_of
 
 T = TypeVar("T")
 Items = list[Item]
 _RETRY: Final = {"max_retries": 4}
 _DELETED_AT_ONCE: Final = 500
-INSTANCE: Final = "instance"
 VIRTUAL: Final = "virtual"
 _NEWER_OPTIONS: Final = ("aws_endpoint_url_s3", "disable_bulk_delete")
 """Older releases of the package do not know them, nor the variable that the first one is for."""
 _CONFLICTS_MAX: Final = 6
 _CONFLICT_S: Final = 0.2
+
+
+def open_s3(url: str, settings: Mapping[str, Any], environ: Mapping[str, str], *, patient: bool = True) -> Target:
+    return open_objects("s3", url.strip().partition("://")[2], settings, environ, patient=patient)
+
+
+def open_gcs(url: str, settings: Mapping[str, Any], environ: Mapping[str, str], *, patient: bool = True) -> Target:
+    return open_objects("gs", url.strip().partition("://")[2], settings, environ, patient=patient)
+
+
+def open_azure(url: str, settings: Mapping[str, Any], environ: Mapping[str, str], *, patient: bool = True) -> Target:
+    return open_objects("az", url.strip().partition("://")[2], settings, environ, patient=patient)
 
 
 def open_objects(
@@ -110,10 +121,9 @@ def _source(scheme: str, settings: Mapping[str, Any], environ: Mapping[str, str]
 
 def s3_options(url: str, settings: Mapping[str, Any], environ: Mapping[str, str]) -> dict[str, Any]:
     """The package's options for an S3 bucket, without network access. Raises Problem."""
-    region = settings.get("region") or environ.get("AWS_REGION") or environ.get("AWS_DEFAULT_REGION")
-    options: dict[str, Any] = {"region": region or "us-east-1"}
-    endpoint = settings.get("endpoint") or environ.get("AWS_ENDPOINT_URL_S3") or environ.get("AWS_ENDPOINT_URL")
-    if endpoint:
+    address = {**settings, **kind_of("s3://").address_from_environment(settings, environ)}
+    options: dict[str, Any] = {"region": address.get("region") or "us-east-1"}
+    if endpoint := address.get("endpoint"):
         options |= {"endpoint": endpoint, "virtual_hosted_style_request": False}
         if environ.get("AWS_ENDPOINT_URL_S3"):
             # The package reads this variable, too, and would prefer it.
@@ -154,8 +164,7 @@ def _s3_keys(url: str, settings: Mapping[str, Any], environ: Mapping[str, str]) 
 def _profile(name: str, environ: Mapping[str, str]) -> Mapping[str, str]:
     import configparser
 
-    home = environ.get("HOME", "/")
-    path = environ.get("AWS_SHARED_CREDENTIALS_FILE") or os.path.join(home, ".aws", "credentials")
+    path = AWS_PROFILES.path(environ)
     parser = configparser.ConfigParser(interpolation=None)
     try:
         parser.read_string(read_text(path))
@@ -290,19 +299,33 @@ class ObjectTarget:
             raise Problem("target", url=self.url, reason=f"404 Not Found: {name}") from error
 
     def list(self, prefix: str = "") -> list[Item]:
-        directory = prefix.rpartition("/")[0] or None  # obstore lists whole directories.
+        return sorted((item for page in self.pages(prefix, "") for item in page), key=lambda item: item.name)
+
+    def pages(self, prefix: str, after: str) -> Iterator[Items]:
+        """See `list_pages`. obstore lists whole directories, so a part of one is found by its position."""
+        directory, _, rest = prefix.rpartition("/")
+        offset = max(after, prefix[:-1] if rest else "").rstrip("/")
         try:
-            pages = self._package.list(self._store, prefix=directory)
-            items = [
-                Item(entry["path"], entry["size"], entry["e_tag"] or "", entry["last_modified"].timestamp())
-                for page in pages
-                for entry in page
-            ]
+            for entries in self._package.list(
+                self._store, directory or None, offset=offset or None, chunk_size=PAGE_ITEMS
+            ):
+                names = [entry["path"] for entry in entries]
+                page = [
+                    Item(name, entry["size"], entry["e_tag"] or "", entry["last_modified"].timestamp())
+                    for name, entry in zip(names, entries, strict=True)
+                    if name.startswith(prefix) and name > after
+                ]
+                if page:
+                    yield page
+                if names != sorted(names):
+                    continue  # A store that lists in another order is read to the end.
+                after = max([after, *names[-1:]])
+                if after[: len(prefix)] > prefix:
+                    return
         except self._errors.InvalidPathError as error:
-            items = self._list_despite_odd_name(prefix, error)
+            yield [item for item in self._list_despite_odd_name(prefix, error) if item.name > after]
         except (self._errors.BaseError, FileNotFoundError) as error:
             raise self._problem(error) from error
-        return sorted((item for item in items if item.name.startswith(prefix)), key=lambda item: item.name)
 
     def _list_despite_odd_name(self, prefix: str, error: Exception) -> Items:
         problem = Problem("target-odd-name", url=self.url, reason=_summary(error))
@@ -333,7 +356,7 @@ class ObjectTarget:
             self._delete_batch(names)
 
     def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
-        self.list("claims/")
+        next(self.pages("claims/", ""), None)
 
     def _problem(self, error: Exception) -> Problem:
         text = str(error)

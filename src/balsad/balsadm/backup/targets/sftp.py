@@ -42,6 +42,10 @@ def _loop() -> asyncio.AbstractEventLoop:
     return loop
 
 
+def open_sftp(url: str, settings: Mapping[str, Any], _environ: object, *, patient: bool = True) -> SftpTarget:
+    return SftpTarget(url.strip(), settings, patient=patient)
+
+
 class SftpTarget:
     """See `Target`. One connection, which is closed when the target is no longer used."""
 

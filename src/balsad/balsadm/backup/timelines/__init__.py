@@ -9,6 +9,7 @@ history of one cluster; revisions are compared only within a timeline. See docs/
     emptied.py      tells a cluster that lost its data from one that was restored
     catalog.py      all timelines of a target with their backups and segments, as plain values
     store.py        reads the catalog from a target; allocates timelines
+    listing.py      lists only the files that a reader needs
     placement.py    assigns a new full backup to a timeline
     resolver.py     catalog + `latest`, time, revision or name -> an exact point or a refusal
                     outcomes.py has these types; by_revision.py, by_time.py and users.py have the rules

@@ -338,7 +338,8 @@ class Catalog:
 
     def _several_clusters(self) -> Problem:
         known = ", ".join(sorted(history.name for history in self.clusters()))
-        return Problem("several-clusters", code=USAGE, url=self.url, known=known)
+        choices = "; ".join(f"--timeline {own.timelines[-1].label} ({own.name})" for own in self.clusters())
+        return Problem("several-clusters", code=USAGE, url=self.url, known=known, choices=choices)
 
     def _history(self, name: str, timelines: Sequence[StoredTimeline]) -> ClusterHistory:
         return ClusterHistory(

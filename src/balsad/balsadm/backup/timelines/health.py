@@ -13,6 +13,14 @@ from typing import Final
 
 from balsad.balsadm.backup.archive import Archive, Backup
 from balsad.balsadm.backup.changes.chain import Span
+from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S
+from balsad.balsadm.backup.changes.standby import is_elsewhere
+from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.generations import load_generation
+from balsad.balsadm.backup.guard_records import GuardRecord, read_guards, without_succeeded
+from balsad.balsadm.backup.policy import own_table
+from balsad.balsadm.backup.protection.findings import PROTECT, guard_findings, policy_findings
+from balsad.balsadm.backup.protection.sheet import stale_sheet
 from balsad.balsadm.backup.retention import expired_backups
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.target_setup import is_target_full
@@ -27,9 +35,11 @@ from balsad.balsadm.backup.timelines.outcomes import (
 from balsad.balsadm.backup.timelines.ranges import restorable_ranges, restorable_times
 from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import load_history
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.timelines.users import users_periods
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cluster.session import ClusterSession
@@ -45,6 +55,8 @@ USERS_BACKUP_S: Final = 180.0
 OLD_HOURS: Final = 25
 """A day, plus the duration of the backup itself."""
 _RECHECK_S: Final = 1.0
+_RECHECK_S_MAX: Final = 5.0
+"""With a longer `max-lag`, no command waits for the archiver."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -93,6 +105,8 @@ class BackupHealth:
     """Revisions of the cluster that are not stored."""
     lag_s: float = 0.0
     """An upper bound for the age of the oldest of them."""
+    is_lagging: bool = False
+    """Whether that is more than `max-lag` explains."""
     stored_ms: int = 0
     failed_verifications: tuple[str, ...] = ()
     """Backups that failed verification since the last one that passed."""
@@ -102,23 +116,86 @@ class BackupHealth:
     """The cluster's revision is lower than a stored one: it lost data or was restored."""
     expiring: frozenset[str] = frozenset()
     """Backups that retention will remove."""
+    guards: tuple[GuardRecord, ...] = ()
     findings: tuple[Finding, ...] = ()
 
 
 def backup_health(settings: BackupSettings, revision: int, archive: Archive | None = None) -> BackupHealth:
     """`revision` is the cluster's current revision, or 0 if that is unknown. Raises Problem if the target fails."""
-    archive = archive or settings.archive(patient=False)
+    archive = archive or settings.recent_archive(patient=False)
     is_full, keys = is_target_full(settings, archive), settings.readable_keys()
-    history = load_history(settings, archive)
-    health = assess(history, revision, time.time(), is_target_full=is_full, keys=keys)
-    if health.is_continuous and health.lag_s > LAG_WARNING_S:
-        # After an idle period, the first write looks old until the archiver has stored it.
-        time.sleep(max(_RECHECK_S, min(settings.max_lag_s(archive.target.url), 5.0)))
+    max_lag_s = settings.max_lag_s(archive.target.url)
+
+    def read() -> tuple[ClusterHistory, BackupHealth]:
         history = load_history(settings, archive)
-        health = assess(history, revision, time.time(), is_target_full=is_full, keys=keys)
+        if history.current is not None and is_elsewhere(history.current, _identity(settings)):
+            return history, _of_other_cluster(history, assess(history, 0, time.time(), keys=keys))
+        return history, assess(history, revision, time.time(), is_target_full=is_full, keys=keys, max_lag_s=max_lag_s)
+
+    history, health = read()
+    if health.is_lagging and max_lag_s <= _RECHECK_S_MAX:
+        # After an idle period, the first write looks old until the archiver has stored it.
+        time.sleep(max(_RECHECK_S, max_lag_s))
+        history, health = read()
     archive.metadata.save()
     expiring = expired_backups(history, settings.keep(), datetime.now(UTC))
-    return _with_key_state(settings, replace(health, expiring=frozenset(backup.name for backup in expiring)))
+    health = replace(health, expiring=frozenset(backup.name for backup in expiring))
+    health = _with_newest_segment(settings, archive, history, _with_key_state(settings, health))
+    return _with_guards(settings, archive, health)
+
+
+def _identity(settings: BackupSettings) -> ClusterIdentity:
+    session = settings.session
+    members = (member for record in session.recorded[-1:] for member in record.members)
+    urls = [*session.connection.endpoints, *(url for member in members for url in member.client_urls)]
+    return ClusterIdentity(session.connection.name, session.recorded_id, addresses_of(urls))
+
+
+def _of_other_cluster(history: ClusterHistory, health: BackupHealth) -> BackupHealth:
+    """Its revisions say nothing about this cluster, and restoring it is no remedy."""
+    facts = {"url": redact(history.url), "addresses": ", ".join(history.timelines[-1].timeline.addresses)}
+    finding = Finding(
+        id="backups-of-other-cluster", about=health.cluster, severity="error", remedy=PROTECT, facts=facts
+    )
+    return replace(health, continuous_range=None, last_verified=None, findings=(finding,))
+
+
+def _with_newest_segment(
+    settings: BackupSettings, archive: Archive, history: ClusterHistory, health: BackupHealth
+) -> BackupHealth:
+    """A segment's name does not show its key, so the newest one that `restore latest` needs is tried."""
+    point = furthest(history.current) if history.current else None
+    if point is None or not point.chain.segments or health.lacks_key or health.other_key_backup:
+        return health
+    store = ChangeStore(archive.target, point.stored.timeline.directory)
+    with suppress(Problem):  # It may have been merged meanwhile.
+        identities = settings.identities()
+        if identities and store.has_other_key(point.chain.segments[-1], identities):
+            facts = {"cause": "other-key", "state": "other-segment-key", "last": point.revision}
+            finding = Finding(
+                id="latest-not-restorable", about=health.cluster, severity="error", remedy=PROTECT, facts=facts
+            )
+            return replace(health, continuous_range=None, findings=(*health.findings, finding))
+    return health
+
+
+def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealth) -> BackupHealth:
+    target, session, now = archive.target, settings.session, time.time()
+    guards = without_succeeded(read_guards(target, session.connection.name, archive.items), now)
+    generation = load_generation(target, session.connection.name, archive.items)
+    findings = [*policy_findings(generation, own_table(settings), guards, target.url, now)]
+    # What concerns a guard as a whole is reported once, for the first target.
+    findings += [
+        own
+        for own in guard_findings(guards, session.connection.user_name, now)
+        if not settings.is_copy or own.id == "guard-failing"
+    ]
+    if not settings.is_copy and (path := stale_sheet(session)):
+        findings.append(Finding(id="recovery-sheet-stale", remedy=PROTECT, facts={"path": path}))
+    # A running archiver knows why it is behind. Without one, `protect` starts one.
+    remedy = "balsadm guard status" if any(guard.is_running(now) for guard in guards) else PROTECT
+    own = (replace(old, remedy=remedy) if old.id == "changes-behind" else old for old in health.findings)
+    return replace(health, guards=tuple(guards), findings=(*own, *findings))
 
 
 def _with_key_state(settings: BackupSettings, health: BackupHealth) -> BackupHealth:
@@ -131,8 +208,10 @@ def _with_key_state(settings: BackupSettings, health: BackupHealth) -> BackupHea
     findings = health.findings
     if (path := settings.text("identity")) and _is_missing(path) and not settings.is_copy:
         facts = {"cause": "key-missing", "state": "key-missing", "path": path, "last": health.latest_revision}
-        remedy = command_line("cp", "COPY-OF-THE-KEY", path)
-        findings += (Finding(id="latest-not-restorable", about=health.cluster, remedy=remedy, facts=facts),)
+        remedy, otherwise = command_line("cp", "COPY-OF-THE-KEY", path), f"{PROTECT} --new-key"
+        findings += (
+            Finding(id="latest-not-restorable", about=health.cluster, remedy=remedy, otherwise=otherwise, facts=facts),
+        )
     return replace(health, lacks_key=True, findings=findings)
 
 
@@ -157,7 +236,7 @@ def copy_failure(health: BackupHealth, now: float) -> Finding | None:
 
 def stored_revision(settings: BackupSettings) -> int:
     """The highest revision of the current timeline that can be restored; 0 if there is none. Raises Problem."""
-    current = load_history(settings, settings.archive(patient=False)).current
+    current = load_history(settings, settings.recent_archive(patient=False)).current
     point = furthest(current) if current else None
     return point.revision if point else 0
 
@@ -186,6 +265,7 @@ def assess(
     *,
     is_target_full: bool = False,
     keys: frozenset[str] = frozenset(),
+    max_lag_s: float = 0.0,
 ) -> BackupHealth:
     """The health of a cluster's backups at the time `now`. It performs no I/O.
 
@@ -230,7 +310,17 @@ def assess(
         new_timeline=diverged[-1] if diverged else None,
         is_cluster_behind=revision > 0 and (is_reset or revision < _settled_revision(current, now)),
     )
+    health = replace(health, is_lagging=health.is_continuous and _is_lagging(current, health, now, max_lag_s))
     return replace(health, findings=tuple(_findings(history, health, now)))
+
+
+def _is_lagging(current: StoredTimeline, health: BackupHealth, now: float, max_lag_s: float) -> bool:
+    if max_lag_s <= _RECHECK_S_MAX:
+        return health.lag_s > LAG_WARNING_S
+    # The changes may have begun just now, after an idle period that is recorded only with each heartbeat.
+    stored = health.revision - health.lag_revisions
+    idle_ms = max((seen.time_ms for seen in current.observations if seen.revision <= stored), default=0)
+    return health.lag_s > LAG_WARNING_S + 2 * max_lag_s and now - idle_ms / 1000 > HEARTBEAT_S + 2 * max_lag_s
 
 
 def _is_for_other_key(backup: Backup, keys: frozenset[str]) -> bool:
@@ -295,9 +385,9 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
         yield finding("latest-not-restorable", severity, f"balsadm backup {remedy}", **fields)
     for name in health.failed_verifications[:1]:
         yield finding("backup-verification-failed", "error", f"balsadm backup show {name}", name=name)
-    if health.is_continuous and health.lag_s > LAG_WARNING_S:
+    if health.is_lagging:
         since = format_local_time(health.stored_ms / 1000)
-        yield finding("changes-behind", "warning", "balsadm backup follow", count=health.lag_revisions, since=since)
+        yield finding("changes-behind", "warning", PROTECT, count=health.lag_revisions, since=since)
     if (new := health.new_timeline) is not None:
         fields = {"timeline": new.label, "cause": new.reason, "time": format_local_time(new.started_ms / 1000)}
         yield finding("timeline-started", "info", "balsadm backup list", **fields)
@@ -318,7 +408,7 @@ def range_note(health: BackupHealth) -> Note | None:
     if health.lacks_key:
         return Note("changes.span-without-key", fields)
     is_current = health.revision and not health.is_cluster_behind and span.last == health.latest_revision
-    if not is_current or health.lag_s > LAG_WARNING_S:
+    if not is_current or health.is_lagging:
         return Note("changes.span", fields)
     if health.lag_revisions:
         return Note("changes.span-behind", {**fields, "behind": f"{health.lag_s:.1f}"})

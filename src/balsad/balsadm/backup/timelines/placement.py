@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 
 from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.changes.standby import refuse_live_history
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.manifest import Manifest
 from balsad.balsadm.backup.packing import AGE
@@ -72,6 +73,8 @@ class Placement:
             draft = replace(draft, replaces_changes=current.is_directory_lost)
             return replace(draft, timeline=current.timeline, is_continuous=why is None, member=member)
         assert why is not None
+        if current is not None:
+            refuse_live_history(self._archive.target, self._catalog, current, self._cluster)
         new = NewHistory(draft.revision, bool(draft.compacted), partial(_digests, snapshot))
         why = classify_break(why, new, self.history, self._archive.target, self._identities)
         planned = timelines.plan_timeline(self.history, self._cluster, why, anchor, draft.time_ms)

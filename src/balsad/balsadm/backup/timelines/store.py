@@ -42,6 +42,7 @@ from balsad.balsadm.backup.timelines.catalog import (
     StoredTimeline,
     assign_backups,
 )
+from balsad.balsadm.backup.timelines.listing import list_needed
 from balsad.balsadm.backup.timelines.observations import Delay, Observation, Record, parse_record
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Timeline
 from balsad.balsadm.base.plain import of_plain
@@ -61,7 +62,7 @@ _NEW_BACKUPS_MAX: Final = 2
 def load_catalog(archive: Archive) -> Catalog:
     """Read the catalog: one listing, and one request for each small file that is not cached."""
     target = archive.target
-    items = archive.list_all()
+    items = list_needed(archive)
     entries = _entries(items)
     backups = archive.read_backups(items)
     # A listing is not atomic: it may show the entry of a new backup and miss its directory.
@@ -79,9 +80,15 @@ def load_catalog(archive: Archive) -> Catalog:
     listed_directories = _directories(items)
     for timeline, _ in records:
         # The first mark may be new, too.
-        if timeline.id in changes_entries and not listed_directories.get(timeline.directory, SegmentDirectory()).mark:
+        has_mark = listed_directories.get(timeline.directory, SegmentDirectory()).mark
+        if timeline.id in changes_entries and not has_mark and timeline.directory not in archive.skipped:
             listed_directories |= _directories(target.list(f"{FOLDER}{timeline.directory}/"))
-    directories = {name: _settled(target, name, directory) for name, directory in listed_directories.items()}
+    parents = {timeline.parent for timeline, _ in records}
+    ended = {timeline.directory for timeline, _ in records if timeline.id in parents}
+    directories = {
+        name: directory if name in ended and not directory.segments else _settled(archive, name, directory)
+        for name, directory in listed_directories.items()
+    }
     distrusted = _distrusted(archive, backups)
     recorded, names = _records(items), {backup.name for backup in backups}
     timelines = tuple(
@@ -169,14 +176,19 @@ def _directories(items: Iterable[Item]) -> dict[str, SegmentDirectory]:
     }
 
 
-def _settled(target: Target, name: str, directory: SegmentDirectory) -> SegmentDirectory:
+def _settled(archive: Archive, name: str, directory: SegmentDirectory) -> SegmentDirectory:
     """List a directory again if segments seem to be missing: an archiver may have written or merged meanwhile."""
     for _ in range(_RELISTINGS):
         segments = directory.segments
         first = segments[0].first if segments else directory.mark
         if not gaps(segments, first, max([directory.mark, *(segment.last for segment in segments)])):
             break
-        directory = replace(directory, segments=tuple(ChangeStore(target, name).segments()))
+        # Where segments have piled up, none are merged: only the end of the directory can have changed.
+        start = segments[-1].first if name in archive.skipped and segments else 0
+        earlier = (segment for segment in segments if segment.first < start)
+        directory = replace(directory, segments=(*earlier, *ChangeStore(archive.target, name).segments(start)))
+        if start:
+            break
     return directory
 
 
@@ -271,7 +283,7 @@ def open_for_writing(target: Target, stored: StoredTimeline, identities: Sequenc
     """The segment directory of a timeline, for an archiver."""
     records = f"{TIMELINES}{stored.timeline.id}/"
     entry = f"{records}changes-{stored.next_backup_sequence:08}"
-    return ChangeStore(target, stored.timeline.directory, identities, entry=entry, records=records)
+    return ChangeStore(target, stored.timeline.directory, identities, entry=entry, records=records, mark=stored.mark)
 
 
 def record_name(target: Target, stored: StoredTimeline, name: str) -> None:

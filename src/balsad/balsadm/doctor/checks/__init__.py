@@ -41,14 +41,24 @@ def _from_sample(finding_id: str, *needs: str, **fields: Any) -> dict[str, Check
 
 
 FROM_BACKUP_TARGET: Final[dict[str, Check]] = {
-    **_from_target("backup-target-full", explains=_OF_STALE_BACKUPS),
+    **_from_target("backup-target-full", explains=(*_OF_STALE_BACKUPS, "guard-failing", "guard-lost")),
     **_from_target("backup-verification-failed", explains=("latest-not-restorable", "backup-unproven")),
     **_from_target("latest-not-restorable"),
     **_from_target("changes-behind"),
     # It may be the only sign of a restore by someone else.
     **_from_target("timeline-started", alerting=Alerting.ALSO_AS_INFO, explains=("latest-not-restorable",)),
     **_from_target("backup-copy-failing"),
-    **_from_target("backup-job-broken", explains=_OF_STALE_BACKUPS),
+    **_from_target("backup-job-broken", explains=(*_OF_STALE_BACKUPS, "guard-lost")),
+    **_from_target("backups-of-other-cluster", explains=_OF_STALE_BACKUPS),
+    **_from_target("policy-outdated", explains=("changes-behind",)),
+    **_from_target("policy-damaged"),
+    **_from_target("guard-keys-differ"),
+    **_from_target("guard-failing", alerting=Alerting.EXPECTED_OF_OPERATION, explains=_OF_STALE_BACKUPS),
+    **_from_target("guard-lost"),
+    **_from_target("guards-take-turns"),
+    # The key may be kept elsewhere on purpose, so `doctor` passes.
+    **_from_target("no-restore-tests", alerting=Alerting.ALSO_AS_INFO),
+    **_from_target("recovery-sheet-stale", alerting=Alerting.EXPECTED_OF_OPERATION),
 }
 
 CHECKS: Final[dict[str, Check]] = {
@@ -66,7 +76,15 @@ CHECKS: Final[dict[str, Check]] = {
         severity=ERROR,
         in_status=True,
         alerting=Alerting.OUTAGE,
-        explains=("member-down", "member-hidden", "peer-slow", "changes-behind", "leader-changes", "pod-not-member"),
+        explains=(
+            "member-down",
+            "member-hidden",
+            "peer-slow",
+            "changes-behind",
+            "leader-changes",
+            "pod-not-member",
+            "guard-failing",
+        ),
     ),
     "member-down": Check(
         availability.member_down,

@@ -89,7 +89,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.no-identity": "{name} is encrypted for {recipients}. Pass the secret key with --identity FILE.",
     "problem.no-such-backup": "There is no backup {name} of this cluster in {url}. To list the backups: balsadm backup list",
     "problem.keep-count": "--keep-{period} {count}: the number must not be negative; 0 disables this rule.",
-    "problem.several-clusters": "{url} holds backups of several clusters: {known}. Select one with -C NAME, or pass a backup name or --timeline from `balsadm backup list`.",
+    "problem.several-clusters": "{url} holds backups of several clusters. Select one with {choices}, or pass a backup name from `balsadm backup list`.",
     "problem.several-backups": "{name} matches several backups: {found}",
     "problem.packed-how": "The backup uses the encoding `{step}`, which this balsadm does not support. Use a newer version.",
     "problem.part-missing": "{part} is missing in {url}, so this backup cannot be restored.",
@@ -164,4 +164,5 @@ TEXTS: Final[dict[str, str]] = {
     "problem.no-such-snapshot": "There is no file {name} in {url}. To list the snapshots there: balsadm backup list --target {url}",
     "problem.only-snapshots": "{url} has only snapshots of other tools for this cluster, so name the one to restore. The last modified one is {name}",
     "flags.ignored": "Warning: --{flag} has no effect with {other}, and is ignored.",
+    "finding.snapshot-old": "The last modified snapshot, {about}, is empty or older than {age}. Check the job that takes it.",
 }

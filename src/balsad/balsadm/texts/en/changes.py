@@ -127,7 +127,7 @@ TEXTS: Final[dict[str, str]] = {
     "restore.timeline-restored": "Nothing has been stored since the cluster was rebuilt as timeline {timeline}.",
     "finding.lease-ttls-unknown": "Leases with an unknown TTL: {count}. They ended before their TTL could be read, and get a TTL of {seconds} s.",
     "finding.latest-not-restorable.other-key": "{about}: `restore latest` needs the backup {name}, which is encrypted for another key than the configured one.",
-    "finding.latest-not-restorable.key-missing": "{about}: the backups are encrypted, and the key file {path} is missing. Put it back from your copy. If no copy exists, no backup can be restored: set a new key with `balsadm protect`.",
+    "finding.latest-not-restorable.key-missing": "{about}: the backups are encrypted, and the key file {path} is missing. Put it back from your copy. If no copy exists, no backup can be restored, and `balsadm protect --new-key` starts again with a new key.",
     "finding.segments-other-key": "Change segments that are encrypted for another key were not checked: {count}, with revisions {first} to {last}. To check or restore them, add that key to the identity file.",
     "problem.segment-other-key": "{name} is encrypted for another key. After a key rotation, pass a file with both secret keys to --identity.",
     "problem.time-without-backup": "Refused: timeline {timeline} has no usable full backup that reaches back to the requested time.{advice}",
@@ -147,4 +147,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.changes-not-stored": "Nothing was compared: the timeline of {name} has no change segments. To store changes: balsadm protect",
     "follow.in-copy": "Second target: {text}",
     "follow.ended-early": "Stopped before any change was read.",
+    "flag.keep-replaced": "How long the last backups before a restore or data loss are kept after it; forever if not set",
+    "finding.latest-not-restorable.other-segment-key": "{about}: `restore latest` needs changes that are encrypted for another key than the configured one. A guard has other settings than this host. Run on every host with a guard:",
 }

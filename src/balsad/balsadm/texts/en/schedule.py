@@ -40,7 +40,6 @@ TEXTS: Final[dict[str, str]] = {
     "install.undone": "The installation of {unit} was undone, and the cluster file is as it was.",
     "install.undone-earlier": "The earlier settings are back, and {unit} runs with them again.",
     "install.not-undone": "Warning: the earlier settings could not be put back. Check `balsadm status`. {reason}",
-    "install.encryption-kept": "Encryption stays on in {path}, because an encrypted backup was already stored.",
     "finding.schedule-replaced": "This replaces the backups to {url}, which gets no new ones. To use two targets:",
     "finding.schedule-own-target": "{unit} writes to {url}, which was not saved as the cluster's target, because that is in use. `balsadm status` does not check it.",
     "finding.backup-job-broken": "{about} does not work.",

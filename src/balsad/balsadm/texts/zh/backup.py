@@ -89,7 +89,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.no-identity": "{name} 已为 {recipients} 加密。请用 --identity FILE 提供私钥。",
     "problem.no-such-backup": "{url} 中没有此集群的备份 {name}。列出备份：balsadm backup list",
     "problem.keep-count": "--keep-{period} {count}：数量不能为负；0 表示禁用此规则。",
-    "problem.several-clusters": "{url} 中有多个集群的备份：{known}。请用 -C NAME 选择，或指定 `balsadm backup list` 中的备份名称或 --timeline。",
+    "problem.several-clusters": "{url} 中有多个集群的备份。请用 {choices} 选择一个，或给出 `balsadm backup list` 中的备份名称。",
     "problem.several-backups": "{name} 匹配多个备份：{found}",
     "problem.packed-how": "此备份使用了当前 balsadm 不支持的编码 `{step}`。请使用更新的版本。",
     "problem.part-missing": "{url} 中缺少 {part}，此备份无法恢复。",
@@ -164,4 +164,5 @@ TEXTS: Final[dict[str, str]] = {
     "problem.no-such-snapshot": "{url} 中没有文件 {name}。列出其中的快照：balsadm backup list --target {url}",
     "problem.only-snapshots": "对于此集群，{url} 中只有其他工具的快照，请指定要恢复的那一个。最近修改的是 {name}",
     "flags.ignored": "警告：--{flag} 与 {other} 一起使用时不起作用，已忽略。",
+    "finding.snapshot-old": "最近修改的快照 {about} 为空或已超过 {age}。请检查生成它的任务。",
 }

@@ -127,7 +127,7 @@ TEXTS: Final[dict[str, str]] = {
     "restore.timeline-restored": "集群重建为时间线 {timeline} 之后，尚未存储任何数据。",
     "finding.lease-ttls-unknown": "TTL 未知的租约：{count} 个。它们在读取 TTL 之前已结束，TTL 将设为 {seconds} 秒。",
     "finding.latest-not-restorable.other-key": "{about}：`restore latest` 需要备份 {name}，但加密它的密钥与当前配置的不同。",
-    "finding.latest-not-restorable.key-missing": "{about}：备份已加密，而密钥文件 {path} 不存在。请用保存的副本放回该文件。如果没有副本，任何备份都无法恢复：请用 `balsadm protect` 设置新密钥。",
+    "finding.latest-not-restorable.key-missing": "{about}：备份已加密，但密钥文件 {path} 不存在。请从副本中放回。如果没有副本，任何备份都无法恢复，可用 `balsadm protect --new-key` 以新密钥重新开始。",
     "finding.segments-other-key": "有 {count} 个变更段（修订版本 {first} 至 {last}）使用其他密钥加密，未做检查。如需检查或恢复，请将该密钥加入私钥文件。",
     "problem.segment-other-key": "{name} 使用其他密钥加密。密钥轮换后，请通过 --identity 指定同时包含新旧私钥的文件。",
     "problem.time-without-backup": "已拒绝：时间线 {timeline} 没有可追溯到所请求时间的可用全量备份。{advice}",
@@ -147,4 +147,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.changes-not-stored": "没有进行任何比对：{name} 所在的时间线没有变更段。要存储变更：balsadm protect",
     "follow.in-copy": "第二个备份目标：{text}",
     "follow.ended-early": "已停止，尚未读取任何变更。",
+    "flag.keep-replaced": "恢复或数据丢失之前的最后一批备份在事后保留的时长；未设置时永久保留",
+    "finding.latest-not-restorable.other-segment-key": "{about}：`restore latest` 需要的变更是用另一个密钥加密的。某个 guard 的设置与本机不同。请在每台有 guard 的主机上运行：",
 }

@@ -40,7 +40,6 @@ TEXTS: Final[dict[str, str]] = {
     "install.undone": "已撤销 {unit} 的安装，集群文件保持原样。",
     "install.undone-earlier": "已恢复之前的设置，{unit} 重新按这些设置运行。",
     "install.not-undone": "警告：未能恢复之前的设置。请检查 `balsadm status`。{reason}",
-    "install.encryption-kept": "{path} 中的加密设置保持开启，因为已经存储了加密的备份。",
     "finding.schedule-replaced": "这将取代写入 {url} 的备份，那里不会再有新备份。要使用两个备份目标：",
     "finding.schedule-own-target": "{unit} 写入 {url}；由于集群的备份目标正在使用，该位置未被保存为集群的备份目标。`balsadm status` 不会检查它。",
     "finding.backup-job-broken": "{about} 无法工作。",

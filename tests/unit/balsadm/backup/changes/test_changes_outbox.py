@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.packing import make_packer
 from balsad.balsadm.base.problem import Problem
 from tests.kit.fakes.shared_target import SharedTarget
+from tests.kit.waiting import wait_until
 
 DATA = HEAD + b"\xc2\x0c\x3c" + bytes(range(60))
 """A segment with one unknown field."""
@@ -121,3 +123,19 @@ def test_a_replaced_archiver_stores_nothing_more(world: World) -> None:
     world.filled(1).send(lambda: replaced.append(True))
 
     assert replaced == [True] and world.stored == []
+
+
+def test_stored_segments_leave_the_disk_of_a_quiet_cluster(world: World) -> None:
+    options = Options(directory=str(world.directory), packer=lambda: make_packer(()), keep_s=0.2)
+    outbox = Outbox(str(world.directory), world.store, options, world.events.append)
+    outbox.open()
+    outbox.put(Segment(1, 1, 1000), DATA)
+    with ThreadPoolExecutor(1) as pool:
+        sending = pool.submit(outbox.send)
+        try:
+            wait_until(lambda: not list(world.directory.iterdir()), "the outbox is empty")
+        finally:
+            outbox.close()
+        sending.result()
+
+    assert world.stored == [(1, 1)]

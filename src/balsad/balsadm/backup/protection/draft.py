@@ -1,0 +1,223 @@
+"""The backup policy that `balsadm protect` saves: its flags, over the cluster file, over what the targets have stored.
+
+The cluster file yields to a target only where it has settings that a later generation has replaced.
+Nothing here writes. All functions raise Problem.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from copy import deepcopy
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.generations import RECIPIENTS, Generation, load_generation
+from balsad.balsadm.backup.guard_records import GuardRecord, read_guards
+from balsad.balsadm.backup.policy import load_policy, stored_recipients
+from balsad.balsadm.backup.protection.keys import choose_keys
+from balsad.balsadm.backup.protection.stores import (
+    Flags,
+    Table,
+    choose_store,
+    open_store,
+    save_credentials,
+    without_store,
+)
+from balsad.balsadm.backup.schedule.job import Interval
+from balsad.balsadm.backup.settings import FULL_BACKUP_INTERVAL, KEEP, KEEP_RULES, copy_table, settings_of_flags
+from balsad.balsadm.backup.targets import is_same_target, normalize_url
+from balsad.balsadm.backup.timelines.catalog import Catalog
+from balsad.balsadm.backup.timelines.store import load_catalog
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
+from balsad.balsadm.base.problem import USAGE, Problem, ignored, unknown
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.config.file_changes import FileChange
+
+_DURATION_RULES: Final = ("within", "changes", "replaced")
+
+
+@dataclass(slots=True)
+class StoredState:
+    """What one target has of the cluster. It is empty for a directory that does not exist yet."""
+
+    archive: Archive
+    catalog: Catalog = field(default_factory=Catalog)
+    generation: Generation = field(default_factory=Generation)
+    copy: Mapping[str, Any] | None = None
+    """The copy of the whole policy."""
+    recipients: list[str] = field(default_factory=list)
+    guards: list[GuardRecord] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Draft:
+    """A policy that is being decided. Until `finish`, credentials may still be those of the environment."""
+
+    flags: Flags
+    policy: Table
+    earlier: Mapping[str, Any]
+    continues: str = ""
+    """The target whose stored settings were adopted."""
+    stored: list[StoredState] = field(default_factory=list)
+    """For each target that could be read."""
+    secrets: list[FileChange] = field(default_factory=list)
+    key: FileChange | None = None
+    """A file with a new encryption key. It is never removed again, because a backup may already need it."""
+
+    @property
+    def stores(self) -> list[Table]:
+        return [self.policy, self.policy["copy"]] if "copy" in self.policy else [self.policy]
+
+    @property
+    def tables(self) -> list[Mapping[str, Any]]:
+        """The policy as it applies to each target."""
+        return tables_of(self.policy)
+
+
+def tables_of(policy: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    return [policy, copy_table(policy)] if policy.get("copy") else [policy]
+
+
+def read_catalog(store: Mapping[str, Any]) -> Catalog:
+    """Empty for a directory that does not exist yet."""
+    with ignored("no-folder"):
+        return load_catalog(open_store(store))
+    return Catalog()
+
+
+def _read_state(store: Mapping[str, Any], cluster: ClusterIdentity) -> StoredState:
+    state = StoredState(archive := open_store(store))
+    with ignored("no-folder"):
+        state.catalog = load_catalog(archive)
+        state.generation = load_generation(archive.target, cluster.name, archive.items)
+        state.guards = read_guards(archive.target, cluster.name, archive.items)
+        state.copy = load_policy(archive.target, cluster.name)
+        state.recipients = stored_recipients(archive, cluster)
+    return state
+
+
+def begin(flags: Flags, earlier: Mapping[str, Any]) -> Draft:
+    """The earlier policy with the first target of the flags."""
+    policy: Table = deepcopy(dict(earlier))
+    url = flags.get("target") or earlier.get("target", "")
+    if not url:
+        raise Problem("protect-no-target", code=USAGE)
+    store = choose_store(flags, "target", url, earlier, earlier)
+    if is_same_target(url, earlier.get("copy", {}).get("target", "")):  # The second target becomes the first.
+        policy |= {name: value for name, value in policy.pop("copy").items() if name == "keep"}
+    return Draft(flags, without_store(policy) | store, earlier)
+
+
+def finish(draft: Draft, cluster: ClusterIdentity, directory: str, *, has_guard: bool) -> None:
+    """Decide all other settings. Secrets become files in `directory`.
+
+    `has_guard`: this host has taken part before, so a setting that its cluster file lacks was removed on purpose.
+    """
+    policy, flags = draft.policy, draft.flags
+    draft.stored.append(first := _read_state(policy, cluster))
+    is_new_target = not is_same_target(policy["target"], draft.earlier.get("target", ""))
+    if is_new_target:
+        _adopt_copy(draft, first)
+    _adopt_generation(draft, first, policy, is_newcomer=is_new_target or not has_guard)
+    _choose_copy(draft)
+    if "copy" in policy:
+        draft.stored.append(second := _read_state(policy["copy"], cluster))
+        updates = second.generation.updates_for(copy_table(policy))
+        if "keep" in updates and "copy-keep" not in flags:
+            _adopt_copy_retention(draft, updates["keep"])
+    given = settings_of_flags(flags)
+    keep = {**policy.get("keep", {}), **given.pop("keep", {})}
+    policy |= {name: value for name, value in given.items() if name != "target"}
+    policy |= {name: flags[name] for name in ("every", "time") if name in flags}
+    if "every" in flags or "time" in flags:
+        Interval.parse(policy.get("every") or FULL_BACKUP_INTERVAL, policy.get("time", ""))
+    # Existing backups must not expire because of a default.
+    has_backups = any(state.catalog.history_of(cluster).backups for state in draft.stored)
+    if keep.keys() <= {"changes", "replaced"} and not has_backups:
+        keep = KEEP | keep
+    if keep:
+        policy["keep"] = keep
+    _choose_encryption(draft, os.path.join(directory, f"{cluster.name}.key"))
+    for text in filter(None, (policy.get("max-lag"), *(keep.get(rule) for rule in _DURATION_RULES))):
+        parse_duration(text)
+    if (path := policy.get("metrics-file")) and not os.access(os.path.dirname(path), os.W_OK):
+        raise Problem("no-folder", code=USAGE, path=os.path.dirname(path))
+    for store in draft.stores:
+        draft.secrets += save_credentials(store, os.path.join(directory, cluster.name))
+
+
+def _adopt_copy(draft: Draft, state: StoredState) -> None:
+    """Continue with the policy that the first target has a copy of, as far as the cluster file has none."""
+    policy, stored = draft.policy, state.copy or {}
+    second, adopted = stored.get("copy", {}), without_store(stored)
+    if not is_same_target(policy["target"], stored.get("target", "")):
+        adopted.pop("copy", None)
+        if is_same_target(policy["target"], second.get("target", "")) and "keep" in second:
+            adopted["keep"] = second["keep"]
+    if adopted := {setting: value for setting, value in adopted.items() if setting not in policy}:
+        policy |= adopted
+        draft.continues = policy["target"]
+
+
+def _adopt_generation(draft: Draft, state: StoredState, policy: Table, *, is_newcomer: bool) -> None:
+    updates = state.generation.updates_for(policy)
+    if is_newcomer:
+        updates |= {name: value for name, value in state.generation.settings.items() if value and name not in policy}
+    for name, value in updates.items():
+        draft.continues = policy["target"]
+        if value is None:
+            policy.pop(name, None)
+        else:
+            policy[name] = deepcopy(value)
+
+
+def _adopt_copy_retention(draft: Draft, keep: Mapping[str, Any] | None) -> None:
+    second = draft.policy["copy"]
+    draft.continues = second["target"]
+    if keep is None or keep == draft.policy.get("keep"):
+        second.pop("keep", None)
+    else:
+        second["keep"] = dict(keep)
+
+
+def _choose_copy(draft: Draft) -> None:
+    policy, flags = draft.policy, draft.flags
+    previous = policy.pop("copy", {})
+    url = flags.get("copy") or previous.get("target", "")
+    if flags.get("no-copy"):
+        return
+    if not url:
+        if given := [name for name in ("copy-option", "copy-keep") if name in flags]:
+            raise Problem("protect-no-copy", code=USAGE, flag=f"--{given[0]}")
+        return
+    first, second = (f"{normalize_url(own)}/" for own in (policy["target"], url))
+    copy = without_store(previous) | choose_store(flags, "copy", url, previous, draft.earlier)
+    is_one_store = policy.get("endpoint") == copy.get("endpoint")
+    if first == second or (is_one_store and (first.startswith(second) or second.startswith(first))):
+        raise Problem("protect-same-target", code=USAGE, url=copy["target"], other=policy["target"])
+    if rules := flags.get("copy-keep"):
+        copy["keep"] = dict(map(_parse_keep_rule, rules))
+    policy["copy"] = copy
+
+
+def _parse_keep_rule(text: str) -> tuple[str, int | str]:
+    rule, _, value = text.partition("=")
+    if rule not in KEEP_RULES:
+        raise unknown("protect-keep-rule", rule, KEEP_RULES)
+    if rule in _DURATION_RULES:
+        parse_duration(value)
+        return rule, value
+    if not (value.isascii() and value.isdecimal() and len(value) < 10):
+        raise Problem("protect-keep-count", code=USAGE, rule=rule, value=value)
+    return rule, int(value)
+
+
+def _choose_encryption(draft: Draft, default_path: str) -> None:
+    policy, flags = draft.policy, draft.flags
+    for store, state in zip(draft.stores, draft.stored, strict=True):
+        if state.recipients and not policy.get(RECIPIENTS) and not flags.get("unencrypted"):
+            policy[RECIPIENTS], draft.continues = state.recipients, store["target"]
+    is_adopted = "recipient" not in flags and policy.get(RECIPIENTS) != draft.earlier.get(RECIPIENTS)
+    draft.key = choose_keys(flags, policy, default_path, is_adopted=is_adopted)

@@ -1,0 +1,82 @@
+"""The encryption settings that `protect` chooses, and the change of the key. All functions raise Problem."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from pathlib import Path
+
+from balsad.balsadm.backup.archive import Backup
+from balsad.balsadm.backup.packing import can_decrypt, make_packer, new_identity, read_identity
+from balsad.balsadm.backup.protection.stores import Flags, Table
+from balsad.balsadm.backup.retention import Keep
+from balsad.balsadm.base.files import PRIVATE_FILE
+from balsad.balsadm.base.problem import USAGE, Problem, ignored, os_errors_as
+from balsad.balsadm.config.file_changes import FileChange
+
+
+def choose_keys(flags: Flags, policy: Table, default_path: str, *, is_adopted: bool) -> FileChange | None:
+    """Set `recipients` and `identity`. Returns the key file to write, if there is a new key.
+
+    `is_adopted`: the recipients come from the target, so the secret key of this host may be an earlier one.
+    """
+    if flags.get("identity") == "":
+        if "recipient" not in flags:
+            raise Problem("empty-value", code=USAGE, name="--identity")
+        policy.pop("identity", None)
+    if flags.get("new-key"):
+        return _create_key(policy, default_path)
+    if flags.get("unencrypted"):
+        policy.pop("recipients", None)
+    elif not policy.get("recipients") and (flags.get("encrypt") or flags.get("identity")):
+        path = policy.setdefault("identity", default_path)
+        if path == default_path and not os.path.lexists(path) and not flags.get("identity"):
+            return _create_key(policy, default_path)
+        policy["recipients"] = _public_keys(path)[:1]
+        if not policy["recipients"]:
+            raise Problem("protect-ssh-identity", code=USAGE, path=path)
+    elif policy.get("recipients") and "identity" not in flags:
+        candidates = [policy.pop("identity", "")] if is_adopted else []
+        for path in filter(None, (*candidates, default_path)):
+            with ignored("unreadable", "identity"):
+                if "identity" not in policy and can_decrypt(policy["recipients"], path):
+                    policy["identity"] = path
+    recipients, path = policy.get("recipients", []), policy.get("identity", "")
+    make_packer(recipients)
+    if path and not can_decrypt(recipients, path):
+        raise Problem("protect-other-key", code=USAGE, path=path, recipients=", ".join(recipients))
+    return None
+
+
+def _public_keys(path: str) -> list[str]:
+    """None for an ssh key."""
+    return [str(key.to_public()) for key in read_identity(path) if hasattr(key, "to_public")]
+
+
+def _create_key(policy: Table, path: str) -> FileChange:
+    """The earlier secret keys follow the new one in its file, because earlier backups need them."""
+    text, recipient = new_identity()
+    for earlier in dict.fromkeys(filter(os.path.lexists, (path, policy.get("identity", path)))):
+        if _public_keys(earlier):
+            with os_errors_as("unreadable", code=USAGE, path=earlier):
+                text += Path(earlier).read_text().rstrip("\n") + "\n"
+        elif earlier == path:
+            raise Problem("protect-key-in-the-way", code=USAGE, path=path)
+    policy["recipients"], policy["identity"] = [recipient], path
+    return FileChange(path, text, PRIVATE_FILE)
+
+
+def backups_of_other_keys(backups: Sequence[Backup], recipients: Sequence[str]) -> list[Backup]:
+    return [own for own in backups if own.manifest.recipients and set(recipients).isdisjoint(own.manifest.recipients)]
+
+
+def last_expiry(backups: Sequence[Backup], keep: Keep, every_s: float) -> datetime | None:
+    """By when retention has removed these backups, if new ones are taken as scheduled; None for never."""
+    if not keep.is_set:
+        return None
+    interval = timedelta(seconds=every_s)
+    periods = {keep.hourly * max(timedelta(hours=1), interval), keep.daily * max(timedelta(days=1), interval)}
+    periods |= {timedelta(weeks=keep.weekly), timedelta(days=31 * keep.monthly), keep.within, keep.changes}
+    # Retention is applied by the next backup, and the window of changes begins at the backup before it.
+    return max(backup.manifest.taken for backup in backups) + max(periods) + 2 * interval

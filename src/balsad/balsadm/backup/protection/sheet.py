@@ -1,0 +1,136 @@
+"""The recovery sheet: one page without secrets that says what to keep, and how to restore a cluster from nothing."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+from balsad.balsadm.backup.policy import public_policy
+from balsad.balsadm.base.files import PUBLIC_FILE
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.cluster.member_records import Membership
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.config.file_changes import FileChange
+from balsad.balsadm.config.target_kinds import DIRECTORY, Value, kind_of_store
+from balsad.balsadm.texts import Texts
+
+_MEMBER: Final = re.compile(r"^    (\S*=\w+://\S+)$", re.MULTILINE)
+"""Such as `    etcd01=https://10.0.0.31:2380`."""
+_REHEARSAL_DIR: Final = "/var/tmp/balsad-rehearsal"
+
+
+def sheet_path(cluster: KnownCluster) -> str:
+    return os.path.join(os.path.dirname(os.path.abspath(cluster.path)), f"{cluster.name}-recovery.txt")
+
+
+def stale_sheet(session: ClusterSession) -> str:
+    """The path of the cluster's sheet, if it lists other members than were last seen; otherwise empty."""
+    cluster, recorded = session.connection.cluster, session.recorded
+    if cluster is None or not recorded or "" in recorded[-1].names:
+        return ""  # A member that has not started yet has no name.
+    with suppress(OSError, ValueError):
+        if _MEMBER.findall(Path(sheet_path(cluster)).read_text()) != _members(recorded[-1]):
+            return sheet_path(cluster)
+    return ""
+
+
+def refresh_sheet(session: ClusterSession) -> str:
+    """Rewrite a stale sheet in its language. Returns its path, or nothing if it was current. Raises Problem."""
+    cluster, path = session.connection.cluster, stale_sheet(session)
+    if cluster is None or not path or not cluster.backup.get("target"):
+        return ""
+    texts = Texts("zh")
+    with suppress(OSError, ValueError):
+        texts = texts if texts("sheet.title", name=cluster.name) in Path(path).read_text() else Texts("en")
+    recovery_sheet(texts, cluster, session.recorded).apply()
+    return path
+
+
+def recovery_sheet(text: Texts, cluster: KnownCluster, memberships: Sequence[Membership]) -> FileChange:
+    """The last of `memberships` is the current one. The same settings give the same text."""
+    policy, endpoints = cluster.backup, _endpoints(cluster, memberships)
+    stores = [policy, *([policy["copy"]] if "copy" in policy else [])]
+    lines = [text("sheet.title", name=cluster.name), "", text("sheet.members"), *_indented(_members(memberships[-1]))]
+    lines += ["", text("sheet.keep"), *_indented(_to_keep(text, cluster, stores)), "", text("sheet.prepare"), ""]
+    for store in stores:
+        commands = _commands(cluster, store, endpoints)
+        lines += [text("sheet.restore", url=redact(store["target"])), *_indented(commands), ""]
+    lines += [text("sheet.at"), "", text("sheet.rehearse"), *_indented(_rehearsal(cluster, policy, endpoints))]
+    return FileChange(sheet_path(cluster), "\n".join(lines) + "\n", PUBLIC_FILE)
+
+
+def _members(membership: Membership) -> list[str]:
+    return sorted(f"{member.name}={url}" for member in membership.members for url in member.peer_urls)
+
+
+def _endpoints(cluster: KnownCluster, memberships: Sequence[Membership]) -> list[str]:
+    """The configured ones, unless some were those of members that have left."""
+    current = [url for member in memberships[-1].members for url in member.client_urls]
+    former = {url for old in memberships for member in old.members for url in member.client_urls} - set(current)
+    addresses = {url.rpartition("://")[2] for url in former}
+    has_left = any(endpoint.rpartition("://")[2] in addresses for endpoint in cluster.endpoints)
+    return sorted(current) if has_left else cluster.endpoints
+
+
+def _indented(lines: Iterator[str] | list[str]) -> list[str]:
+    return [f"    {line}" for line in lines]
+
+
+def _to_keep(text: Texts, cluster: KnownCluster, stores: list[Mapping[str, Any]]) -> Iterator[str]:
+    policy = cluster.backup
+    if recipients := policy.get("recipients"):
+        yield text("sheet.keep-key", path=policy.get("identity") or "-", recipients=", ".join(recipients))
+    for store in stores:
+        is_directory = kind_of_store(store) is DIRECTORY
+        yield text("sheet.keep-directory" if is_directory else "sheet.keep-access", url=redact(store["target"]))
+    if user := cluster.text("user"):
+        yield text("sheet.keep-password", user=user)
+    yield text("sheet.keep-setup")
+
+
+def _exports(store: Mapping[str, Any]) -> Iterator[str]:
+    kind, public = kind_of_store(store), public_policy(store)
+    variables = [f"{setting.variables[0]}=..." for setting in kind.credentials]
+    for setting in kind.named(Value.ADDRESS):
+        if setting.variables and setting.name in public:
+            variables.append(f"{min(setting.variables, key=len)}={quote(public[setting.name])}")
+    if variables:
+        yield f"export {' '.join(variables)}"
+
+
+def _source_flags(cluster: KnownCluster, store: Mapping[str, Any]) -> list[str]:
+    flags = ["--target", redact(store["target"])]
+    if cluster.backup.get("recipients"):
+        flags += ["--identity", cluster.backup.get("identity") or "KEY-FILE"]
+    return flags
+
+
+def _rehearsal(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Sequence[str]) -> Iterator[str]:
+    """These commands write neither to the target nor to the cluster. The endpoints select its backups."""
+    yield from _exports(store)
+    flags = [*_source_flags(cluster, store), "--endpoints", ",".join(endpoints)]
+    yield command_line("balsadm", "restore", "latest", *flags, "--to-dir", _REHEARSAL_DIR)
+    yield command_line("balsadm", "ls", "--at", f"file:{_REHEARSAL_DIR}", "/")
+    yield command_line("rm", "-r", _REHEARSAL_DIR)
+
+
+def _commands(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Sequence[str]) -> Iterator[str]:
+    yield from _exports(store)
+    flags = [*_source_flags(cluster, store), "--endpoints", ",".join(endpoints)]
+    for name in ("cacert", "cert", "key", "user"):
+        flags += [f"--{name}", cluster.text(name)] if cluster.text(name) else []
+    if cluster.settings.get("insecure-skip-tls-verify"):
+        flags.append("--insecure-skip-tls-verify")
+    if statefulset := cluster.settings.get("kubernetes", {}).get("statefulset"):
+        yield command_line("balsadm", "cluster", "add", cluster.name, "--kubernetes", statefulset)
+        flags = flags[: flags.index("--endpoints")]
+        yield command_line("balsadm", "-C", cluster.name, "restore", "latest", *flags)
+    else:
+        yield command_line("balsadm", "restore", "latest", *flags)
+    yield command_line("balsadm", "protect", cluster.name, *flags)
