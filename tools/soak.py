@@ -97,6 +97,10 @@ PARTS: Final = (
         "tests/unit/balsadm/backup/timelines/test_timelines_model.py",
         "tests/interop/balsadm/backup/test_interop_restore_story.py",
     )),
+    Part("year", "300 seeds of two guards with changes of keys, secrets and hosts; their requests", 120, (
+        "tests/unit/balsadm/backup/test_backup_year.py",
+        "tests/interop/balsadm/backup/test_interop_backup_requests.py",
+    )),
     Part("health", "the fault matrix of `balsadm status` on each etcd release and on balsad", 30, (
         "tests/interop/balsadm/cluster/test_interop_health.py",
     ), workers=1),

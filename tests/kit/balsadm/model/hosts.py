@@ -68,7 +68,7 @@ class _HostTime(datetime):
         return datetime.fromtimestamp(_running.host.now_ms() / 1000, tz)
 
 
-class _InProcessDrill:
+class InProcessDrill:
     """The restore test without its child process, whose start would take most of a seed's CPU time."""
 
     def run(self, path: str, revision: int, ask_live: Callable[[], Any], expect: Any, **options: bool) -> drill.Verdict:
@@ -121,7 +121,7 @@ def simulated_hosts(clock: Clock, directory: Path) -> Iterator[None]:
         patch.setattr(MemberHttp, "has_v2_keys", lambda _: False)
         patch.setattr(source.Source, "save", _corrupting(source.Source.save))
         for module in (run, verify, verification):
-            patch.setattr(module, "Drill", _InProcessDrill)
+            patch.setattr(module, "Drill", InProcessDrill)
         for module in (merging, outbox):
             patch.setattr(module, "RUN", MERGE_RUN)
         patch.setattr(sources, "ARCHIVER_WAIT_S", 0)  # No archiver writes to the copy that a check reads.

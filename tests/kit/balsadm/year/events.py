@@ -1,0 +1,161 @@
+"""The events of the year model. A seed fixes their order and their hosts; the timing of the guards varies."""
+
+from __future__ import annotations
+
+import random
+import shutil
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from balsad.balsadm.backup.packing import new_identity
+from balsad.errors import RequestError
+from tests.kit.balsadm.year.site import PATIENCE_S, TARGETS, Site
+from tests.kit.waiting import wait_for_success
+
+Event = Callable[[Site], None]
+STEPS = 3
+
+
+def change_key(site: Site) -> None:
+    """On one host. The operator keeps only the new key, as after a leak or a loss of the old one."""
+    machine = site.chance.choice(site.guarded)
+    if site.chance.random() < 0.5 and "--new-key" in machine.run("protect", "--help").out:
+        site.protect(machine, "--new-key")
+    else:
+        text, recipient = new_identity()
+        (machine.directory / "prod.key").write_text(text)
+        site.protect(machine, "--identity", machine.directory / "prod.key", "--recipient", recipient)
+    site.keep_key_of(machine)
+
+
+def change_retention(site: Site) -> None:
+    site.protect(site.chance.choice(site.guarded), "--keep-daily", site.chance.choice((7, 14, 30)))
+
+
+def change_password(site: Site) -> None:
+    """Nobody thinks of the guards."""
+    site.password = password = f"password-{next(site.numbers)}"
+    site.member.call(lambda client: client.auth.user_change_password("root", password))
+    site.member.users["root"] = password
+    site.member.stop()  # An open watch would outlive the password.
+    site.member.start()
+
+
+def change_secret(site: Site) -> None:
+    site.set_secret()
+    if site.chance.random() < 0.5:
+        site.member.put("/other", "1")
+        site.await_alert("403")
+    for machine in site.guarded:
+        for path in machine.directory.glob("*.secret"):
+            path.write_text(f"{site.secret}\n")
+
+
+def change_certificates(site: Site) -> None:
+    site.member.stop()
+    site.issue_certificates()
+    site.member.start()
+
+
+def replace_member(site: Site) -> None:
+    old, new = site.member, site.new_member("--initial-cluster-state=existing")
+    added = old.call(lambda client: client.cluster.add([new.peer_url], is_learner=True))
+    new.initial_cluster = f"{old.name}={old.peer_url},{new.name}={new.peer_url}"
+    new.launch()
+    new.wait_until_ready()
+    wait_for_success(lambda: old.call(lambda client: client.cluster.promote(added.member.ID)), RequestError)
+    site.await_checks(2)
+    old_id = next(member.ID for member in added.members if member.ID != added.member.ID)
+    wait_for_success(lambda: old.call(lambda client: client.maintenance.move_leader(added.member.ID)), RequestError)
+    new.call(lambda client: client.cluster.remove(old_id))
+    old.kill()
+    site.member = new
+
+
+def lose_host(site: Site) -> None:
+    lost = site.chance.choice(site.guarded)
+    site.machines.remove(lost)
+    lost.destroy()
+    site.check()
+    site.await_alert(lost.name, severity="warning")
+    machine = site.new_machine()
+    site.protect(machine, *site.connection_flags(site.member), "--identity", site.give_key(machine))
+
+
+def rehearse(site: Site) -> None:
+    """The sheet's commands for a real disaster are run on a spare host, whatever they say."""
+    spare, directory = site.new_machine(), site.directory / f"rehearsal-{next(site.numbers)}"
+    site.wait(lambda: site.restore(TARGETS[0], directory), "silent-failure", "the rehearsal cannot restore")
+    member = site.new_member(data_dir=str(directory))
+    member.start()
+    member.put("/state", "rehearsal")
+    site.run(spare, "protect", *site.connection_flags(member), "--identity", site.give_key(spare), "--yes")
+    site.machines.remove(spare)
+    try:
+        for url in TARGETS:
+            site.restored_value(url)
+        site.check()
+    finally:
+        spare.destroy()
+        member.kill()
+
+
+def upgrade(site: Site) -> None:
+    """As after an upgrade of balsadm or a reboot, one guard is away for a while."""
+    machine = site.chance.choice(site.guarded)
+    machine.stop_guard(is_killed=site.chance.random() < 0.3)
+    site.check()
+    machine.start_guard()
+
+
+def interrupt_target(site: Site) -> None:
+    down = site.chance.choice(TARGETS)
+    (marker := site.directory / f"{down.removeprefix('s3://')}.down").touch()
+    site.member.put("/other", "1")
+    site.await_alert("503")
+    marker.unlink()
+
+
+WEIGHTS: dict[Event, float] = {
+    change_key: 3,
+    upgrade: 3,
+    rehearse: 2,
+    lose_host: 1.5,
+    replace_member: 1.5,
+    interrupt_target: 1,
+    **dict.fromkeys((change_retention, change_password, change_secret, change_certificates), 1),
+}
+
+
+def plan(seed: int) -> list[Event]:
+    return random.Random(f"year {seed}").choices(list(WEIGHTS), list(WEIGHTS.values()), k=STEPS)
+
+
+def _begin(site: Site) -> None:
+    site.member.start()
+    site.member.put("/state", "production")
+    first, second = site.new_machine(), site.new_machine()
+    flags = site.connection_flags(site.member)
+    site.protect(first, *flags, "--copy", TARGETS[1], "--encrypt", "--max-lag", "300ms")
+    site.keep_key_of(first)
+    site.protect(second, *flags, *(["--identity", site.give_key(second)] if site.chance.random() < 0.5 else []))
+
+
+def run_seed(seed: int, directory: Path, events: Sequence[Event] = (), patience_s: float = PATIENCE_S) -> list[str]:
+    """Returns the trace. Raises Violation, with the trace and the guards' logs as a note."""
+    (directory := directory / f"year-{seed}").mkdir()
+    site = Site(seed, directory, patience_s)
+    try:
+        _begin(site)
+        for event in events or plan(seed):
+            site.trace.append(event.__name__)
+            event(site)
+            site.check()
+    except Exception as error:
+        logs = (f"---- {machine.name}\n{machine.log()[-5000:]}" for machine in site.machines)
+        error.add_note("\n".join([f"seed {seed}:", *site.trace, *logs]))
+        raise
+    finally:
+        site.close()
+        shutil.rmtree(directory)
+    return site.trace

@@ -1,0 +1,26 @@
+"""Two guards through the events of a year. See tests/kit/balsadm/year. `BALSAD_SEEDS=17` or `5-9` selects seeds."""
+
+import os
+
+import pytest
+
+pytest.importorskip("pyrage")
+
+from tests.kit.balsadm.year import events
+
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(1200)]
+
+
+def seeds():
+    first, _, last = os.environ.get("BALSAD_SEEDS", "0-299" if os.environ.get("BALSAD_SOAK") else "0").partition("-")
+    return range(int(first), int(last or first) + 1)
+
+
+def test_a_new_key_and_a_rehearsal_leave_the_backups_restorable(tmp_path):
+    events.run_seed(1, tmp_path, [events.change_key, events.upgrade, events.rehearse])
+
+
+@pytest.mark.skipif(not {"BALSAD_SOAK", "BALSAD_SEEDS"} & set(os.environ), reason="set BALSAD_SOAK=1")
+@pytest.mark.parametrize("seed", seeds())
+def test_the_backups_restore_or_an_alert_leads_to_the_repair(seed, tmp_path):
+    events.run_seed(seed, tmp_path)
