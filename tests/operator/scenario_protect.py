@@ -232,19 +232,19 @@ def year(cluster):
 
         def assert_protected(host, value):
             etcdctl(cluster, "put", "/config", value)
-            command = f"{BALSADM} get /config --at backup:latest --identity /root/prod.key"
+            command = f"{BALSADM} get /config --at backup:latest --identity /mnt/prod.key"
             wait_until(lambda: value in host.run(command, check=False), "the change is stored", interval_s=2)
             wait_until(lambda: guards(host) == ["active", "standby"], "both guards work", interval_s=2)
 
         for host in (first, second):
             on_host(host, f"protect prod --target {url} --encrypt --user root:{PASSWORD} --yes", variables=f"{keys};")
-        spare.write("/root/prod.key", first.run("cat /etc/balsad/prod.key"))
+        spare.write("/mnt/prod.key", first.run("cat /etc/balsad/prod.key"))
         assert "config" in follow(next(blocks), spare, shell=keys)
 
         follow(next(blocks), first)
         new_key = next(line for line in first.run("cat /etc/balsad/prod.key").splitlines() if line.startswith("AGE"))
         for host in cluster.hosts:
-            host.write("/root/prod.key", f"{new_key}\n")
+            host.write("/mnt/prod.key", f"{new_key}\n")
         assert "policy-outdated" in findings(on_host(first, "status", 1))
         follow(next(blocks), second)
 

@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.backup.archive import Archive, Backup
-from balsad.balsadm.backup.changes.archiver import read_runner
+from balsad.balsadm.backup.changes.runner import read_runner
 from balsad.balsadm.backup.changes.store import Pulses
 from balsad.balsadm.backup.generations import load_generation
 from balsad.balsadm.backup.guard_records import Role, read_guards, remove_guard

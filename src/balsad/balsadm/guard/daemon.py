@@ -21,7 +21,7 @@ from copy import copy
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.backup.changes.archiver import load_runner
+from balsad.balsadm.backup.changes.runner import load_runner
 from balsad.balsadm.backup.generations import OUTDATED
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.protection.sheet import refresh_sheet

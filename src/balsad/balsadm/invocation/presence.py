@@ -10,7 +10,7 @@ from contextlib import closing, suppress
 from dataclasses import replace
 
 from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.archiver import read_runner
+from balsad.balsadm.backup.changes.runner import read_runner
 from balsad.balsadm.backup.generations import GenerationReader, agreed_settings
 from balsad.balsadm.backup.guard_records import GuardRecord, RecordWriter, Role, remove_guard
 from balsad.balsadm.backup.policy import own_table

@@ -15,6 +15,7 @@ The archiver:
 
     options.py      its settings
     archiver.py     the main loop: catalog, election, new timelines
+    runner.py       its name in elections
     standby.py      watches the active archiver, which may also be another cluster's
     continuity.py   compares the cluster with the catalog; member.py opens the overlapping watch
     watching.py     the watch, with catching_up.py (from a snapshot) and leases.py (TTLs)

@@ -9,7 +9,6 @@ It runs in its own thread (`start`, `stop`) or in the caller's (`run`). Errors a
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import socket
@@ -30,6 +29,7 @@ from balsad.balsadm.backup.changes.member import StreamEndedError, choose_endpoi
 from balsad.balsadm.backup.changes.observing import Heartbeats, Pulsing
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.outbox import QUEUED, Outbox, remove_unmerged
+from balsad.balsadm.backup.changes.runner import LOCK, load_runner, try_lock
 from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
 from balsad.balsadm.backup.changes.segment import SegmentError
 from balsad.balsadm.backup.changes.standby import (
@@ -60,7 +60,6 @@ from balsad.errors import RequestError
 from balsad.server.offline.errors import OpsError
 from balsad.server.storage import StorageError
 
-_LOCK: Final = "lock"
 _TIMELINE_PAUSE_S_MAX: Final = 600.0
 _ERRORS: Final = (RequestError, Problem, OSError, SegmentError, OpsError, StorageError, StreamEndedError)
 
@@ -168,7 +167,7 @@ class Archiver:
             while not self._stop.is_set():
                 try:
                     lock = self._open_lock() if lock is None else lock
-                    self.is_standby = not _try_lock(lock)
+                    self.is_standby = not try_lock(lock)
                     if self.is_standby:
                         self._stop.wait(self._timings.election_poll_s)
                         continue
@@ -188,7 +187,7 @@ class Archiver:
 
     def _open_lock(self) -> int:
         os.makedirs(self._options.directory, mode=0o700, exist_ok=True)
-        return os.open(os.path.join(self._options.directory, _LOCK), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        return os.open(os.path.join(self._options.directory, LOCK), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def _report(self, error: Exception) -> None:
         if isinstance(error, Problem):
@@ -349,8 +348,8 @@ class Archiver:
     def _adopt_legacy_outbox(self, timeline: Timeline, directory: str) -> None:
         """Take over the segments that a release without timelines left queued, unless it is still running."""
         legacy = Path(self._options.directory).with_name(f"changes-{timeline.cluster_id}")
-        with suppress(FileNotFoundError), open(legacy / _LOCK, "rb") as lock:
-            if _try_lock(lock.fileno()):
+        with suppress(FileNotFoundError), open(legacy / LOCK, "rb") as lock:
+            if try_lock(lock.fileno()):
                 for path in legacy.glob(f"*{QUEUED}"):
                     os.makedirs(directory, mode=0o700, exist_ok=True)
                     path.rename(Path(directory, path.name))
@@ -578,29 +577,3 @@ def _complete_ms(stored: StoredTimeline, anchor: Anchor) -> int:
     if stored.timeline.sequence and stored.timeline.start_revision <= anchor.revision:
         times.append(stored.timeline.started_ms)
     return max(times, default=0)
-
-
-def load_runner(lock: int) -> str:
-    """The owner of a local directory: the host name and a random number, because containers may share a host name."""
-    number = os.pread(lock, 32, 0).decode(errors="replace")
-    if not number:
-        number = os.urandom(8).hex()
-        os.pwrite(lock, number.encode(), 0)
-    return f"{socket.gethostname()}:{number}"
-
-
-def read_runner(directory: str) -> tuple[str, float]:
-    """The runner of a local directory, and since when it exists; an empty name if no archiver has run there."""
-    with suppress(OSError):
-        lock = Path(directory, _LOCK)
-        if number := lock.read_bytes()[:32].decode(errors="replace"):
-            return f"{socket.gethostname()}:{number}", lock.stat().st_mtime
-    return "", time.time()
-
-
-def _try_lock(lock: int) -> bool:
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True
