@@ -17,9 +17,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Itera
 from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar, cast
 
 from balsad.client.errors import CallTimeoutError, ClientClosedError
-from balsad.client.loops import Cancelled, Task, wake
+from balsad.client.loops import Cancelled, Task, monotonic, wake
 from balsad.client.preload import preload
 from balsad.client.thread_loop import ThreadLoop
+from balsad.errors import InternalError
 
 if TYPE_CHECKING:
     from balsad.client.client import Client
@@ -31,6 +32,9 @@ _runners: weakref.WeakSet[Runner] = weakref.WeakSet()
 
 _GIVE_UP_S: Final = 0.25
 """Time for a cancelled call to end."""
+_WAIT_S_MAX: Final = threading.TIMEOUT_MAX / 2
+"""A lock refuses a timeout that ends after its clock's range."""
+_FAILURE_PAUSE_S: Final = 0.1
 
 
 def _note_fork() -> None:
@@ -51,7 +55,7 @@ P = ParamSpec("P")
 class _Job(Generic[T]):
     """A call that one thread waits for."""
 
-    __slots__ = ("_awaitable", "_ended", "_has_begun", "_is_given_up", "_task", "error", "value")
+    __slots__ = ("_awaitable", "_ended", "_has_begun", "_is_given_up", "_task", "error", "failure", "value")
 
     def __init__(self, awaitable: Awaitable[T]) -> None:
         self._awaitable = awaitable
@@ -61,6 +65,7 @@ class _Job(Generic[T]):
         self._has_begun = self._is_given_up = False
         self.value: T | None = None
         self.error: BaseException | None = None
+        self.failure: InternalError | None = None
 
     def start(self, loop: ThreadLoop, jobs: set[_Job[Any]]) -> None:
         jobs.add(self)
@@ -76,8 +81,17 @@ class _Job(Generic[T]):
         except BaseException as error:
             self.error = error
         finally:
-            jobs.discard(self)
-            self._ended.release()
+            if self in jobs:
+                jobs.remove(self)
+                self._ended.release()
+
+    def fail(self, error: BaseException, jobs: set[_Job[Any]]) -> None:
+        """End the wait without the loop, which has failed, and cancel the call in case the loop recovers."""
+        self.failure = InternalError(f"the client's event loop failed: {error!r}")
+        self.failure.__cause__ = error
+        jobs.remove(self)
+        self.cancel()
+        self._ended.release()
 
     def cancel(self) -> None:
         self._is_given_up = True
@@ -86,7 +100,7 @@ class _Job(Generic[T]):
             self._task.cancel()
 
     def wait(self, timeout: float | None = None) -> bool:
-        return self._ended.acquire(timeout=-1 if timeout is None else max(0.0, timeout))
+        return self._ended.acquire(timeout=-1 if timeout is None or timeout > _WAIT_S_MAX else max(0.0, timeout))
 
 
 class Runner:
@@ -145,6 +159,8 @@ class Runner:
             self._post(job.cancel)
             if not job.wait(_GIVE_UP_S):
                 raise CallTimeoutError
+        if job.failure is not None:
+            raise job.failure
         if job.error is None:
             return cast(T, job.value)
         if isinstance(job.error, Cancelled):
@@ -209,23 +225,40 @@ def _close(awaitable: Awaitable[Any]) -> None:
 
 
 def _serve(loop: ThreadLoop, stop: Any, jobs: set[_Job[Any]]) -> None:
+    logged = ""
     while not stop.done():
         try:
             loop.run(stop)
-        except Exception:
-            import logging
+        except Exception as error:
+            # The event that a call waits for may be lost with the error.
+            for job in list(jobs):
+                job.fail(error, jobs)
+            if repr(error) == logged:
+                time.sleep(_FAILURE_PAUSE_S)  # it may recur in every iteration
+            else:
+                import logging
 
-            logging.getLogger("balsad.client").exception("an error in the client's thread")
+                logged = repr(error)
+                logging.getLogger("balsad.client").exception("an error in the client's thread")
+    try:
+        _end_jobs(loop, jobs)
+    except Exception as error:
+        for job in list(jobs):
+            job.fail(error, jobs)
+    finally:
+        loop.end()
+
+
+def _end_jobs(loop: ThreadLoop, jobs: set[_Job[Any]]) -> None:
     # These iterations let watch readers observe the end of the watch. Tasks that still run afterwards are cancelled.
     for _ in range(3):
         loop.catch_up()
     for job in list(jobs):
         job.cancel()
-    until = time.monotonic() + _GIVE_UP_S
-    while jobs and time.monotonic() < until:
+    until = monotonic() + _GIVE_UP_S
+    while jobs and monotonic() < until:
         loop.catch_up()
         time.sleep(0.001)
-    loop.end()
 
 
 def _end(loop: ThreadLoop, stop: Any, thread: threading.Thread, process: int) -> None:

@@ -56,6 +56,8 @@ _TOKEN_SPREADS_S: Final = 0.5
 _LEARNER: Final = "etcdserver: rpc not supported for learner"
 _AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
 _FOREVER: Final = float("inf")
+_TIMEOUT_S_MAX: Final = 1e9
+"""The longest timeout that is sent to a server, about 30 years."""
 _OUTAGE_WARNING_S: Final = 5.0
 _METADATA: Final = (("client-api-version", API_VERSION),)
 _REQUIRE_LEADER: Final = (("hasleader", "true"),)
@@ -372,7 +374,7 @@ class Channel:
             metadata += (("token", self.token),)
         if deadline is not None:
             # The client's own clock ends the call. Rounding the timeout header lets the header block be reused.
-            left_ms = max(1, int((deadline - self.loop.time()) * 1000) + 1)
+            left_ms = max(1, int(min(deadline - self.loop.time(), _TIMEOUT_S_MAX) * 1000) + 1)
             if left_ms > 1000:
                 left_ms = (left_ms + 99) // 100 * 100
             metadata += (("grpc-timeout", timeout_text(left_ms)),)

@@ -15,7 +15,7 @@ from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Self, TypeVar, cast
 
 from balsad.client.channel import Channel
-from balsad.client.kv import KV, Key, compare, prefix_end, put_request, to_bytes
+from balsad.client.kv import KV, Key, compare, prefix_end, put_request, to_bytes, warn_caller
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
@@ -274,14 +274,16 @@ class Client:
             # A header has the store's newest revision, not the one that was read.
             start, revision = page.kvs[-1].key + b"\0", revision or page.header.revision
 
-    async def put(self, key: Key, value: Key, *, ttl: int = 0, timeout: float | None = None) -> None:
+    async def put(self, key: Key, value: Key, *, ttl: int | None = None, timeout: float | None = None) -> None:
         """Set a key; with `ttl` it is deleted after that many seconds, unless it is written again."""
-        lease = (await self.lease.grant(ttl, timeout=timeout)).ID if ttl else 0
+        lease = await self._lease_for(ttl, timeout)
         await self.kv.put(key, value, lease=lease, timeout=timeout)
 
-    async def put_if_absent(self, key: Key, value: Key = b"", *, ttl: int = 0, timeout: float | None = None) -> bool:
+    async def put_if_absent(
+        self, key: Key, value: Key = b"", *, ttl: int | None = None, timeout: float | None = None
+    ) -> bool:
         """Set a key unless it exists. Returns whether it was set."""
-        lease = (await self.lease.grant(ttl, timeout=timeout)).ID if ttl else 0
+        lease = await self._lease_for(ttl, timeout)
         is_absent = compare(key, "create_revision", "=", 0)
         done = await self.kv.txn([is_absent], [put_request(key, value, lease=lease)], timeout=timeout)
         if lease and not done.succeeded:
@@ -289,6 +291,11 @@ class Client:
             with suppress(RequestError):
                 await self.lease.revoke(lease, timeout=timeout)
         return done.succeeded
+
+    async def _lease_for(self, ttl: int | None, timeout: float | None) -> int:
+        if ttl == 0:
+            warn_caller("ttl=0 makes a key that never expires: pass ttl=None for that, or at least 1")
+        return (await self.lease.grant(ttl, timeout=timeout)).ID if ttl else 0
 
     async def replace(self, key: Key, old: Key, new: Key, *, timeout: float | None = None) -> bool:
         """Set a key if its value is `old`. Returns whether it was set."""

@@ -10,13 +10,13 @@ from __future__ import annotations
 
 import os
 import threading
-import time
 import weakref
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from balsad.client.client import Client
 from balsad.client.errors import ClientClosedError
+from balsad.client.loops import monotonic
 from balsad.client.thread_loop import ThreadLoop
 from balsad.errors import AuthOldRevisionError, InvalidAuthTokenError, RequestError, UserEmptyError
 
@@ -66,7 +66,7 @@ class Direct:
             if loop is not None:
                 near = self._near
                 response = loop.run(method(near.kv if of_kv else near, *args, **options))
-                self._used_at = time.monotonic()
+                self._used_at = monotonic()
                 return response
         except (InvalidAuthTokenError, AuthOldRevisionError, UserEmptyError):
             # The client's thread renews it.
@@ -103,7 +103,7 @@ class Direct:
     def _ready_loop(self) -> ThreadLoop | None:
         """The loop, if a call can begin there now."""
         loop = self._loop
-        now = time.monotonic()
+        now = monotonic()
         if loop is None:
             if now - self._counted_since > 1.0:
                 self._counted_since, self._calls = now, 0
@@ -126,7 +126,7 @@ class Direct:
         self._near = Client(channel.endpoints, loop=loop, channel=channel)
         try:
             if loop.run(channel.wire(loop.time() + _CONNECT_S)) is not None:
-                self._used_at = time.monotonic()
+                self._used_at = monotonic()
                 self._runner.later(_IDLE_S, _close_if_idle, weakref.ref(self))
                 return loop
         except RequestError:
@@ -143,7 +143,7 @@ class Direct:
 
     def _is_used(self) -> bool:
         """Close the connection after an idle second, as no thread reads it then. Returns whether it is still open."""
-        if time.monotonic() - self._used_at > _IDLE_S and self._busy.acquire(blocking=False):
+        if monotonic() - self._used_at > _IDLE_S and self._busy.acquire(blocking=False):
             self._drop()
             self._busy.release()
         return self._loop is not None

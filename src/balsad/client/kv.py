@@ -8,6 +8,7 @@ Source: etcd client/v3 op.go, kv.go.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from typing import TYPE_CHECKING, Final, TypeVar, overload
 
@@ -47,6 +48,16 @@ OPEN_END: Final = b"\0"
 """As a range end: everything from the key on."""
 
 
+def warn_caller(text: str) -> None:
+    """Warn of an argument that is accepted but probably a mistake, at the first caller outside this package."""
+    import warnings
+
+    level, frame = 1, sys._getframe()
+    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("balsad."):
+        level, frame = level + 1, frame.f_back
+    warnings.warn(f"balsad.client: {text}", RuntimeWarning, stacklevel=level)
+
+
 def to_bytes(text: Key) -> bytes:
     """Bytes as they are, a str as UTF-8. Raises TypeError for anything else: 0 or [] would be stored as nothing."""
     if type(text) is bytes:
@@ -54,7 +65,8 @@ def to_bytes(text: Key) -> bytes:
     if isinstance(text, str):
         return text.encode("utf-8", "surrogateescape")
     if text is None:
-        return b""  # the name that older programs use
+        warn_caller("None is taken as an empty key or value, and as a prefix it matches all keys: pass b'' instead")
+        return b""
     try:
         return bytes(memoryview(text))
     except TypeError:
@@ -69,7 +81,7 @@ def prefix_end(prefix: bytes) -> bytes:
 
 def key_range(key: Key, range_end: Key = b"", *, prefix: bool = False, from_key: bool = False) -> tuple[bytes, bytes]:
     """Key and range end for the wire."""
-    first, end = to_bytes(key), to_bytes(range_end)
+    first, end = to_bytes(key), b"" if range_end is None else to_bytes(range_end)
     if prefix or from_key:
         if not first:
             return OPEN_END, OPEN_END

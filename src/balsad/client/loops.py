@@ -19,6 +19,7 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
+from functools import partial
 from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -33,6 +34,18 @@ _READ_SIZE: Final = 64 << 10
 # Windows has only `select`; `SelectPoll` uses the same event numbers.
 POLLIN: Final[int] = getattr(select, "POLLIN", 1)
 POLLOUT: Final[int] = getattr(select, "POLLOUT", 4)
+_WAIT_MS_MAX: Final = 86_400_000.0
+"""`poll` takes a C int. A later timer is waited for in several steps."""
+_TIMERS_PURGED_MIN: Final = 1024
+
+
+def _real_clock() -> Callable[[], float]:
+    """The clock of `time.monotonic`, in a form that freezegun does not replace: timeouts must pass in frozen tests."""
+    clock = getattr(time, "CLOCK_UPTIME_RAW", getattr(time, "CLOCK_MONOTONIC", None))  # the first on macOS
+    return partial(time.monotonic) if clock is None else partial(time.clock_gettime, clock)
+
+
+monotonic: Final = _real_clock()
 
 
 class Cancelled(BaseException):
@@ -187,6 +200,7 @@ class SmallLoop:
     def __init__(self) -> None:
         self._ready: deque[_Timer] = deque()
         self._timers: list[_Timer] = []
+        self._purge_at = _TIMERS_PURGED_MIN
         self._order = 0
         self._poll = make_poll()
         self._watched: dict[int, tuple[Callable[[], None] | None, Callable[[], None] | None]] = {}
@@ -210,7 +224,7 @@ class SmallLoop:
                 task._coro.close()
 
     def time(self) -> float:
-        return time.monotonic()
+        return monotonic()
 
     def call_soon(self, callback: Callable[..., Any], /, *args: Any) -> _Timer:
         timer = _Timer(0.0, 0, callback, args)
@@ -218,6 +232,11 @@ class SmallLoop:
         return timer
 
     def call_later(self, delay: float, callback: Callable[..., Any], /, *args: Any) -> _Timer:
+        if len(self._timers) >= self._purge_at:
+            # A cancelled timer would otherwise stay until it is due, which may be never.
+            self._timers = [timer for timer in self._timers if timer.callback is not None]
+            heapq.heapify(self._timers)
+            self._purge_at = max(_TIMERS_PURGED_MIN, 2 * len(self._timers))
         self._order += 1
         timer = _Timer(self.time() + delay, self._order, callback, args)
         heapq.heappush(self._timers, timer)
@@ -258,7 +277,7 @@ class SmallLoop:
         """Wait for the next timer or socket event, and run its callback."""
         timeout_ms: float | None = None
         if self._timers:
-            timeout_ms = (self._timers[0].when - time.monotonic()) * 1000
+            timeout_ms = min((self._timers[0].when - monotonic()) * 1000, _WAIT_MS_MAX)
             if timeout_ms <= 0:
                 timeout_ms = 0.0  # all due timers may be cancelled, with others queued behind them
                 self._take_due()
@@ -267,7 +286,7 @@ class SmallLoop:
         self._collect(timeout_ms)
 
     def _take_due(self) -> None:
-        now, timers = time.monotonic(), self._timers
+        now, timers = monotonic(), self._timers
         while timers and timers[0].when <= now:
             timer = heapq.heappop(timers)
             if timer.callback is not None:

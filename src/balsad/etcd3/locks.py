@@ -6,10 +6,10 @@ themselves and know when they are lost; programs with python-etcd3 do not see th
 
 from __future__ import annotations
 
-import time
 import uuid
 from typing import TYPE_CHECKING, Final
 
+from balsad.client.loops import monotonic
 from balsad.client.messages import WatchCreateRequest
 from balsad.etcd3 import exceptions
 
@@ -39,7 +39,7 @@ class Lock:
     def acquire(self, timeout: float | None = 10) -> bool:
         """Acquire the lock; returns False after `timeout` seconds. None waits indefinitely."""
         client = self.etcd_client
-        ends_at = None if timeout is None else time.monotonic() + timeout
+        ends_at = None if timeout is None else monotonic() + timeout
         while True:
             lease = client.lease(self.ttl)
             is_ours, responses = client.transaction(
@@ -51,7 +51,7 @@ class Lock:
                 self.lease = lease
                 return True
             lease.revoke()
-            left = None if ends_at is None else ends_at - time.monotonic()
+            left = None if ends_at is None else ends_at - monotonic()
             if left is not None and left <= 0:
                 return False
             (_, held) = responses[0][0]
