@@ -34,15 +34,19 @@ from balsad.server.core.bootstrap import ExistingCluster, is_founding, needs_exi
 from balsad.server.core.levels import find_level
 from balsad.server.core.log.busy_poll import BusyPoll
 from balsad.server.core.member import Member
+from balsad.server.core.scrape import copy_sweep_counts
 from balsad.server.discovery import discovers, find_initial_cluster
 from balsad.server.env.cgroup import memory_limit
+from balsad.server.env.cycle_sweep import CycleSweep
 from balsad.server.env.descriptors import descriptor_limit, raise_descriptor_limit
 from balsad.server.env.event_loop import loop_factory
 from balsad.server.env.locked_memory import lock_memory
 from balsad.server.env.portable import usable_cpus
 from balsad.server.env.real import real_env
 from balsad.server.env.systemd import notify
+from balsad.server.lease import Lease
 from balsad.server.membership import IncompatibleVersionError, format_id
+from balsad.server.mvcc.watcher_group import Watcher
 from balsad.server.observe import log_loop_exception
 from balsad.server.observe.limit_log import LimitLog
 from balsad.server.peer import (
@@ -55,7 +59,7 @@ from balsad.server.peer import (
 from balsad.server.peer.joining import check_not_bootstrapped, find_cluster
 from balsad.server.peer.member_adapter import MemberPeers
 from balsad.server.peer.running_members import warn_of_running
-from balsad.server.raft import RaftPanic
+from balsad.server.raft import Entry, RaftPanic
 from balsad.server.storage import StorageError
 from balsad.server.transport import (
     DESCRIPTORS_RESERVED,
@@ -81,7 +85,7 @@ DRAIN_S: Final = 0.5
 RECOMMENDED_REQUEST_BYTES_MAX: Final = 10 << 20
 RECOMMENDED_QUOTA_BYTES_MAX: Final = 8 << 30
 # The collector checks the objects that puts create twice, for a few milliseconds each, and never again: checking a
-# million keys would delay requests noticeably.
+# million keys would delay requests noticeably. `CycleSweep` finds the garbage among older objects.
 GC_THRESHOLDS: Final = (3_000, 3, 1 << 30)
 
 BoundUrls = list[tuple[Url, socket.socket]]
@@ -147,7 +151,7 @@ async def run(
                 log.info("ready to serve client requests")
                 await servers.serve_clients(tls)
                 if owns_process:
-                    _take_process(member)
+                    _take_process(member, stack)
                 if ready is not None:
                     ready()
                 await outcome.wait()
@@ -387,12 +391,16 @@ async def _join_cluster(member: Member, peers: MemberPeers, servers: _Servers, o
     await outcome.wait(published)
 
 
-def _take_process(member: Member) -> None:
+def _take_process(member: Member, stack: contextlib.AsyncExitStack) -> None:
     """Tune a process that only runs this member."""
     # Existing objects live long, so the collector need not check them again.
     gc.collect()
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
+    sweep = CycleSweep(records=(Entry, Lease, Watcher))
+    sweep.start()
+    stack.callback(sweep.stop)
+    member.metrics.on_scrape.append(lambda: copy_sweep_counts(member.metrics, sweep))
     if usable_cpus() > 1:
         member.driver.busy_poll = BusyPoll()
     notify()

@@ -233,7 +233,7 @@ class ClientConnection(FastResponses):
     def cancel(self, call: Call) -> None:
         """Cancel a call without notifying its handler."""
         if not call.finished:
-            call.finished = True
+            call.detach()
             self._withdraw(call)
 
     def ping(self) -> None:
@@ -588,10 +588,10 @@ class ClientConnection(FastResponses):
     def _end(self, call: Call, status: Status) -> None:
         if call.finished:
             return
-        call.finished = True
-        call.queue = None
-        if call.handler is not None:
-            call.handler.on_end(status)
+        handler = call.handler
+        call.detach()
+        if handler is not None:
+            handler.on_end(status)
         elif call.status is None:
             call.status = status
             self.ended.append(call)  # type: ignore[arg-type]  # only replies have no handler

@@ -58,6 +58,11 @@ class Call:
         self.queued_bytes = 0
         """Bytes that wait for the server's flow-control window."""
 
+    def detach(self) -> None:
+        """End the call: drop its buffers, and its handler, which usually refers back to it."""
+        self.finished = True
+        self.handler = self.queue = self.buffer = None
+
 
 class Stream(Call):
     """A streaming call."""
@@ -69,6 +74,10 @@ class Stream(Call):
         self._connection = connection
         self.on_part: Callable[[bytes], None] | None = None
         """If set, it gets the raw bytes of messages that span frames, in place of the handler."""
+
+    def detach(self) -> None:
+        super().detach()
+        self.on_part = None
 
     def send(self, message: bytes, *, last: bool = False) -> None:
         """Send one message; with `last` nothing more will be sent."""
@@ -140,6 +149,8 @@ class Reply(Call):
             callback(self)
         else:
             self._context.run(callback, self)
+        # A task that was cancelled keeps its exception, whose traceback keeps this frame: no way back to the task.
+        callback = None
 
     def cancel(self, msg: object = None) -> bool:
         """Cancel the call. asyncio invokes this when the task that awaits the reply is cancelled."""

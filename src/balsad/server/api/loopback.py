@@ -40,7 +40,8 @@ class _End:
 
     is_loopback = True
 
-    def __init__(self, address: str = "") -> None:
+    def __init__(self, address: str = "", is_inner: bool = False) -> None:
+        self.is_inner = is_inner
         self.protocol: Any = None
         self._address = address
         self.other: _End | None = None
@@ -81,7 +82,8 @@ class _End:
             self._loop.call_soon(self._lose)
 
     def _lose(self) -> None:
-        self.protocol.connection_lost(None)
+        protocol, self.protocol, self.other = self.protocol, None, None
+        protocol.connection_lost(None)
 
     def is_closing(self) -> bool:
         return self._is_closing
@@ -108,8 +110,14 @@ class _End:
 class Loopback:
     """Calls this server's own methods. It makes a new connection when all others have the maximum number of calls."""
 
-    def __init__(self, server: RpcServer, peer_name: str = "", peer_address: str = "") -> None:
-        """`peer_name` and `peer_address`: certificate's name and address of the client for which the calls are made."""
+    def __init__(
+        self, server: RpcServer, peer_name: str = "", peer_address: str = "", *, is_inner: bool = False
+    ) -> None:
+        """`peer_name` and `peer_address`: certificate's name and address of the client for which the calls are made.
+
+        `is_inner`: see `Connection.is_inner`.
+        """
+        self._is_inner = is_inner
         self._server = server
         self._peer_name = peer_name
         self._peer_address = peer_address
@@ -142,7 +150,7 @@ class Loopback:
             scheme="http", authority="localhost", user_agent=_USER_AGENT, stream_window=_STREAM_WINDOW
         )
         wire = Wire(asyncio.get_running_loop(), connection, _ignore)
-        client_end, server_end = _End(), _End(self._peer_address)
+        client_end, server_end = _End(), _End(self._peer_address, self._is_inner)
         client_end.other, server_end.other = server_end, client_end
         client_end.protocol = wire
         self._server.adopt_transport(server_end, self._peer_name)
@@ -179,7 +187,7 @@ def release_waiter(call: Call) -> None:
     """Make way for other small calls before a wait that may take any time, in the gateway's lane as well."""
     call.release_if_small()
     end = call.connection.sink
-    if isinstance(end, _End) and end.other is not None:
+    if isinstance(end, _End) and end.other is not None and not end.is_closing():
         caller = end.other.protocol.connection.stream_handler(call.stream_id)
         if isinstance(caller, HttpCaller) and caller.small_ticket is not None:
             caller.small_ticket.release()

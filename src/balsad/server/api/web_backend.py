@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from balsad.base.error_values import without_frames
 from balsad.errors import RequestError
 from balsad.server.api.web.backend import ProgressStatus, RaftStatus
 from balsad.server.proto import rpc_pb2
@@ -57,7 +58,7 @@ class MemberPages:
                 try:
                     self._parts.store.range(b"\0", b"\0", limit=1, keys_only=True)
                 except RequestError as refusal:
-                    error = refusal
+                    error = without_frames(refusal)
             done("" if error is None else error.text)
 
         if serializable:

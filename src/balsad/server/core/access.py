@@ -57,9 +57,10 @@ def unless_refused(call: Call, proceed: Callable[[], None]) -> Callable[[Request
     """A callback that calls `proceed` if there is no error; a refusal, also one from `proceed`, ends the call."""
 
     def done(error: RequestError | None) -> None:
+        if error is not None:
+            call.fail(error.code, error.text)
+            return
         try:
-            if error is not None:
-                raise error
             proceed()
         except RequestError as refusal:
             call.fail(refusal.code, refusal.text)
@@ -250,16 +251,15 @@ class Access:
 
         Raises: RequestError.
         """
-        refusal: RequestError | None = None
         try:
             if self.auth.enabled:
                 self.auth.check_range(self._identity(call), key, end)
-        except RequestError as error:
-            refusal = error
+        except RequestError as refusal:
+            if self._audit is not None:
+                self._audit.on_watch(call, key, end, refusal)
+            raise
         if self._audit is not None:
-            self._audit.on_watch(call, key, end, refusal)
-        if refusal is not None:
-            raise refusal
+            self._audit.on_watch(call, key, end, None)
 
 
 def token_of(headers: Headers) -> str | None:

@@ -15,6 +15,7 @@ import asyncio
 import logging
 from typing import TYPE_CHECKING, Final
 
+from balsad.base.error_values import without_frames
 from balsad.errors import RequestError
 from balsad.server.core.callbacks import await_callback
 
@@ -58,7 +59,7 @@ async def _has_ended(target: int, move_leader: MoveLeader, active_since: Callabl
                 return False
         refusal = await transfer
     except RequestError as error:
-        refusal = error
+        refusal = without_frames(error)
     finally:
         transfer.cancel()
     if refusal is not None:

@@ -158,7 +158,7 @@ class MixedClusterChecks:
 
     def _refuse(self, refusal: RequestError) -> None:
         self._check_raised_alarms(False)
-        raise refusal
+        raise type(refusal)(refusal.text)  # a new one: its traceback will refer to `refusal`
 
     def _compact_nothing(self, call: Call) -> None:
         """No revision is older than 0, so the request is fulfilled already."""

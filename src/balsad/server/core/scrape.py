@@ -19,6 +19,7 @@ _STREAMS: Final = {
 
 if TYPE_CHECKING:
     from balsad.server.core.member import Member
+    from balsad.server.env.cycle_sweep import CycleSweep
     from balsad.server.observe.cells import Counter, LabelledCounter
     from balsad.server.observe.metrics import Metrics
     from balsad.server.transport import Method
@@ -109,6 +110,11 @@ def copy_client_requests(metrics: Metrics, requests: Mapping[tuple[str, str], Co
 def _copy_by_action(cells: LabelledCounter, counts: dict[str, int]) -> None:
     for action, count in counts.items():
         cells.of(action).value = count
+
+
+def copy_sweep_counts(metrics: Metrics, sweep: CycleSweep) -> None:
+    metrics.cycle_sweeps.of().value = sweep.sweeps
+    metrics.cycle_sweep_freed.of().value = sweep.freed_objects
 
 
 def copy_memory_use(member: Member, clients: ClientBudget) -> None:

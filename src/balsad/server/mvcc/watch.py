@@ -342,6 +342,14 @@ class WatchHub:
         return chosen
 
 
+def _discard(watch_id: int, batch: WatchBatch) -> bool:
+    return True
+
+
+def _no_room() -> int:
+    return 0
+
+
 class WatchStream:
     """The watchers of one client stream."""
 
@@ -447,6 +455,10 @@ class WatchStream:
         if not self._closed:
             self._closed = True
             self._hub.leave(self)
+            # The sink refers to its stream, and the held batch to a watcher: reference cycles.
+            self.sink = _discard
+            self.room = _no_room
+            self.held = None
 
     def forget(self, watcher: Watcher) -> None:
         del self.watchers[watcher.id]

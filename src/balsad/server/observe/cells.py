@@ -9,7 +9,7 @@ Nothing here locks: a member's numbers are all written by its one event loop.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from typing import Final, Generic, TypeVar
 
 Bounds = tuple[float, ...]
@@ -89,6 +89,10 @@ class Labelled(Generic[Cell]):
 
     def clear(self) -> None:
         self._cells.clear()
+
+    def retain(self, last_values: Container[str]) -> None:
+        """Remove the cells whose last label has none of these values."""
+        self._cells = {values: cell for values, cell in self._cells.items() if values[-1] in last_values}
 
     def items(self) -> Iterator[tuple[tuple[str, ...], Cell]]:
         return iter(self._cells.items())

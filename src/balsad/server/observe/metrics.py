@@ -9,7 +9,7 @@ Source: etcd 3.5 to 3.7 metrics.go of each package.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import Final
 
 from balsad.server.observe.cells import (
@@ -201,6 +201,8 @@ class Metrics:
         self.memory_used_bytes = self._labelled_gauge("balsad_memory_budget_used_bytes", "The bytes charged to each memory budget.", "budget")
         self.backend_stalls = self._labelled_counter("balsad_backend_stalls_total", "The number of times that writes waited because the backend budget was full.")
         self.limits_exceeded = self._labelled_counter("balsad_client_limit_exceeded_total", "The number of times that a client limit was exceeded.", "limit")
+        self.cycle_sweeps = self._labelled_counter("balsad_cycle_sweeps_total", "The number of completed searches for leaked reference cycles.")
+        self.cycle_sweep_freed = self._labelled_counter("balsad_cycle_sweep_freed_objects_total", "The number of objects in reference cycles that those searches have freed.")
 
     def _make_network(self) -> None:
         """Peers and streams."""
@@ -223,6 +225,12 @@ class Metrics:
         self.snapshot_receive_s = self._labelled_histogram("etcd_network_snapshot_receive_total_duration_seconds", "Total latency distributions of v3 snapshot receives", exponential(0.1, 2, 10), "From")
 
     # fmt: on
+
+    def retain_peers(self, names: Container[str]) -> None:
+        """Remove the series about all other members but these."""
+        for _, _, _, cells in self._labelled:
+            if cells.labels[-1:] in (("To",), ("From",), ("Remote",)):
+                cells.retain(names)
 
     def render(self) -> str:
         """The text of a scrape; see exposition.CONTENT_TYPE."""

@@ -19,7 +19,7 @@ from balsad.errors import (
     RequestTimedOutError,
     StoppedError,
 )
-from balsad.server.core.callbacks import await_callback
+from balsad.server.core.callbacks import await_callback, await_outcome
 from balsad.server.core.maintenance.corruption import CorruptionChecks, HashKv, hash_in_slices
 from balsad.server.core.maintenance.histories import CHECK_S, HistoryCheck
 from balsad.server.lease import NotPrimaryError
@@ -135,9 +135,7 @@ class MemberPeers:
 
     async def promote_member(self, member_id: int, token: str) -> Iterable[ClusterMember]:
         service = self.member.service
-        error: RequestError | None = await await_callback(lambda done: service.member_changes.promote(member_id, done))
-        if error is not None:
-            raise error
+        await await_outcome(lambda done: service.member_changes.promote(member_id, done))
         return service.members()
 
     async def hash_kv(self, revision: int) -> HashKv:
@@ -165,14 +163,13 @@ class MemberPeers:
         service = member.service
         confirm = partial(member.driver.leadership.confirm, needs_applied=not member.lessor.exists(lease_id))
         while True:
-            error = await await_callback(confirm)
-            if error is not None:
-                raise error
+            await await_outcome(confirm)
             if not member.lessor.wants_clear(lease_id, member.env.clock.monotonic()):
                 break
-            error = await await_callback(lambda done: service.lease_checkpoints.clear(lease_id, done))
-            if error is not None:
-                raise NotPrimaryError if isinstance(error, NotLeaderError) else error
+            try:
+                await await_outcome(lambda done: service.lease_checkpoints.clear(lease_id, done))
+            except NotLeaderError:
+                raise NotPrimaryError from None
         return member.lessor.renew(lease_id, member.env.clock.monotonic())
 
     def lease_times(self, lease_id: int, *, with_keys: bool) -> LeaseTimes:
@@ -193,9 +190,8 @@ class MemberPeers:
         """
         member = self.member
         with contextlib.suppress(TimeoutError):
-            error = await asyncio.wait_for(await_callback(member.proposals.linearize), member.config.election_timeout_s)
-            if error is not None:
-                raise error
+            async with asyncio.timeout(member.config.election_timeout_s):
+                await await_outcome(member.proposals.linearize)
         return member.booted.cluster.downgrade.enabled
 
     # Requests of a follower to its leader.

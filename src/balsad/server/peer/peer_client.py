@@ -6,12 +6,14 @@ Source: etcd cluster_util.go, leasehttp/http.go, corrupt.go (HashByRev); of 3.5.
 from __future__ import annotations
 
 import asyncio
+import copy
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from google.protobuf.message import DecodeError
 
+from balsad.base.error_values import without_frames
 from balsad.base.go import json as go_json
 from balsad.base.go.numbers import parse_bool
 from balsad.errors import (
@@ -187,13 +189,13 @@ class PeerClient:
             try:
                 response = await self._ask("GET", url, "/version", timeout_s=timeout_s)
             except RequestFailedError as error:
-                problem = error
+                problem = without_frames(error)
                 log.warning("failed to reach the peer URL", extra={**fields, "error": error})
                 continue
             try:
                 return _versions_of(response.body)
             except ValueError as error:
-                problem = error
+                problem = without_frames(error)
                 log.warning("failed to unmarshal response", extra={**fields, "error": error})
         log.warning("failed to get version", extra={"remote-member-id": format_id(member.id), "error": problem})
         return None
@@ -215,10 +217,10 @@ class PeerClient:
             try:
                 return read(await self._ask(method, url, path, headers, body, timeout_s=timeout_s))
             except (PeerRequestError, RequestTimedOutError) as error:
-                last = error
+                last = without_frames(error)
             except (RequestFailedError, DecodeError, MemberFormatError) as error:
                 last = PeerRequestError(str(error))
-        raise last
+        raise copy.copy(last)  # a new one: its traceback will refer to `last`
 
     async def _ask(
         self,

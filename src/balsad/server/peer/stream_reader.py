@@ -69,7 +69,8 @@ class _Incoming(asyncio.Protocol):
         self._is_closed = False
         self._heard_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
-        self.opened: asyncio.Future[AnswerReader] = loop.create_future()
+        self.opened: asyncio.Future[AnswerReader | str] = loop.create_future()
+        """The response's head, or the reason why there is none."""
         self.ended: asyncio.Future[str] = loop.create_future()
         """The reason of the end; empty for a normal one."""
 
@@ -124,8 +125,7 @@ class _Incoming(asyncio.Protocol):
         if not self.ended.done():  # the future may have been cancelled with its task
             self.ended.set_result(why)
         if not self.opened.done():
-            self.opened.set_exception(DialError(why or "EOF"))
-            self.opened.exception()  # mark it as retrieved, which avoids a warning
+            self.opened.set_result(why or "EOF")
         if self._timer is not None:
             self._timer.cancel()
         if self._transport is not None:
@@ -228,6 +228,8 @@ class StreamReader:
         try:
             await self._dialer.connect(url, incoming)
             response = await incoming.opened
+            if isinstance(response, str):
+                raise DialError(response)
             self._check_response(response, incoming.refusal)
         except BaseException:
             incoming.close("")

@@ -107,11 +107,9 @@ class PeerTransport:
         self.encoded = EncodedEntries()
         self.tasks = TaskSet()
         self.counts: dict[int, PeerCounts] = {}
-        """Counters by member id, including removed members."""
+        """Counters by member id, of peers and remotes."""
         self.receive_failures: dict[str, int] = {}
         """Number of invalid messages by the sender's address."""
-        self.disconnects: dict[int, int] = {}
-        """Number of disconnects of removed members, by id."""
         self.metrics: Metrics
         self.observe_round_trip: Callable[[int, float], None]
         self.observe_snapshot_send: Callable[[int, float], None]
@@ -184,13 +182,18 @@ class PeerTransport:
         if remote is not None:
             self._dismiss(remote)
         peer = self._peers.pop(member_id, None)
+        self.counts.pop(member_id, None)
+        self.drop_old_series()
         if peer is None:
             # A replay of the log may remove it again.
             log.warning("skipped removing already removed peer", extra=fields)
             return
-        self.disconnects[member_id] = self.disconnects.get(member_id, 0) + peer.status.disconnects
         self._dismiss(peer)
         log.info("removed remote peer", extra=fields)
+
+    def drop_old_series(self) -> None:
+        """Remove the metrics of members that are gone; they would add up over the years."""
+        self.metrics.retain_peers({*map(format_id, self.counts), *self.receive_failures})
 
     def has_peer(self, member_id: int) -> bool:
         return member_id in self._peers
@@ -441,7 +444,9 @@ class PeerTransport:
 def copy_peer_counts(metrics: Metrics, transport: PeerTransport) -> None:
     """Copy the counters into the network metrics; called at each scrape."""
     local = transport.identity.member_id_text
-    copy_traffic_counts(metrics, transport.counts)
+    transport.drop_old_series()
+    removed = transport.backend.is_removed  # such a member is a remote while it still sends requests
+    copy_traffic_counts(metrics, {key: counts for key, counts in transport.counts.items() if not removed(key)})
     for address, failures in transport.receive_failures.items():
         metrics.peer_received_failures.of(address).value = failures
     metrics.known_peers.clear()
@@ -450,9 +455,8 @@ def copy_peer_counts(metrics: Metrics, transport: PeerTransport) -> None:
         name = format_id(peer.id)
         metrics.known_peers.of(local, name).value = 1
         metrics.active_peers.of(local, name).value = int(peer.status.is_active)
-        disconnects = transport.disconnects.get(peer.id, 0) + peer.status.disconnects
-        if disconnects:
-            metrics.disconnected_peers.of(local, name).value = disconnects
+        if peer.status.disconnects:
+            metrics.disconnected_peers.of(local, name).value = peer.status.disconnects
 
 
 def connect_metrics(metrics: Metrics, transport: PeerTransport) -> None:

@@ -52,6 +52,13 @@ class MemberWatch:
         self.created_at: tuple[int, int] | None = None
         """The member's revision and the number of progress requests sent when it confirmed this watch."""
 
+    def finish(self, response: Any = None) -> None:
+        """Pass on the last response, if there is one, and forget the callbacks, which refer back to this watch."""
+        on_response, self.on_response, self.on_progress = self.on_response, _ignore, None
+        self.is_gone = True
+        if response is not None:
+            on_response(response)
+
     def request(self) -> bytes:
         create = rpc_pb2.WatchCreateRequest(
             key=self.key,
@@ -62,6 +69,10 @@ class MemberWatch:
             watch_id=self.id,
         )
         return rpc_pb2.WatchRequest(create_request=create).SerializeToString()
+
+
+def _ignore(response: Any) -> None:
+    pass
 
 
 class MemberWatches:
@@ -94,7 +105,7 @@ class MemberWatches:
             self._open()
 
     def remove(self, watch: MemberWatch) -> None:
-        watch.is_gone = True
+        watch.finish()
         was_there = self._watches.pop(watch.id, None) is not None
         if not self._watches:
             self.close()
@@ -199,8 +210,9 @@ class MemberWatches:
             watch = registered
         if response.canceled:
             self._watches.pop(watch.id, None)
-            watch.is_gone = True
-        watch.on_response(response)
+            watch.finish(response)
+        else:
+            watch.on_response(response)
 
     def lose(self, status: Status, generation: int) -> None:
         if generation != self._generation:
@@ -212,8 +224,7 @@ class MemberWatches:
             # The token is no longer valid: another try would fail, too.
             watches, self._watches = list(self._watches.values()), {}
             for watch in watches:
-                watch.is_gone = True
-                watch.on_response(rpc_pb2.WatchResponse(canceled=True, cancel_reason=status.text))
+                watch.finish(rpc_pb2.WatchResponse(canceled=True, cancel_reason=status.text))
             return
         if self._watches and self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(self._retry_s, self._try_again)

@@ -60,7 +60,7 @@ class WatchStream:
         self._watchers: dict[int, Watcher] = {}
         self._next_id = 0
         self._pending: deque[_Pending] = deque()
-        self._questions: dict[Exchange, None] = {}
+        self._questions: dict[_Pending, Exchange] = {}
         self._parked: dict[Watcher, None] = {}
         self._is_over = False
         self._progress_retry: asyncio.TimerHandle | None = None
@@ -96,8 +96,9 @@ class WatchStream:
         self._end_progress()
         for watcher in self._watchers.values():
             self._ranges.remove(watcher)
-        for question in list(self._questions):
+        for question in self._questions.values():
             question.cancel()
+        self._questions.clear()
         self._watchers.clear()
         self._parked.clear()
         self._pending.clear()
@@ -116,8 +117,7 @@ class WatchStream:
         range_request = rpc_pb2.RangeRequest(key=key, range_end=end, serializable=True, count_only=True, limit=1)
 
         def done(status: Status, response: bytes) -> None:
-            if question:
-                self._questions.pop(question[0], None)
+            self._questions.pop(pending, None)
             if self._is_over:
                 return
             pending.is_decided = True
@@ -127,10 +127,9 @@ class WatchStream:
                 pending.present = rpc_pb2.RangeResponse.FromString(response).header
             self._process_pending()
 
-        question: list[Exchange] = []
-        question.append(self._upstream.ask(RANGE, self._metadata, range_request.SerializeToString(), done))
+        question = self._upstream.ask(RANGE, self._metadata, range_request.SerializeToString(), done)
         if not pending.is_decided:
-            self._questions[question[0]] = None
+            self._questions[pending] = question
 
     def _process_pending(self) -> None:
         while self._pending and self._pending[0].is_decided:

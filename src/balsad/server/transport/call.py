@@ -168,8 +168,7 @@ class Call(Stream):
             or self.headers.unary is None
         ):
             self.send(message)
-            if not self.closed:
-                self._end(0, "", message)
+            self.end_pieces(message)
             return
         connection.send_window -= size
         stream_id = self.stream_id
@@ -183,6 +182,8 @@ class Call(Stream):
             self._observe(method, False)
         if self.asked is not None and method.on_end is not None:
             method.on_end(self, 0, "", message)
+        if self.on_cancel is not None:
+            self.detach()
         if self.timer_tick or connection.goaway_sent:
             connection.forget(self)
         else:
@@ -272,6 +273,7 @@ class Call(Stream):
         self.release()
         if not self.closed:
             self._end(0, "", summary)
+            self.detach()
 
     def abort_pieces(self, text: str) -> None:
         """End the call in the middle of its response, with a status that lets the client try again."""
@@ -307,15 +309,14 @@ class Call(Stream):
 
     def finish(self) -> None:
         """End the call with status OK."""
-        self.release()
-        if not self.closed:
-            self._end(0, "")
+        self.end_pieces(b"")
 
     def fail(self, code: int, text: str) -> None:
         """End the call with this status."""
         self.release()
         if not self.closed:
             self._end(int(code), text)
+            self.detach()
 
     # Events of the connection.
 
@@ -494,6 +495,9 @@ class Call(Stream):
             del self.connection.deferred[self]
             self.connection.count_partial(-len(self.message or b"") - REQUEST_OVERHEAD)
 
+    def detach(self) -> None:
+        self.handler = self.on_cancel = self.on_deadline = self.on_writable = self.on_drained = None
+
     # Internals.
 
     def _refuse(self, code: int, text: str) -> None:
@@ -525,6 +529,7 @@ class Call(Stream):
             self.handler.on_cancel()
         if self.on_cancel is not None:
             self.on_cancel()
+        self.detach()
 
     def _keep(self, data: bytes, pos: int, need: int) -> None:
         self.chunks = bytearray(data[pos:] if pos else data)

@@ -48,7 +48,7 @@ class HttpRequest:
         self.path = path
         self.query = query
         self.headers = headers
-        """Headers by lower-case name; values of a repeated name are joined with ", "."""
+        """Headers by lower-case name; values of a repeated name are joined with ", ", cookies with "; "."""
         self.body = body
         self.version = version
         self.secure = secure
@@ -64,6 +64,10 @@ class HttpRequest:
     def header_tokens(self, name: str) -> list[str]:
         """The comma-separated items of a header, in lower case."""
         return [token.strip().lower() for token in self.headers.get(name, "").split(",")]
+
+    @property
+    def asks_for_websocket(self) -> bool:
+        return "websocket" in self.header_tokens("upgrade") and "upgrade" in self.header_tokens("connection")
 
     def as_post(self, body: bytes) -> HttpRequest:
         """A POST of the same client to the same path."""

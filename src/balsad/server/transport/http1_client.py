@@ -14,6 +14,7 @@ from collections.abc import AsyncIterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad.base.error_values import without_frames
 from balsad.base.tls.context import DIALED
 from balsad.server.env import portable
 from balsad.server.transport.http1_reader import AnswerReader, BrokenAnswerError
@@ -192,12 +193,12 @@ async def _connect_socket(host: str, port: int, local: tuple[str, int] | None, t
             async with asyncio.timeout(timeout_s / len(infos)):
                 return await _connect_to(socket.socket(family, kind, protocol), address, local)
         except OSError as error:
-            problems.append(error)
+            problems.append(without_frames(error))
     # The host refuses only if all of its addresses do.
     problem = next((failure for failure in problems if not isinstance(failure, ConnectionRefusedError)), problems[0])
     if problem.errno:
         raise OSError(problem.errno, f"connect: {os.strerror(problem.errno)}") from problem
-    raise problem
+    raise type(problem)(*problem.args)  # a new one: its traceback will refer to `problems`
 
 
 async def _connect_to(sock: socket.socket, address: Any, local: tuple[str, int] | None) -> socket.socket:
@@ -311,14 +312,21 @@ class HttpClient:
         self._idle.clear()
 
     async def _connect(self, url: Url) -> tuple[_Connection, bool]:
-        now = asyncio.get_running_loop().time()
-        idle = self._idle.get(url.text, [])
-        while idle:
-            connection = idle.pop()
-            if not connection.is_dead and now - connection.idle_since < IDLE_S_MAX:
-                return connection, False
-            connection.writer.transport.abort()
+        self._drop_expired()
+        if idle := self._idle.get(url.text):
+            return idle.pop(), False
         return await self._dial(url), True
+
+    def _drop_expired(self) -> None:
+        """Close the idle connections that are of no more use, to any URL: a removed member is never asked again."""
+        oldest = asyncio.get_running_loop().time() - IDLE_S_MAX
+        idle, self._idle = self._idle, {}
+        for url, connections in idle.items():
+            for connection in connections:
+                if connection.is_dead or connection.idle_since <= oldest:
+                    connection.writer.transport.abort()
+                else:
+                    self._idle.setdefault(url, []).append(connection)
 
     async def _dial(self, url: Url) -> _Connection:
         reader, writer = await self._dialer.open(url, READ_BYTES)

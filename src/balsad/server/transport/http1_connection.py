@@ -71,6 +71,8 @@ CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 class Http1Connection:
     """One client."""
 
+    is_inner = False
+
     def __init__(self, server: RpcServer, sink: Sink, *, secure: bool, peer_name: str, peer_address: str) -> None:
         self.server = server
         self.sink = sink
@@ -118,7 +120,7 @@ class Http1Connection:
         self.awaits_server = False
         """Whether the intake has throttled it."""
         self.last_read_at = 0.0
-        self.written_bytes = 0
+        self.written_bytes = self.written_at_timer = 0
 
     # Events of the event loop.
 
@@ -136,7 +138,7 @@ class Http1Connection:
         self.postponed = None
         self._drop_reader()
         responder = self.answer
-        self.answer = self.websocket = None
+        self.answer = self.websocket = self.request = None
         if responder is not None:
             responder.lost("EOF" if error is None else str(error) or type(error).__name__)
 
@@ -207,6 +209,11 @@ class Http1Connection:
             if self.state == READING_HEAD and self.buffered:
                 self._exceeded(Limit.HEADER_TIMEOUT, self.limits.http_silence_s or self.limits.http_header_timeout_s)
             self.close()
+        elif self.closing and (self.paused or self.written_bytes > self.written_at_timer):
+            self.written_at_timer = self.written_bytes
+            self.timer_tick = self.server.arm(self, HALF_CLOSED_S)
+        elif self.closing:
+            self.close()  # an idle stream: without a write, nothing would show that its client has gone
 
     # Methods for responses and the server.
 

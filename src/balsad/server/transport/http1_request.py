@@ -157,7 +157,9 @@ def parse_head(data: bytes) -> RequestHead:
             lengths.append(value)
         elif name == "transfer-encoding":
             encodings.append(value)
-        headers[name] = f"{headers[name]}, {value}" if name in headers else value
+        if name in headers:
+            value = headers[name] + ("; " if name == "cookie" else ", ") + value
+        headers[name] = value
     head = RequestHead(method, target, version, headers)
     _frame_body(head, lengths, encodings)
     if not hosts and version != "HTTP/1.0" and method != "CONNECT":

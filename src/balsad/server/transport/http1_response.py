@@ -137,9 +137,15 @@ class Http1Answer:
             self.lost_by = why
             if self.on_close is not None:
                 self.on_close()
+        self.detach()
+
+    def detach(self) -> None:
+        """Forget the application's callbacks, once the response has ended. They refer back to it: a reference cycle."""
+        self.on_close = self.on_writable = None
 
     def _finish(self) -> None:
         self.closed = True
+        self.detach()
         self.connection.answered(self.keep_alive)
 
     def _head(self, status: int, headers: Mapping[str, str], body: bytes | None, chunked: bool) -> bytes:

@@ -131,6 +131,7 @@ class Http2Base:
         "is_narrow",
         "is_throttled",
         "is_loopback",
+        "is_inner",
         "pumped_bytes",
         "resets",
     )
@@ -214,6 +215,7 @@ class Http2Base:
         self.is_throttled = False
         self.is_loopback: bool = getattr(sink, "is_loopback", False)
         """Whether its calls serve requests that were admitted already; the intake must not delay those."""
+        self.is_inner: bool = getattr(sink, "is_inner", False)
         self.pumped_bytes = 0
         self.resets = 0
 

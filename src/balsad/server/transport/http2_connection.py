@@ -447,6 +447,8 @@ class Http2Connection(Http2Control):
                 call.handler = method.factory(call)
             except RequestError as error:
                 call.fail(error.code, error.text)
+            if call.closed:
+                call.detach()
         if end_stream:
             call.on_half_close()
 

@@ -97,6 +97,10 @@ class Http2Exchange(Stream):
             self.closed = True
             if self.on_close is not None:
                 self.on_close()
+        self.detach()
+
+    def detach(self) -> None:
+        self.on_close = self.on_writable = self.on_drained = None
 
     # Methods for the application.
 
@@ -109,9 +113,10 @@ class Http2Exchange(Stream):
         headers = with_type(headers, body)
         if self.is_head or not body or not has_body(status):
             self.end_with(self._head(status, headers, len(body), True))
-            return
-        self.connection.out.append(self._head(status, headers, len(body), False))
-        self.end_with_data(body)
+        else:
+            self.connection.out.append(self._head(status, headers, len(body), False))
+            self.end_with_data(body)
+        self.detach()
 
     def start(self, status: int, headers: Mapping[str, str]) -> None:
         """Begin a response whose length is not known yet."""
@@ -130,6 +135,7 @@ class Http2Exchange(Stream):
         """End the response."""
         if not self.closed:
             self.end_with(frame(DATA, FLAG_END_STREAM, self.stream_id, b""))
+            self.detach()
 
     def _head(self, status: int, headers: Mapping[str, str], length: int | None, is_all: bool) -> bytes:
         fields: list[tuple[bytes, bytes]] = []

@@ -51,11 +51,14 @@ class FirstBytes(asyncio.Protocol):
         self.buffered = b""
         self.transport: Any = None
         self.timer_tick = 0
+        self.is_inner = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = transport
         self.peer_address = self.peer_address or address_text(transport.get_extra_info("peername"))
-        if self.server.draining or not self._is_welcome():
+        self.is_inner = getattr(transport, "is_inner", False)
+        is_refused = self.server.is_closed if self.is_inner else self.server.draining
+        if is_refused or not self._is_welcome():
             self.transport.abort()
             return
         self.transport.set_write_buffer_limits(high=WRITE_BUFFER_HIGH, low=WRITE_BUFFER_LOW)

@@ -44,6 +44,10 @@ class Connection(Protocol):
     @property
     def peer_address(self) -> str: ...
 
+    @property
+    def is_inner(self) -> bool:
+        """Whether the server made it to serve another call. That call needs it to clean up, also during a shutdown."""
+
     def flush(self) -> None: ...
 
     def drain(self) -> None:

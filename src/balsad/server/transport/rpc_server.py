@@ -25,6 +25,8 @@ HEADER_CACHE_MAX: Final = 1024
 ABORT_S: Final = 1.0
 DRAIN_S_MAX: Final = 7.0
 """The longest time that a shutdown waits for responses. Source: etcd's default request timeout."""
+CLEANUP_S_MAX: Final = 5.0
+"""The longest time that a shutdown waits for cancelled calls to clean up, for which they need a quorum."""
 FINITE_STREAMS: Final = ("RangeStream", "Snapshot")
 """The streaming methods that end without the client's action."""
 
@@ -97,6 +99,10 @@ class RpcServer:
         """Number of connections that have too much work for one loop iteration."""
         self.turn_s = TIME_SLICE_S_MAX
         self.draining = False
+        self.is_closed = False
+        """Whether inner connections are refused, too."""
+        self.call_tasks: set[asyncio.Task[None]] = set()
+        """The tasks that serve calls. After a cancellation they still clean up: a waiter leaves a lock's queue."""
         self.timers = Timers()
         self._dirty: list[Connection] = []
         self._flush_scheduled = False
@@ -180,29 +186,36 @@ class RpcServer:
 
         While responses are being sent, the grace period is extended, up to DRAIN_S_MAX.
         Close the listeners first. Streams stay open until `before_end` has returned.
+        With a grace period, the calls that were cancelled then get up to CLEANUP_S_MAX to clean up.
         """
         loop = asyncio.get_running_loop()
         self.draining = True
-        for connection in list(self.connections):
+        for connection in self._clients():
             connection.drain()
         self.flush()
         stop = loop.time() + grace_s
         latest = loop.time() + max(grace_s, DRAIN_S_MAX)
-        while self.connections and loop.time() < stop:
+        while self._clients() and loop.time() < stop:
             await asyncio.sleep(0.01)
             if any(map(_is_responding, self.connections)):
                 stop = min(loop.time() + grace_s, latest)
         if before_end is not None:
             await before_end()
-        for connection in list(self.connections):
+        for connection in self._clients():
             connection.abort()
+        if grace_s and self.call_tasks:
+            await asyncio.wait(list(self.call_tasks), timeout=CLEANUP_S_MAX)
+        self.abort()
         stop = loop.time() + ABORT_S
         while self.connections and loop.time() < stop:
             await asyncio.sleep(0)
 
+    def _clients(self) -> list[Connection]:
+        return [connection for connection in self.connections if not connection.is_inner]
+
     def abort(self) -> None:
         """Drop all connections, with their queued data, and accept no more."""
-        self.draining = True
+        self.draining = self.is_closed = True
         for connection in list(self.connections):
             connection.abort()
 

@@ -238,6 +238,10 @@ class Stream:
         elif before > WRITABLE_MARK >= self.pending_bytes and self.on_writable is not None and not self.closed:
             self.on_writable()
 
+    def detach(self) -> None:
+        """Forget the application's callbacks, once the stream has ended. They refer back to it: a reference cycle."""
+        self.on_writable = self.on_drained = None
+
     def drop_received(self) -> None:
         """Drop the received part of an incomplete message."""
 

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from balsad.server.transport.protocols import Timed
 
 TICK_S: Final = 0.01
+PURGED_MIN: Final = 256
 
 
 class Timers:
@@ -24,17 +25,26 @@ class Timers:
     def __init__(self) -> None:
         self._buckets: dict[int, dict[Timed, None]] = {}
         self._ticks: list[int] = []
+        self._purge_at = PURGED_MIN
 
     def add(self, item: Timed, now: float, delay_s: float) -> int:
         """Call `item.on_timer()` in `delay_s` seconds; returns the argument for `remove`."""
         tick = int((now + delay_s) / TICK_S) + 1
         bucket = self._buckets.get(tick)
         if bucket is None:
+            if len(self._ticks) >= self._purge_at:
+                self._purge()
             self._buckets[tick] = {item: None}
             heappush(self._ticks, tick)
         else:
             bucket[item] = None
         return tick
+
+    def _purge(self) -> None:
+        """Drop the empty buckets. Those behind a deadline that is still set would stay until then, for hours."""
+        self._buckets = {tick: bucket for tick, bucket in self._buckets.items() if bucket}
+        self._ticks = sorted(self._buckets)
+        self._purge_at = max(PURGED_MIN, 2 * len(self._ticks))
 
     def remove(self, item: Timed, tick: int) -> None:
         bucket = self._buckets.get(tick)

@@ -55,6 +55,14 @@ def handshake_error(request: HttpRequest) -> str:
     return ""
 
 
+def _close_code(status: int) -> CloseCode:
+    if status < 400:
+        return CloseCode.NORMAL_CLOSURE
+    if status in (408, 429, 503, 504):
+        return CloseCode.TRY_AGAIN_LATER
+    return CloseCode.POLICY_VIOLATION if status < 500 else CloseCode.INTERNAL_ERROR
+
+
 class WebSocket(Http1Answer):
     def __init__(self, request: HttpRequest, subprotocol: str, on_data: Callable[[HttpRequest], None]) -> None:
         """Accept a request without a `handshake_error`, in place of its responder.
@@ -67,13 +75,15 @@ class WebSocket(Http1Answer):
         super().__init__(connection, RequestHead("GET", request.target, "HTTP/1.1", {}))
         self.started = self.is_endless = True
         self._request = request
-        self._on_data = on_data
+        self._on_data: Callable[[HttpRequest], None] | None = on_data
         self._protocol = Protocol(Side.SERVER, max_size=connection.limits.http_body_bytes_max, logger=_frame_log)
         self._received = bytearray()
         self._complete_bytes = 0  # of `_received`; the rest are fragments of a message
         self._is_busy = False
         self._ignores_data = False
         self._is_in_message = False
+        self.close_code = CloseCode.NORMAL_CLOSURE
+        """The code with which `end` closes the socket."""
         digest = hashlib.sha1((request.headers["sec-websocket-key"] + _KEY_SUFFIX).encode(), usedforsecurity=False)
         lines = ["HTTP/1.1 101 Switching Protocols", "Upgrade: websocket", "Connection: Upgrade"]
         lines.append(f"Sec-WebSocket-Accept: {base64.b64encode(digest.digest()).decode()}")
@@ -134,31 +144,50 @@ class WebSocket(Http1Answer):
             del self._received[: self._complete_bytes]
             self._complete_bytes = 0
         self.connection.count_framed(len(self._received) + len(self._protocol.reader.buffer))
-        if body:
+        if body and self._on_data is not None:
             self._is_busy = True
             request = self._request.as_post(body)
             self.admit(request, partial(self._on_data, request))
 
     def _disconnect(self) -> None:
         connection, error = self.connection, self._protocol.parser_exc
+        sent = self._protocol.close_sent
         self.lost("closed by the client" if error is None else str(error))
         if error is None:
             connection.close_after_output()
             return
-        sent = self._protocol.close_sent
         if sent is not None and sent.code == CloseCode.MESSAGE_TOO_BIG:
             maximum = connection.limits.http_body_bytes_max
             connection.server.limit_log.exceeded(Limit.HTTP_SIZE, maximum, connection.peer_address)
         connection.linger(_FAILURE_LINGER_S)
 
+    def lost(self, why: str) -> None:
+        super().lost(why)
+        # The library's parser and its exception refer to the protocol, and hold the frame that was being read.
+        protocol = self._protocol
+        protocol.parser.close()
+        protocol.parser_exc = None
+        protocol.reader.buffer.clear()
+
+    def detach(self) -> None:
+        super().detach()
+        self._on_data = None
+        self._received.clear()
+        self._complete_bytes = 0
+
     # Output. A status and headers cannot be sent after the handshake.
 
     def respond(self, status: int, headers: Mapping[str, str], body: bytes) -> None:
+        self.start(status, headers)
         self.write(body if body.endswith(b"\n") else body + b"\n")
         self.end()
 
     def start(self, status: int, headers: Mapping[str, str]) -> None:
-        """Nothing to send."""
+        self.set_status(status)
+
+    def set_status(self, status: int) -> None:
+        """Choose the close code for the HTTP status of the call."""
+        self.close_code = _close_code(status)
 
     def write(self, chunk: bytes) -> None:
         """Send a line, or a part of one."""
@@ -176,7 +205,8 @@ class WebSocket(Http1Answer):
         self.release()
         if not self.closed and self._protocol.state is State.OPEN:
             self.closed = True
-            self._protocol.send_close(CloseCode.NORMAL_CLOSURE)
+            self.detach()
+            self._protocol.send_close(self.close_code)
             self._send_frames()
             self.connection.read_later()
 

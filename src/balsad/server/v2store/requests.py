@@ -16,6 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, TypeAlias
 
+from balsad.base.error_values import without_frames
 from balsad.base.wire import WireError, read_uvarint, skip_field, to_int64, uvarint, varint
 from balsad.errors import RequestError, UnknownError
 from balsad.server.v2store.errors import V2Error
@@ -200,7 +201,7 @@ def apply_request(store: Store, request: Request, now_ns: int, expired_max: int 
             store.delete_expired_keys(request.time, now_ns=now_ns, limit=expired_max)
             return None
     except V2Error as error:
-        return error
+        return without_frames(error)
     return UnknownError("etcdserver: unknown method")
 
 

@@ -69,6 +69,7 @@ class Watcher:
 
     def close(self) -> None:
         """End the watch."""
+        self.wake = None
         self._hub.remove(self)
 
 

@@ -7,7 +7,7 @@ import socket
 from types import SimpleNamespace
 
 import pytest
-from websockets.exceptions import ConnectionClosed
+from websockets.exceptions import ConnectionClosed, InvalidStatus
 from websockets.sync.client import connect
 
 from tests.kit.certs.authority import Authority
@@ -196,3 +196,34 @@ def test_an_invalid_handshake_is_refused(member, method, changed, status):
     with socket.create_connection(("127.0.0.1", member.client_port.number)) as client:
         client.sendall("\r\n".join(lines).encode())
         assert client.recv(4096).startswith(b"HTTP/1.1 %d" % status)
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "code"),
+    [
+        ("/v3/kv/range", '{"key": "YQ=="}', 1000),
+        ("/v3/kv/range", "{}", 1008),
+        ("/v3/watch", "{]", 1008),
+        ("/v3/election/leader", '{"name": "bm9uZQ=="}', 1011),
+    ],
+)
+def test_the_close_code_gives_the_kind_of_error(member, path, text, code):
+    with open_socket(member, path) as websocket:
+        websocket.send(text)
+        receive(websocket)
+        with pytest.raises(ConnectionClosed) as closed:
+            receive(websocket)
+
+    assert closed.value.rcvd.code == code
+
+
+def test_cors_refuses_pages_of_other_origins(tmp_path):
+    with start(balsad(), tmp_path / "data", "--cors=https://app.example:443") as member:
+        for origin in (None, "https://app.example", member.client_url):
+            with open_socket(member, "/v3/watch", origin=origin) as websocket:
+                websocket.send(json.dumps(watch_of(b"a")))
+                assert receive(websocket)["result"]["created"]
+        for origin in ("https://other.example", "null"):
+            with pytest.raises(InvalidStatus) as refused:
+                open_socket(member, "/v3/kv/deleterange", origin=origin).__enter__()
+            assert refused.value.response.status_code == 403

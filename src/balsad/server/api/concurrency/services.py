@@ -52,12 +52,11 @@ def register_concurrency(server: RpcServer, interceptor: Interceptor | None = No
 
 
 class _Tasks:
-    """The running tasks. They are kept here because the event loop has only weak references to them."""
+    """Starts the tasks. The server keeps them, and waits for them when it stops."""
 
     def __init__(self, server: RpcServer, interceptor: Interceptor | None) -> None:
         self.server = server
         self._interceptor = interceptor
-        self._running: set[asyncio.Task[None]] = set()
 
     def unary(self, path: str, kind: type[RequestT], work: Callable[[Client, RequestT], Awaitable[Message]]) -> None:
         def handle(call: Call, raw: bytes) -> None:
@@ -78,8 +77,8 @@ class _Tasks:
             return _Observing(call, self)
         return self._interceptor.open_stream(call, lambda: _Observing(call, self))
 
-    def start(self, call: Call, work: Callable[[Client], Awaitable[None]]) -> None:
-        """Run `work` for `call` until it is done or the client cancels the call."""
+    def start(self, call: Call, work: Callable[[Client], Awaitable[None]]) -> Callable[[], None]:
+        """Run `work` for `call` until it is done or the client cancels the call. Returns a function that cancels it."""
         client = _client_for(call, self.server)
 
         async def run() -> None:
@@ -93,13 +92,14 @@ class _Tasks:
                 await client.close()
 
         task = asyncio.ensure_future(run())
-        self._running.add(task)
-        task.add_done_callback(self._running.discard)
+        self.server.call_tasks.add(task)
+        task.add_done_callback(self.server.call_tasks.discard)
 
         def give_up() -> None:
             task.cancel()
 
         call.on_cancel = give_up
+        return give_up
 
 
 class _CallChannel(LoopbackChannel):
@@ -120,9 +120,8 @@ def _client_for(call: Call, server: RpcServer) -> Client:
     token = metadata.get(b"token") or metadata.get(b"authorization") or b""
     # A gateway presents its own certificate, which must not authenticate the user behind it.
     certificate_name = "" if GATEWAY_MARK in metadata else call.peer_name
-    channel = _CallChannel(
-        call, Loopback(server, certificate_name, client_of(call)[0]), token.decode("utf-8", "surrogateescape")
-    )
+    loopback = Loopback(server, certificate_name, client_of(call)[0], is_inner=True)
+    channel = _CallChannel(call, loopback, token.decode("utf-8", "surrogateescape"))
     # The member's wait for a quorum has timed out. The caller decides whether to retry.
     channel.attempts_max = 1
     return queue_like_etcd(Client(channel=channel))
@@ -213,12 +212,11 @@ class _Observing:
     def __init__(self, call: Call, tasks: _Tasks) -> None:
         self._call = call
         self._tasks = tasks
-        self._has_begun = False
+        self._cancel_task: Callable[[], None] | None = None
 
     def on_message(self, raw: bytes) -> None:
-        if self._has_begun:
+        if self._cancel_task is not None:
             return
-        self._has_begun = True
         name = decode(v3election_pb2.LeaderRequest, raw).name
         call = self._call
 
@@ -227,10 +225,13 @@ class _Observing:
                 response = v3election_pb2.LeaderResponse(header=_header(leader.header), kv=_key_value(leader.kvs[0]))
                 call.send(response.SerializeToString())
 
-        self._tasks.start(call, send_leaders)
+        self._cancel_task = self._tasks.start(call, send_leaders)
+        call.on_cancel = None
 
     def on_half_close(self) -> None:
         """Nothing to do: the request has only one message."""
 
     def on_cancel(self) -> None:
-        """Nothing to do: the task is cancelled through the call."""
+        """Also called when the member ends the stream for lack of a leader."""
+        if self._cancel_task is not None:
+            self._cancel_task()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -46,7 +47,13 @@ class _Call(HttpCaller):
         self._route = route
         self._responder = responder
         self.stream = gateway.loopback.open(route.method, metadata, self)
+        self.on_failure: Callable[[int], None] | None = None
+        """Gets the HTTP status of an error after the response has begun, which only a WebSocket can still report."""
         responder.on_close = self.cancel
+
+    def _report_failure(self, status: Status) -> None:
+        if status.code != Code.OK and self.on_failure is not None:
+            self.on_failure(HTTP_STATUSES.get(Code(status.code), 500))
 
     def send(self, messages: list[bytes], start: int = 0) -> None:
         """Send the requests from `start` on, a limited number in each iteration of the event loop."""
@@ -113,6 +120,7 @@ class UnaryCall(_Call):
             return
         if self._transcoder is not None:
             # After an error the JSON text is incomplete, which no client takes for a result.
+            self._report_failure(status)
             responder.end()
             return
         self._response = self._response or bytes(self._received[_MESSAGE_HEAD_BYTES:])
@@ -176,6 +184,7 @@ class StreamingCall(_Call):
         if status.code != Code.OK:
             http_status = HTTP_STATUSES.get(Code(status.code), 500)
             self._begin(http_status)
+            self._report_failure(status)
             responder.write(self._dialect.stream_error(status.code, http_status, status.text).encode())
         else:
             self._begin(200)

@@ -61,7 +61,7 @@ class Gateway:
         if route is None:
             self.dialect.refuse_path(responder)
             return
-        if "websocket" in request.header_tokens("upgrade") and "upgrade" in request.header_tokens("connection"):
+        if request.asks_for_websocket:
             self._accept_websocket(request, route, responder)
             return
         if request.method != "POST":
@@ -96,12 +96,12 @@ class Gateway:
         body = request.body
         values = _count_values(body)
         if len(body) <= _INLINE_BYTES_MAX and values + body.count(b"\\") <= _INLINE_VALUES_MAX:
-            outcome: Outcome
             try:
-                outcome = parse()
+                messages = parse()
             except GoJsonError as error:
-                outcome = error
-            done(outcome)
+                done(error)
+            else:
+                done(messages)
         elif self._admit_large(request, values, responder):
             job = ParseJob(parse, done)
             self._parser.submit(job)

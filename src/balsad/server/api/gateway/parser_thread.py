@@ -16,6 +16,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from balsad.base.error_values import without_frames
+from balsad.server.api.gateway.go_scan import GoJsonError
+
 SLICE_S: Final = 0.002
 _EVENTS_PER_CHECK: Final = 200
 _LOOP_CHECK_S: Final = 0.5
@@ -58,7 +61,7 @@ class ParserThread:
         except _AbandonedError:
             job.is_canceled = True
         except Exception as error:
-            outcome = error
+            outcome = without_frames(error) if isinstance(error, GoJsonError) else error
         finally:
             sys.setprofile(None)
         _call_in_loop(loop, lambda: self._finish(outcome))

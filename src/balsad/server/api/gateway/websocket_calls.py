@@ -53,6 +53,7 @@ class WebSocketCall:
     def _cancel(self) -> None:
         if self._job is not None:
             self._job.is_canceled = True
+            self._job = None
         if self._call is not None:
             self._call.cancel()
 
@@ -85,6 +86,7 @@ class WebSocketCall:
 
     def _on_parsed(self, request: HttpRequest, messages: Outcome) -> None:
         route, socket = self._route, self._socket
+        self._job = None
         if socket.closed:
             return
         if isinstance(messages, Exception):
@@ -106,7 +108,9 @@ class WebSocketCall:
         if not isinstance(error, GoJsonError):
             respond_error(self._gateway.dialect, self._socket, Code.INTERNAL, "cannot parse the message")
             raise error
-        respond_error(self._gateway.dialect, self._socket, broken_json_code(self._route), str(error))
+        # The code in the message is etcd's, which for a stream of requests does not blame the client. The status does.
+        body = self._gateway.dialect.error(broken_json_code(self._route), str(error))
+        self._socket.respond(400, {}, body.encode())
 
     def _open(self) -> StreamingCall | UnaryCall:
         gateway, route, socket = self._gateway, self._route, self._socket
@@ -114,6 +118,7 @@ class WebSocketCall:
             self._call = StreamingCall(gateway, route, socket, self._metadata, {})
         else:
             self._call = UnaryCall(gateway, route, socket, self._metadata)
+        self._call.on_failure = socket.set_status
         socket.on_close = self._cancel
         return self._call
 

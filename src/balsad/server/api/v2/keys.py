@@ -166,6 +166,7 @@ class _Watching:
                 return
         if watcher.is_removed and not watcher.events:
             # There were more events than the client could read, or the tree was replaced.
+            watcher.close()
             responder.end()
 
     def _send_soon(self) -> None:

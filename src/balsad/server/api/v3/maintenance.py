@@ -187,30 +187,29 @@ def _alarm_text(alarm: rpc_pb2.AlarmMember) -> str:
 
 
 def _hash_in_slices(
-    call: Call, step: Callable[[], bool], respond: Callable[[float], None], close: Callable[[], None] | None = None
+    call: Call,
+    step: Callable[[], bool],
+    respond: Callable[[float], None],
+    close: Callable[[], None] | None = None,
+    began: float = 0.0,
 ) -> None:
     """Hash in slices, one in each event-loop iteration, while the client waits; `respond` gets the seconds.
 
     `step` returns whether it was the last slice.
     """
-    loop = asyncio.get_running_loop()
-    began = time.perf_counter()
-
-    def go_on() -> None:
-        try:
-            if not call.closed and not step():
-                loop.call_soon(go_on)
-                return
-        except RequestError as error:
-            call.fail(error.code, error.text)
-        except StorageError as error:
-            call.fail(Code.UNKNOWN, str(error))
-        if close is not None:
-            close()
-        if not call.closed:
-            respond(time.perf_counter() - began)
-
-    go_on()
+    began = began or time.perf_counter()
+    try:
+        if not call.closed and not step():
+            asyncio.get_running_loop().call_soon(_hash_in_slices, call, step, respond, close, began)
+            return
+    except RequestError as error:
+        call.fail(error.code, error.text)
+    except StorageError as error:
+        call.fail(Code.UNKNOWN, str(error))
+    if close is not None:
+        close()
+    if not call.closed:
+        respond(time.perf_counter() - began)
 
 
 class _SnapshotCall:

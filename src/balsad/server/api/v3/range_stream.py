@@ -92,9 +92,10 @@ class RangeStreamCall:
         request, self._request = self._request, None
         if request is None or self._call.closed:
             return
+        if error is not None:
+            self._call.fail(error.code, error.text)
+            return
         try:
-            if error is not None:
-                raise error
             self._begin(request)
         except RequestError as refusal:
             self._call.fail(refusal.code, refusal.text)

@@ -11,6 +11,7 @@ import asyncio
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from balsad.base.error_values import without_frames
 from balsad.base.load import prefix_of
 from balsad.base.wire import uvarint, varint
 from balsad.errors import (
@@ -191,7 +192,7 @@ class _WatchCall:
         try:
             self._access.check_watch(self._call, key, request.range_end)
         except RequestError as error:
-            refusal = error if isinstance(error, _REPORTED_ERRORS) else PermissionDeniedError()
+            refusal = without_frames(error) if isinstance(error, _REPORTED_ERRORS) else PermissionDeniedError()
             self._send_created(revision, watch_id, status_text(refusal.code, refusal.text))
             return
         options = _WatchOptions(request, key)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from typing import Protocol
 
 from balsad.base.go.quote import quote_go
-from balsad.server.api.web.responses import BAD_REQUEST, MISDIRECTED_REQUEST, OK, Handler, refuse
+from balsad.server.api.web.responses import BAD_REQUEST, FORBIDDEN, MISDIRECTED_REQUEST, OK, Handler, refuse
 from balsad.server.observe import get_logger
 from balsad.server.transport import HttpRequest, HttpResponder
 
@@ -62,10 +62,21 @@ class AccessController:
                     "Access-Control-Allow-Origin": origin,
                 },
             )
+        elif request.asks_for_websocket and not self._allows_websocket(request):
+            # Browsers do not apply CORS to WebSockets; they only name the page's origin, for the server to check.
+            refuse(responder, FORBIDDEN, f"WebSocket from origin {quote_go(origin)} refused: add it to --cors")
+            return
         if request.method == "OPTIONS":
             responder.respond(OK, {}, b"")
             return
         self._handler(request, responder)
+
+    def _allows_websocket(self, request: HttpRequest) -> bool:
+        """For an origin that is not listed as it is. Clients other than browsers name none, or the server's own."""
+        own = f"{'https' if request.secure else 'http'}://{request.headers.get('host', '')}".lower()
+        origin = request.headers.get("origin", own).lower()
+        # --cors demands a port, and browsers omit the default one.
+        return origin == own or self._rules.allows_origin(f"{origin}:{443 if origin.startswith('https:') else 80}")
 
 
 class HeaderResponder:

@@ -14,6 +14,7 @@ Handler = Callable[[HttpRequest, HttpResponder], None]
 OK: Final = 200
 TEMPORARY_REDIRECT: Final = 307
 BAD_REQUEST: Final = 400
+FORBIDDEN: Final = 403
 NOT_FOUND: Final = 404
 METHOD_NOT_ALLOWED: Final = 405
 MISDIRECTED_REQUEST: Final = 421

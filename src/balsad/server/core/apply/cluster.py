@@ -10,6 +10,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad.base.error_values import without_frames
 from balsad.errors import RequestError
 from balsad.server.core.v2.content import check_request
 from balsad.server.membership import (
@@ -132,7 +133,7 @@ class ClusterApplier:
             self.cluster.validate(change)
         except RequestError as refusal:
             change.node_id = 0
-            return refusal, apply_to_raft(change)
+            return without_frames(refusal), apply_to_raft(change)
         conf_state = apply_to_raft(change)
         outcome = self.cluster.apply(change, apply_v3=is_new)
         self._listener.on_member_change(outcome)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from google.protobuf.message import DecodeError
 
+from balsad.base.error_values import without_frames
 from balsad.base.mypyc_compat import mypyc_attr
 from balsad.errors import (
     CompactedError,
@@ -175,7 +176,7 @@ class Applier:
         try:
             result: Result | None = next(long.work, None)
         except RequestError as refusal:
-            result = refusal
+            result = without_frames(refusal)
         if result == b"":
             return
         self._long = None
@@ -255,6 +256,7 @@ class Applier:
                     response = execute.apply(store, lessor, request, header_at, counts, None, pending is not None)
             except RequestError as refusal:
                 refused += 1
+                without_frames(refusal)
                 response = refusal if is_put else execute.first_error(store, lessor, request, refusal, self._minor)
             if pending is not None:
                 pending.resolve(response)
@@ -379,7 +381,7 @@ class Applier:
                     return
             result = self._dispatch(field, request, who, is_new, pending is not None)
         except RequestError as refusal:
-            result = refusal
+            result = without_frames(refusal)
         if result is not None:
             succeeded = not isinstance(result, RequestError) or isinstance(result, CompactedError)
             self._report_one("v3", go_name(field), succeeded, began, self._entry, result)

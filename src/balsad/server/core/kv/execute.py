@@ -12,6 +12,7 @@ from collections.abc import Callable
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
+from balsad.base.error_values import without_frames
 from balsad.base.slices import checkpoint
 from balsad.base.wire import uvarint
 from balsad.errors import CompactedError, FutureRevError, KeyNotFoundError, LeaseNotFoundError, RequestError
@@ -94,7 +95,7 @@ def first_error(store: Store, lessor: Lessor, txn: Txn, found: RequestError, min
             if lease:
                 check_lease(lessor, lease)
     except RequestError as error:
-        return error
+        return without_frames(error)
     return found
 
 

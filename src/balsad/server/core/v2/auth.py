@@ -24,6 +24,7 @@ from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
+from balsad.base.error_values import without_frames
 from balsad.errors import RequestError
 from balsad.server.auth import SALT_BYTES, Identity, hash_password, matches, new_salt
 from balsad.server.observe import get_logger
@@ -106,15 +107,18 @@ class V2Auth:
                 done(end.value)
                 return
             except (AuthRefusalError, V2Error, RequestError) as refusal:
-                failed(refusal)
+                failed(without_frames(refusal))
                 return
+            finally:
+                if isinstance(response, Exception):
+                    without_frames(response)
             try:
                 if isinstance(step, Request):
                     self._requests.submit(step, proceed)
                 else:
                     self._compute(step, proceed)
             except RequestError as error:
-                response = error
+                response = without_frames(error)
                 continue
             return
 
@@ -419,7 +423,8 @@ def _reported_as(code: int, refusal: AuthRefusalError) -> Iterator[None]:
         yield
     except V2Error as error:
         if error.code == code:
-            raise refusal from error
+            # A new one: its traceback will refer to `refusal`.
+            raise AuthRefusalError(refusal.status, refusal.text) from error
         raise
 
 
