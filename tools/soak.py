@@ -81,6 +81,9 @@ PARTS: Final = (
         "tests/interop/server/transport/test_interop_overload.py",
         "tests/interop/kubernetes/test_interop_kubernetes_memory.py",
     ), workers=1),
+    Part("growth", "an hour of churn on three members, a guard and a proxy; a million ended watches", 80, (
+        "tests/interop/server/core/test_interop_growth.py",
+    ), ("-s",), workers=1),
     Part("past", "the history of 200,000 keys with 1,000,000 versions, and a backup of 1,000,000 keys", 5, (
         "tests/interop/balsadm/history/test_interop_history_size.py",
         "tests/interop/balsadm/backup/test_interop_backup_size.py",
