@@ -355,7 +355,9 @@ def test_every_served_method_is_called(world):
     assert served - set(METHODS) == set()
 
 
-@pytest.mark.parametrize("transport", TRANSPORTS)
+@pytest.mark.parametrize(
+    "transport", [pytest.param(name, marks=pytest.mark.long) if name == "TLS" else name for name in TRANSPORTS]
+)
 def test_ended_calls_leave_nothing_in_memory(world, transport):
     # The first use imports modules and opens connections that are kept.
     TRANSPORTS[transport](world, "success")
