@@ -168,7 +168,7 @@ class Call(Stream):
             or self.headers.unary is None
         ):
             self.send(message)
-            self.end_pieces(message)
+            self._complete(0, "", message)
             return
         connection.send_window -= size
         stream_id = self.stream_id
@@ -270,10 +270,7 @@ class Call(Stream):
 
     def end_pieces(self, summary: bytes) -> None:
         """End the response. Logs and traces get `summary` in its place."""
-        self.release()
-        if not self.closed:
-            self._end(0, "", summary)
-            self.detach()
+        self._complete(0, "", summary)
 
     def abort_pieces(self, text: str) -> None:
         """End the call in the middle of its response, with a status that lets the client try again."""
@@ -309,14 +306,11 @@ class Call(Stream):
 
     def finish(self) -> None:
         """End the call with status OK."""
-        self.end_pieces(b"")
+        self._complete(0, "")
 
     def fail(self, code: int, text: str) -> None:
         """End the call with this status."""
-        self.release()
-        if not self.closed:
-            self._end(int(code), text)
-            self.detach()
+        self._complete(int(code), text)
 
     # Events of the connection.
 
@@ -499,6 +493,13 @@ class Call(Stream):
         self.handler = self.on_cancel = self.on_deadline = self.on_writable = self.on_drained = None
 
     # Internals.
+
+    def _complete(self, code: int, text: str, response: bytes = b"") -> None:
+        """End the call for the application, which needs no notification."""
+        self.release()
+        if not self.closed:
+            self._end(code, text, response)
+            self.detach()
 
     def _refuse(self, code: int, text: str) -> None:
         """End the call with an error, and notify the application."""
