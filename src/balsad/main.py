@@ -388,6 +388,7 @@ async def _join_cluster(member: Member, peers: MemberPeers, servers: _Servers, o
     published: asyncio.Future[None] = asyncio.get_running_loop().create_future()
     _log_urls(member.config, member)
     member.start(lambda: published.set_result(None))
+    member.snapshots.begin_purge()  # a member that restarts often never reaches the regular purge
     await outcome.wait(published)
 
 

@@ -467,7 +467,6 @@ class Member:
         every("storage version", VERSION_CHECK_S, self._follow_storage_version)
         if config.downgrade_check_time_s > 0:
             every("downgrade check", config.downgrade_check_time_s, service.downgrades.check)
-        self.snapshots.begin_purge()  # also now: a member that restarts often never reaches the interval
         every("purge", PURGE_INTERVAL_S, self.snapshots.begin_purge)
         compaction = self.auto_compaction
         if compaction is not None:
