@@ -121,7 +121,9 @@ def _replace(
     make_goal: Callable[[], CertificatesGoal],
     timeout_s: float,
 ) -> None:
-    runner, cluster = start(context), connect(context.session, may_be_down=True)
+    runner = start(context)
+    context.output.note("certs.reading")
+    cluster = connect(context.session, may_be_down=True)
     may_restart = task is Task.RENEW_CA or context.name == "certs install"
 
     def make_plan() -> RenewalPlan | None:
@@ -143,7 +145,10 @@ def _write_requests(context: Context, inventory: Inventory, directory: str, opti
     if context.flags.on("dry-run"):
         context.confirm([context.text("certs.request", path=path, file=file) for path, file in paths.items()])
     for path, file in paths.items():
-        planning.write_request(path, file)
+        names = planning.names_to_add(inventory, file.certificates[0])
+        planning.write_request(path, file, names)
+        if names:
+            context.output.note("certs.request-adds", path=path, names=", ".join(names))
         context.output.line(path)
     context.output.result["requests"] = list(paths)
     context.output.say("certs.requests-written" if paths else "certs.nothing", path=directory)

@@ -115,18 +115,23 @@ def leaf_defects(
         facts = {"date": _date(leaf.not_valid_before_utc)}
         yield Finding(id="cert-not-yet-valid", severity="error", about=about, remedy="", facts=facts)
     yield from usage_defects(about, pem.usages(leaf), file.roles)
-    if pem.is_issued_by(leaf, leaf) and not inventory.verifiers_of(file):
-        return  # --auto-tls: nothing verifies it
-    urls = [url for use in file.uses if use.role in (Role.SERVER, Role.PEER) for url in use.urls]
-    for host in dict.fromkeys(urlsplit(url).hostname or "" for url in urls):
-        if not pem.is_valid_for(leaf, host):
-            facts = {"host": host, "names": ", ".join(pem.names(leaf)) or "-"}
-            yield Finding(id="cert-missing-name", severity="error", about=about, remedy="", facts=facts)
+    for host in missing_names(inventory, file, leaf):
+        facts = {"host": host, "names": ", ".join(pem.names(leaf)) or "-"}
+        yield Finding(id="cert-missing-name", severity="error", about=about, remedy=RENEW, facts=facts)
     rejecting = [str(ca) for ca in inventory.verifiers_of(file) if not pem.is_trusted(chain, ca.certificates)]
     if rejecting:
         yield Finding(
             id="cert-untrusted", severity="error", about=about, remedy="", facts={"files": ", ".join(rejecting)}
         )
+
+
+def missing_names(inventory: Inventory, file: CertificateFile, leaf: x509.Certificate) -> list[str]:
+    """The addresses at which members present `file`, and for which `leaf` is not valid."""
+    if pem.is_issued_by(leaf, leaf) and not inventory.verifiers_of(file):
+        return []  # --auto-tls: nothing verifies it
+    urls = [url for use in file.uses if use.role in (Role.SERVER, Role.PEER) for url in use.urls]
+    hosts = dict.fromkeys(urlsplit(url).hostname for url in urls)
+    return [host for host in hosts if host and not pem.is_valid_for(leaf, host)]
 
 
 def usage_defects(about: str, usages: Sequence[str], roles: Iterable[Role]) -> Iterator[Finding]:

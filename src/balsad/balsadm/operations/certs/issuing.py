@@ -88,8 +88,13 @@ class Issuer:
             builder = builder.add_extension(authority, False)
         return self._sign(builder)
 
-    def extend(self, intermediate: x509.Certificate | None = None, *, days: int = 0) -> x509.Certificate:
-        """This root CA, or one below it, with a later expiry. All that it has issued stays valid. Raises Problem."""
+    def extend(
+        self, intermediate: x509.Certificate | None = None, *, days: int = 0, add_names: Sequence[str] = ()
+    ) -> x509.Certificate:
+        """This root CA, or one below it, with a later expiry. All that it has issued stays valid. Raises Problem.
+
+        `add_names` is for a self-signed certificate that members also present.
+        """
         ca = intermediate or self.certificate
         builder = x509.CertificateBuilder(
             issuer_name=self.certificate.subject,
@@ -101,7 +106,10 @@ class Issuer:
             not_valid_after=_end(ca, days, CA_DAYS_MIN).replace(tzinfo=None),
         )
         for item in ca.extensions:
-            builder = builder.add_extension(item.value, item.critical)
+            if not (add_names and isinstance(item.value, x509.SubjectAlternativeName)):
+                builder = builder.add_extension(item.value, item.critical)
+        if add_names:
+            builder = builder.add_extension(x509.SubjectAlternativeName(_edited_names(ca, add_names, ())), False)
         if ca.version is x509.Version.v1:  # the result is version 3, where a CA needs this extension
             builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
         return self._sign(builder)
@@ -149,12 +157,14 @@ def require_same_clock(machine: Machine) -> None:
         raise Problem("clocks-differ", code=REFUSED, host=machine.place, minutes=round(difference_s / 60))
 
 
-def signing_request(template: x509.Certificate, key: KeyFile) -> x509.CertificateSigningRequest:
+def signing_request(template: x509.Certificate, key: KeyFile, add_names: Iterable[str] = ()) -> x509.CertificateSigningRequest:
     """A request for a certificate with the template's key, subject, names and usages. Raises Problem."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(template.subject)
     for item in template.extensions:
-        if isinstance(item.value, x509.SubjectAlternativeName | x509.KeyUsage | x509.ExtendedKeyUsage):
+        if isinstance(item.value, x509.KeyUsage | x509.ExtendedKeyUsage):
             builder = builder.add_extension(item.value, item.critical)
+    if names := _edited_names(template, add_names, ()):
+        builder = builder.add_extension(x509.SubjectAlternativeName(names), not template.subject)
     public_key = template.public_key()
     stand_in, algorithm = _stand_in(public_key, key)
     draft = builder.sign(stand_in, algorithm)

@@ -24,10 +24,12 @@ from balsad.balsadm.operations.certs.defects import (
     bundle_defects,
     ca_file_defects,
     leaf_defects,
+    missing_names,
     require_replaceable,
     require_startable,
 )
 from balsad.balsadm.operations.certs.handshake import connect
+from balsad.balsadm.operations.certs.host_health import plan_health_check
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, read_certificates
 from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, require_same_clock, signing_request
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -90,8 +92,17 @@ def renewals(inventory: Inventory, options: RenewOptions) -> list[Replacement]:
             is_ca = _is_own_ca(inventory, leaf)
             if is_ca and not options.extends_ca:
                 raise Problem("cert-is-ca", code=REFUSED, file=str(file))
-            replacements[leaf] = Replacement(old=pem.encode([leaf]), issuer=signer, days=options.days, is_ca=is_ca)
-    return list(replacements.values())
+            replacements[leaf] = Replacement(
+                old=pem.encode([leaf]), issuer=signer, days=options.days, is_ca=is_ca
+            )
+    # Last, because a self-signed certificate may have been selected both as a leaf and as a CA.
+    return [replace(item, add_names=names_to_add(inventory, old)) for old, item in replacements.items()]
+
+
+def names_to_add(inventory: Inventory, leaf: x509.Certificate) -> tuple[str, ...]:
+    """The addresses that a certificate lacks, on all hosts that share it."""
+    files = [file for file in inventory.leaves if file.certificates[0] == leaf]
+    return tuple(sorted({name for file in files for name in missing_names(inventory, file, leaf)}))
 
 
 def _extensions(
@@ -155,8 +166,8 @@ def request_paths(inventory: Inventory, directory: str, options: RenewOptions) -
     return paths
 
 
-def write_request(path: str, file: CertificateFile) -> None:
-    request = signing_request(file.certificates[0], _matching_key(file))
+def write_request(path: str, file: CertificateFile, add_names: Sequence[str] = ()) -> None:
+    request = signing_request(file.certificates[0], _matching_key(file), add_names)
     with os_errors_as("system", path=path):
         os.makedirs(os.path.dirname(path), exist_ok=True)
         Path(path).write_bytes(request.public_bytes(Encoding.PEM))
@@ -302,6 +313,7 @@ def plan_replacement(
     elif stale:
         roll = _plan_roll(output, cluster, inventory, stale, timeout_s)
     alive = [*running, *crashed]
+    awaited = [member for member in alive if 2 * len(alive) > len(inventory.members)]
     served = [url for file in files for use in file.uses if use.role is Role.SERVER for url in use.urls]
     return RenewalPlan(
         replacements=tuple(replacements),
@@ -309,7 +321,8 @@ def plan_replacement(
         hosts=tuple(member.host for member in members if member.problem is None and not member.host.is_lost),
         roll=tuple(roll),
         restart_together=tuple(together),
-        await_members=tuple(member.host for member in alive if 2 * len(alive) > len(inventory.members)),
+        await_members=tuple(member.host for member in awaited),
+        health_checks=tuple(filter(None, (plan_health_check(inventory, member.name) for member in awaited))),
         timeout_s=timeout_s,
         serving=() if has_expired or is_own_ca else tuple(cluster.serving([*cluster.client.endpoints, *served])),
         client_files=tuple(_client_ca_files(members, olds)) if bundles else (),

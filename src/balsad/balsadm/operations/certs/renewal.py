@@ -8,6 +8,7 @@ member reads its certificate at every handshake. etcd reads CA files only at sta
 
 from __future__ import annotations
 
+import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -25,7 +26,9 @@ from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, Machine, on_all
 from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.operations.certs.defects import missing_names
 from balsad.balsadm.operations.certs.handshake import connect
+from balsad.balsadm.operations.certs.host_health import HealthCheck
 from balsad.balsadm.operations.certs.inventory import (
     CertificateFile,
     Inventory,
@@ -36,12 +39,14 @@ from balsad.balsadm.operations.certs.inventory import (
 from balsad.balsadm.operations.certs.issuing import Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
+from balsad.balsadm.operations.engine.cluster_client import WaitExpired
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import TIMEOUT_S, Intent, MemberChange
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step
+from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.texts import Note
 from balsad.errors import RequestError
 
@@ -58,6 +63,8 @@ class Replacement:
     issuer: Issuer | None = None
     is_ca: bool = False
     days: int = 0
+    add_names: tuple[str, ...] = ()
+    """Addresses of members that `old` lacks."""
     has_chain: bool = False
     """Whether `new` includes the chain, and so replaces all certificates of a leaf's file."""
 
@@ -100,6 +107,10 @@ class RenewalPlan:
     """Members that have crashed, or whose loaded CA has expired, so that they cannot connect to any other."""
     await_members: tuple[MemberHost, ...] = ()
     """Members that must be healthy in the end."""
+    health_checks: tuple[HealthCheck, ...] = ()
+    """For those members, in case this machine cannot connect to them."""
+    is_verified_on_hosts: bool = False
+    """Whether it could not, so that these checks have shown their health."""
     timeout_s: float = TIMEOUT_S
     serving: tuple[str, ...] = ()
     """Client URLs that accepted a new connection from this machine, and must do so after each replacement."""
@@ -138,6 +149,9 @@ class CertificatesGoal(Goal[RenewalPlan]):
         for file in inventory.leaves:
             if self._is_due(file.certificates[0], new):
                 raise Problem("goal-cert-remains", file=str(file))
+            is_renewed = self.supplied is None and file.certificates[0] in new
+            if is_renewed and (names := missing_names(inventory, file, file.certificates[0])):
+                raise Problem("goal-cert-lacks-name", file=str(file), names=", ".join(names))
         if self.includes_cas or self.supplied is not None:
             self._require_cas(inventory, new)
         on_all(inventory.leaves, partial(_require_presented, inventory))
@@ -192,12 +206,18 @@ class Renewal(RollingOperation[RenewalPlan]):
 
     def intent(self) -> Intent:
         together = (MemberChange(host=host) for host in self.plan.restart_together)
-        return Intent(hosts=self.plan.hosts, restarted=(*together, *self.plan.roll))
+        return Intent(
+            hosts=self.plan.hosts,
+            restarted=(*together, *self.plan.roll),
+            is_verified_on_hosts=self.plan.is_verified_on_hosts,
+        )
 
     def steps(self) -> list[Step]:
         plan, steps = self.plan, []
         if keys := [str(item.issuer.key) for item in plan.replacements if item.issuer]:
-            steps.append(Step("certs-sign", self._sign, {"count": len(keys), "keys": ", ".join(dict.fromkeys(keys))}))
+            added = ", ".join(dict.fromkeys(name for item in plan.replacements for name in item.add_names))
+            facts = {"count": len(keys), "keys": ", ".join(dict.fromkeys(keys)), "names": added}
+            steps.append(Step("certs-sign", self._sign, facts, text_id="step.certs-sign-names" if added else ""))
         for ssh in dict.fromkeys(target.ssh for target in plan.targets):
             targets = [target for target in plan.targets if target.ssh == ssh]
             places = {"host": targets[0].machine.place, "paths": ", ".join(target.path for target in targets)}
@@ -206,7 +226,7 @@ class Renewal(RollingOperation[RenewalPlan]):
             names = ", ".join(host.name for host in plan.restart_together)
             steps.append(Step("certs-restart", self._restart_together, {"members": names}))
         if plan.roll:
-            steps += [Step("certs-connect", self._await_members), self.backup_step(), *self.roll_steps(plan.roll)]
+            steps += [Step("certs-connect", self._require_api), self.backup_step(), *self.roll_steps(plan.roll)]
         return [*steps, Step("certs-verify", self._verify)]
 
     def outcome(self) -> Outcome:
@@ -239,8 +259,10 @@ class Renewal(RollingOperation[RenewalPlan]):
             if item.is_ca:
                 old = pem.parse(item.old)[0]
                 intermediate = None if pem.have_same_key(old, item.issuer.certificate) else old
-                return replace(item, new=pem.encode([item.issuer.extend(intermediate, days=item.days)]))
-            return replace(item, new=pem.encode([item.issuer.issue(pem.parse(item.old)[0], days=item.days)]))
+                new = item.issuer.extend(intermediate, days=item.days, add_names=item.add_names)
+            else:
+                new = item.issuer.issue(pem.parse(item.old)[0], days=item.days, add_names=item.add_names)
+            return replace(item, new=pem.encode([new]))
 
         return replace(self.plan, replacements=tuple(map(signed, self.plan.replacements)))
 
@@ -299,26 +321,72 @@ class Renewal(RollingOperation[RenewalPlan]):
             self.runtime.claim.restarting(host.name, duration_s=2 * self.plan.timeout_s, outage=True)
         on_all(hosts, lambda host: supervisor_of(host).restart())
 
-    def _await_members(self) -> None:
-        """Connect again, because balsadm's own certificate or CA file may have been replaced."""
-        session, cluster = self.runtime.session, self.cluster
+    def _require_api(self) -> None:
+        """A rolling restart needs a connection from this machine."""
+        if not self._await_members():
+            raise self._unverified(Problem("certs-no-access", endpoints=", ".join(self.cluster.client.endpoints)))
+
+    def _await_members(self) -> bool:
+        """Returns False if they are healthy, but only their own hosts can show that."""
+        session, cluster, plan = self.runtime.session, self.cluster, self.plan
+        # Connect again, because balsadm's own certificate or CA file may have been replaced.
         cluster.run(cluster.client.close())
         cluster.client = make_client(session.connection, session.loop, self.runtime.output.console)
         try:
-            for host in self.plan.await_members:
-                with suppress(RequestError):  # a login needs the quorum, which may not be back yet
-                    cluster.run(cluster.client.connect())
-                await_healthy(cluster, MemberChange(host=host, timeout_s=self.plan.timeout_s))
+            if plan.await_members and len(plan.health_checks) == len(plan.await_members) and self._is_locked_out():
+                return False
+            for host in plan.await_members:
+                self._log_in()
+                await_healthy(cluster, MemberChange(host=host, timeout_s=plan.timeout_s))
         except Problem as problem:
-            self.runtime.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
-            raise self.fail(problem) from None
+            raise self._unverified(problem) from None
+        return True
 
-    def _verify(self) -> None:
-        self._await_members()
+    def _log_in(self) -> None:
+        with suppress(RequestError):  # a login needs the quorum, which may not be back yet
+            self.cluster.run(self.cluster.client.connect())
+
+    def _is_locked_out(self) -> bool:
+        """Wait until the cluster responds to this machine, or is healthy and still does not. Raises Problem."""
+        cluster, checks = self.cluster, self.plan.health_checks
+        healthy_since: float | None = None
+        unhealthy = checks[0].member
+
+        def check() -> bool | None:
+            nonlocal healthy_since, unhealthy
+            self._log_in()
+            if cluster.memberships(cluster.client.endpoints):
+                return False
+            # A timeout may only mean that the member is busy, whereas a rejected certificate stays rejected.
+            patience_s = 0 if cluster.credentials_problem() else min(TIMING.settle_s, self.plan.timeout_s / 3)
+            if healthy_since is not None and time.monotonic() - healthy_since >= patience_s:
+                return True
+            results = on_all(checks, HealthCheck.passes)
+            if all(results):
+                healthy_since = healthy_since or time.monotonic()
+            else:
+                healthy_since, unhealthy = None, checks[results.index(False)].member
+            return None
+
+        try:
+            return cluster.until("members", check, self.plan.timeout_s)
+        except WaitExpired as expired:
+            if healthy_since is not None:
+                return True
+            raise Problem("roll-timeout", member=unhealthy, seconds=int(self.plan.timeout_s)) from expired
+
+    def _unverified(self, problem: Problem) -> Problem:
+        self.runtime.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
+        return self.fail(problem)
+
+    def _verify(self) -> RenewalPlan:
+        is_reachable = self._await_members()
         for failure in on_all(self.plan.targets, self._check_target):
             if failure is not None:
-                self.runtime.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
-                raise self.fail(failure)
+                raise self._unverified(failure)
+        if not is_reachable:
+            self.runtime.output.find("certs-verified-on-hosts", about=", ".join(self.cluster.client.endpoints))
+        return replace(self.plan, is_verified_on_hosts=not is_reachable)
 
     def _check_target(self, target: Target) -> Problem | None:
         chain = self.plan.content(target)

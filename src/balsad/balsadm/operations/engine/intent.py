@@ -60,6 +60,8 @@ class Intent:
     """Whether `joined` are all members."""
     left_behind: tuple[KnownMember, ...] = ()
     """Members of the old cluster that cannot be stopped. They must not serve beside the new one."""
+    is_verified_on_hosts: bool = False
+    """Whether its steps have seen the members healthy from their hosts, because this machine cannot connect."""
     is_manual: bool = False
     """Whether the operator starts `joined` later (--print). No host is contacted."""
 

@@ -45,6 +45,9 @@ def verify(
     require_goal: Callable[[Survey], None],
 ) -> None:
     with cluster.reconnected() as fresh:
+        if intent.is_verified_on_hosts:
+            require_goal(Survey(session=session, output=output, cluster=fresh, members=[], baseline=baseline))
+            return
 
         def check() -> list[MemberStatus]:
             fresh.run(log_in(fresh.client))
