@@ -15,7 +15,7 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, start
-from balsad.balsadm.cli.space import advising_if_stopped, report_contents
+from balsad.balsadm.cli.space import advise_on_compaction, advising_if_stopped, report_contents
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden, report_removed_pods
@@ -32,7 +32,6 @@ from balsad.balsadm.operations.engine.cluster_client import ClusterClient, conne
 from balsad.balsadm.operations.engine.gate import is_in_quorum
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
 from balsad.balsadm.operations.engine.installed_program import ProgramTooOld
-from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.journal import Journal, refuse_second, unfinished
 from balsad.balsadm.operations.engine.leftovers import Leftover, journaled_stamps, of_journals, on_host
 from balsad.balsadm.operations.engine.member_hosts import (
@@ -42,6 +41,7 @@ from balsad.balsadm.operations.engine.member_hosts import (
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.engine.steps import plan_of
 from balsad.balsadm.operations.recover.clean import removal
+from balsad.balsadm.operations.recover.defrag_space import check_disks, compacted_bytes
 from balsad.balsadm.operations.recover.free_space import (
     BACKUP,
     FreeSpace,
@@ -49,6 +49,7 @@ from balsad.balsadm.operations.recover.free_space import (
     SpacePlan,
     plan_space,
     save_history,
+    voters_to_defragment,
 )
 from balsad.balsadm.operations.recover.member_planner import MemberPlanner
 from balsad.balsadm.operations.recover.move_leader import LeaderGoal, MoveLeader, plan_leader_move
@@ -130,10 +131,11 @@ def space(context: Context) -> None:
     cluster = connect(context.session)
 
     @cache  # the second plan compacts at the confirmed revision
-    def history() -> tuple[str, int]:
-        source = save_history(cluster, journal.path(BACKUP))
-        report_contents(context.session, output, journal.path(BACKUP), known_member(source))
-        return source.name, _kept(context) or source.revision
+    def history() -> tuple[str, int, int]:
+        path = journal.path(BACKUP)
+        source = save_history(cluster, path)
+        found, revision = report_contents(context.session, output, path, source), _kept(context) or source.revision
+        return source.name, revision, compacted_bytes(path, found, revision)
 
     def make_plan() -> SpacePlan:
         cluster.has_quorum()  # waits for an election
@@ -142,10 +144,13 @@ def space(context: Context) -> None:
         if plan.left_out:
             output.say("space.left-out", members=", ".join(plan.left_out))
         output.say("space.full" if is_full else "space.not-full", name=context.session.connection.title)
-        if context.flags.text("keep") == _ALL:
-            return plan
-        source, revision = history()
-        return replace(plan, source=source, backup=journal.path(BACKUP), revision=revision)
+        if context.flags.text("keep") != _ALL:
+            source, revision, copy_bytes = history()
+            plan = replace(plan, source=source, backup=journal.path(BACKUP), revision=revision, copy_bytes=copy_bytes)
+        elif is_full:
+            advise_on_compaction(context.session, output, cluster.leader(), has_read_keys=False)
+        voters = voters_to_defragment(members, plan)
+        return replace(plan, hosts=check_disks(context.session, output, voters, plan.copy_bytes))
 
     with runner.prepared() as journal:
         runner.carry_out(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
@@ -10,21 +11,25 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.call_problem import UnreachableError
-from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history.contents import shares
+from balsad.balsadm.history.contents import Share, shares
 from balsad.balsadm.history.descent import Subtree, descend
 from balsad.balsadm.history.objects import ROOT, kind_name
 from balsad.balsadm.history.usage import describe_responsible, label
 from balsad.balsadm.hosts.files import file_size
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.engine.cluster_client import connect
+from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.engine.member_hosts import inspect_member, list_members
 from balsad.balsadm.output.printer import Output
 
 _SHARES_SHOWN: Final = 5
 _FULL_SHARE: Final = 0.9
+_EMPTY_FILE_BYTES: Final = 128 << 10
 
 
 def report_responsible(session: ClusterSession, output: Output, tree: Subtree | None, total: int) -> None:
@@ -47,8 +52,8 @@ def _report_prefix(output: Output, tree: Subtree, total: int) -> None:
     output.line(describe_responsible(output.text, tree, total))
 
 
-def report_contents(session: ClusterSession, output: Output, path: str, member: KnownMember) -> None:
-    """Show what fills `path`, a snapshot of `member`: its history or its current keys."""
+def report_contents(session: ClusterSession, output: Output, path: str, member: MemberStatus) -> list[Share]:
+    """Show what fills `path`, a snapshot of `member`, and how to keep the database from filling again."""
     found = shares(path)
     total, left = sum(share.size for share in found), sum(share.size_left for share in found)
     output.result["shares"] = [
@@ -61,29 +66,45 @@ def report_contents(session: ClusterSession, output: Output, path: str, member: 
     ]
     output.table(("prefix", "bytes", "revisions", "keys"), rows, header=True)
     output.say("space.left", total=humanize_bytes(total), left=humanize_bytes(left))
-    if 2 * left >= total:
-        tree = descend({key: size for share in found for key, size in share.latest.items()})
+    is_history = 2 * left < total
+    tree = descend(
+        {key: size for share in found for key, size in (share.written if is_history else share.latest).items()}
+    )
+    if not is_history:
         report_responsible(session, output, tree, left)
-        return
-    if tree := descend({key: size for share in found for key, size in share.written.items()}):
+    elif tree:
         _report_prefix(output, tree, total)
-    if tree and tree.kubernetes_root:
+    # After a compaction by hand, the history that filled the file is gone, and its pages are free.
+    was_history = not is_history and 2 * total < os.path.getsize(path) - _EMPTY_FILE_BYTES
+    if is_history or was_history:
+        output.say("space.history" if is_history else "space.free-pages")
+    if not (tree and tree.kubernetes_root):
+        advise_on_compaction(session, output, member, is_cause=is_history or was_history)
+    elif is_history or was_history:
         output.say("space.history.kubernetes")
-    else:
-        _advise_on_compaction(session, output, member)
+    return found
 
 
-def _advise_on_compaction(session: ClusterSession, output: Output, member: KnownMember) -> None:
-    server = inspect_member(session, member).running
+def advise_on_compaction(
+    session: ClusterSession, output: Output, member: MemberStatus, *, is_cause: bool = True, has_read_keys: bool = True
+) -> None:
+    """`is_cause`: whether history has filled the database. Otherwise, only a compaction that is off is reported."""
+    with without_prompts():
+        installation = inspect_member(session, known_member(member))
+    server = installation.running
+    if not has_read_keys and installation.installer is not Installer.NONE:
+        return  # it belongs to Kubernetes, whose API server compacts
     if server is None:
-        output.say("space.history.unknown", member=member.name)
-    elif retention := server.auto_compaction_retention:
-        output.result["auto_compaction_retention"] = retention
-        command = output.advice("balsadm restart --set auto-compaction-retention=VALUE")
-        output.say("space.history.too-long", member=member.name, retention=retention, command=command)
-    else:
+        if is_cause:
+            output.say("space.history.unknown", member=member.name)
+    elif not (retention := server.auto_compaction_retention):
         command = "balsadm restart --set auto-compaction-mode=periodic --set auto-compaction-retention=1h"
         output.say("space.history.unlimited", member=member.name, command=output.advice(command))
+    elif is_cause:
+        output.result["auto_compaction_retention"] = retention
+        command = output.advice("balsadm restart --set auto-compaction-retention=VALUE")
+        mode = server.flags.get("auto-compaction-mode") or "periodic"
+        output.say("space.history.too-long", member=member.name, mode=mode, retention=retention, command=command)
 
 
 @contextmanager

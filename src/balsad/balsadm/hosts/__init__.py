@@ -13,6 +13,7 @@ Only this package runs scripts on a host, and only `supervisors` knows the kinds
     files.py, directories.py, programs.py, processes.py, pki.py, network.py, diagnostics.py
                                       questions and changes that are the same for every kind of host
     mounts.py                         whether the disks of a member's data and WAL are mounted
+    defragmentation.py                the space for a defragmentation, and the files that a failed one leaves
     rejoining.py                      whether a member would return to its cluster after a restart
     host_script.py                    the script of `--print`
     scripts/                          the shell functions of these modules

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.operations.recover import free_space
+from balsad.client.sync import Client
 from balsad.errors import NoSpaceError
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
@@ -70,3 +76,62 @@ def test_live_keys_must_be_deleted_before_space_can_be_recovered(
         assert (full.code, done.code) == (1, 0), full.error + done.error
         assert "Delete keys" in full.error
         cluster.put("/jobs/new", "y" * 100_000)
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    """The data dir of m1."""
+    directory = tmp_path / "m1"
+    directory.mkdir()
+    if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=300m", "tmpfs", directory], capture_output=True).returncode:
+        pytest.skip("needs root")
+    yield directory
+    subprocess.run(["umount", "--lazy", directory], check=True)
+
+
+@pytest.mark.long
+def test_a_defragmentation_never_leaves_the_disk_full(
+    tmp_path: Path, small_disk: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fill() -> None:
+        with open(small_disk / "other", "wb") as file:
+            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(small_disk).free - 2_000_000)
+
+    with operated(tmp_path, "3.6", monkeypatch, size=1) as cluster:
+        for number in range(8):
+            cluster.put(f"/jobs/{number}", "x" * 750_000)
+        with Client([cluster[0].client_url], timeout=60) as client:
+            client.maintenance.defragment()  # commits, so that the file has stopped growing
+        fill()
+        refused = balsadm("recover", "space", "--yes", "-w", "json")
+        (small_disk / "other").unlink()
+        with monkeypatch.context() as patch:  # the disk fills after the last check
+            patch.setattr(free_space, "transfer_leadership", lambda *_: fill())
+            failed = balsadm("recover", "space", "--yes")
+        copies = list(small_disk.glob("member/snap/db.tmp*"))
+        (small_disk / "other").unlink()
+        (small_disk / "member/snap/db.tmp.1").write_text("left by etcdctl defrag")
+        resumed = balsadm("recover", "resume")
+
+        assert (refused.code, refused.json["findings"][-1]["id"]) == (3, "defrag-space")
+        assert (failed.code, copies) == (4, []), failed.error
+        assert resumed.code == 0, resumed.error
+        assert list(small_disk.glob("member/snap/db.tmp*")) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("keep", [[], ["--keep=all"]])
+def test_automatic_compaction_is_advised_after_a_compaction_by_hand(
+    keep: list[str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with operated(tmp_path, "3.6", monkeypatch, "--quota-backend-bytes=2000000", size=1) as cluster:
+        with pytest.raises(NoSpaceError):
+            for _ in range(2000):
+                cluster.put("/jobs/old", "x" * 100_000)
+        with Client([cluster[0].client_url], timeout=60) as client:
+            client.kv.compact(client.kv.get("/jobs/old").header.revision, physical=True)
+
+        done = balsadm("recover", "space", "--yes", *keep)
+
+        assert done.code == 0, done.error
+        assert "--set auto-compaction-retention=1h" in done.out

@@ -157,7 +157,9 @@ def require_same_clock(machine: Machine) -> None:
         raise Problem("clocks-differ", code=REFUSED, host=machine.place, minutes=round(difference_s / 60))
 
 
-def signing_request(template: x509.Certificate, key: KeyFile, add_names: Iterable[str] = ()) -> x509.CertificateSigningRequest:
+def signing_request(
+    template: x509.Certificate, key: KeyFile, add_names: Iterable[str] = ()
+) -> x509.CertificateSigningRequest:
     """A request for a certificate with the template's key, subject, names and usages. Raises Problem."""
     builder = x509.CertificateSigningRequestBuilder().subject_name(template.subject)
     for item in template.extensions:

@@ -92,9 +92,7 @@ def renewals(inventory: Inventory, options: RenewOptions) -> list[Replacement]:
             is_ca = _is_own_ca(inventory, leaf)
             if is_ca and not options.extends_ca:
                 raise Problem("cert-is-ca", code=REFUSED, file=str(file))
-            replacements[leaf] = Replacement(
-                old=pem.encode([leaf]), issuer=signer, days=options.days, is_ca=is_ca
-            )
+            replacements[leaf] = Replacement(old=pem.encode([leaf]), issuer=signer, days=options.days, is_ca=is_ca)
     # Last, because a self-signed certificate may have been selected both as a leaf and as a CA.
     return [replace(item, add_names=names_to_add(inventory, old)) for old, item in replacements.items()]
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -21,15 +22,19 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, foreign_member_error
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.defragmentation import available_bytes, remove_abandoned_copies
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable
 from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import Facts, Operation, Outcome, Step, StepState
+from balsad.balsadm.operations.recover.defrag_space import require_room
 from balsad.balsadm.texts import Note
 from balsad.base.load import PROBE_KEY
-from balsad.errors import CompactedError
+from balsad.errors import CompactedError, RequestError
 
 BACKUP: Final = "before.db"
 _STILL_S: Final = 5.0
@@ -51,6 +56,10 @@ class SpacePlan:
     revision: int
     left_out: tuple[str, ...] = ()
     """Members that do not respond."""
+    hosts: tuple[MemberHost, ...] = ()
+    """The hosts whose disks can be examined."""
+    copy_bytes: int = 0
+    """The estimated size of a db file afterwards; 0 if the history is retained."""
     size_before: int = 0
     size_after: int = 0
     """Size of the largest db file, before and after defragmenting."""
@@ -63,6 +72,11 @@ def plan_space(members: Sequence[MemberStatus]) -> SpacePlan:
     if silent and not cluster_health(members).has_alarm("NOSPACE"):
         raise _unhealthy(silent[0])
     return SpacePlan(source="", backup="", revision=0, left_out=tuple(member.name for member in silent))
+
+
+def voters_to_defragment(members: Sequence[MemberStatus], plan: SpacePlan) -> list[MemberStatus]:
+    """Learners refuse the call."""
+    return [member for member in members if member.name not in plan.left_out and not member.member.isLearner]
 
 
 def save_history(cluster: ClusterClient, path: str) -> MemberStatus:
@@ -191,9 +205,7 @@ class FreeSpace(Operation[SpacePlan]):
             time.sleep(0.1)
 
     def _voters(self) -> list[MemberStatus]:
-        """The members to defragment: learners refuse the call."""
-        members = [member for member in self.cluster.probe() if member.name not in self.plan.left_out]
-        return [member for member in members if not member.member.isLearner]
+        return voters_to_defragment(self.cluster.probe(), self.plan)
 
     def _defragment(self) -> SpacePlan:
         """One member at a time; the next only once the last one has caught up."""
@@ -207,8 +219,7 @@ class FreeSpace(Operation[SpacePlan]):
             )
             if not any(member.member.ID == voter.member.ID and member.is_alive for member in members):
                 raise self.fail(Problem("member-unhealthy-after", member=voter.name, state=Health.DOWN.value))
-            transfer_leadership(self.cluster, voter.name)
-            self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
+            self._defragment_member(voter)
             self.cluster.caught_up(voter.member.ID, voter.name)
             self.journal.write(part, StepState.DONE)
         sizes = [
@@ -216,6 +227,31 @@ class FreeSpace(Operation[SpacePlan]):
             for statuses in (voters, self._voters())
         ]
         return replace(self.plan, size_before=sizes[0], size_after=sizes[1])
+
+    def _defragment_member(self, voter: MemberStatus) -> None:
+        host = next((host for host in self.plan.hosts if host.name == voter.name), None)
+        if host is not None:
+            self._remove_copies(host)
+            with suppress(HostUnreachable, FilesInUse):  # the plan has checked it
+                if (free_bytes := available_bytes(host)) is not None:
+                    require_room(voter, host, free_bytes, self.plan.copy_bytes)
+        transfer_leadership(self.cluster, voter.name)
+        try:
+            self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
+        except RequestError:
+            if host is None or not self._remove_copies(host):
+                self.runtime.output.note("space.copy-may-remain", member=voter.name)
+            raise
+
+    def _remove_copies(self, host: MemberHost) -> bool:
+        """Returns False if the host cannot be asked."""
+        try:
+            paths = remove_abandoned_copies(host)
+        except Problem:
+            return False
+        for path in paths:
+            self.runtime.output.note("space.copy-removed", host=host.place, path=path)
+        return True
 
     def _clear_alarm(self) -> None:
         self.cluster.clear_alarm("NOSPACE")

@@ -1,0 +1,81 @@
+"""The disk space of a defragmentation, which writes a copy of the data that is in use beside the db file.
+
+`recover space` needs only the API. A member whose host cannot be examined is named, and defragmented unchecked.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.history.contents import Share
+from balsad.balsadm.hosts.defragmentation import available_bytes
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.ssh import without_prompts
+from balsad.balsadm.operations.engine.intent import known_member
+from balsad.balsadm.operations.engine.member_hosts import inspect_member
+from balsad.balsadm.output.printer import Output
+from balsad.server.offline.db_store import open_buckets
+from balsad.server.storage import schema
+
+_ROW_BYTES: Final = 33
+"""A row's revision, and its header in the page."""
+_PAGE_FILL: Final = 0.8
+_MARGIN_BYTES: Final = 1 << 20
+_SCAN_ROWS: Final = 1000
+
+
+def compacted_bytes(path: str, shares: Sequence[Share], revision: int) -> int:
+    """An estimate of the size of a db file after a compaction at `revision` and a defragmentation."""
+    size = sum(share.size_left + _ROW_BYTES * len(share.latest) for share in shares)
+    with open_buckets(path) as buckets:
+        start = (revision + 1).to_bytes(8)
+        while rows := buckets.scan(schema.KEY, start, None, _SCAN_ROWS):
+            size += sum(len(value) + _ROW_BYTES for _, value in rows)
+            start = rows[-1][0] + b"\0"
+    return int(size / _PAGE_FILL)
+
+
+def check_disks(
+    session: ClusterSession, output: Output, voters: Sequence[MemberStatus], copy_bytes: int
+) -> tuple[MemberHost, ...]:
+    """The hosts that could be examined. Raises Problem if one lacks the space. See `require_room` for `copy_bytes`."""
+
+    def examine(voter: MemberStatus) -> tuple[MemberHost, int | None] | None:
+        try:
+            host = inspect_member(session, known_member(voter)).host_with_data()
+            return host, available_bytes(host)
+        except Problem:
+            return None
+
+    with without_prompts():
+        disks = on_all(voters, examine)
+    hosts, unchecked = [], []
+    for voter, disk in zip(voters, disks, strict=True):
+        if disk is None or disk[1] is None:
+            unchecked.append(voter)
+        else:
+            require_room(voter, disk[0], disk[1], copy_bytes)
+            hosts.append(disk[0])
+    if unchecked:
+        needed = humanize_bytes(max(_needed_bytes(voter, copy_bytes) for voter in unchecked))
+        output.say("space.disk-unchecked", members=", ".join(voter.name for voter in unchecked), needed=needed)
+    return tuple(hosts)
+
+
+def require_room(voter: MemberStatus, host: MemberHost, free_bytes: int, copy_bytes: int) -> None:
+    """`copy_bytes` is the estimate after a compaction; 0 without one. Raises Problem."""
+    if free_bytes < (needed := _needed_bytes(voter, copy_bytes)):
+        sizes = {"needed": humanize_bytes(needed), "free": humanize_bytes(free_bytes)}
+        raise Problem("defrag-space", code=REFUSED, member=voter.name, host=host.place, path=host.data_dir, **sizes)
+
+
+def _needed_bytes(voter: MemberStatus, copy_bytes: int) -> int:
+    """The member's own figure includes the history, and also the pages that its last commit has freed."""
+    in_use = 0 if voter.status is None else voter.status.dbSizeInUse
+    return min(in_use, copy_bytes or in_use) + _MARGIN_BYTES
