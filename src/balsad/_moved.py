@@ -275,6 +275,12 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "cli.k8s_delete": {"without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"},
         "hosts.files": {"Hunk": "hosts.model.file_change:Hunk"},
         "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.settings:FULL_BACKUP_INTERVAL"},
+        "operations.engine.lost_writes": {
+            name: f"operations.engine.kept_data:{name}" for name in ("Kept", "KeptLog", "SnapshotMark")
+        },
+        "operations.engine.positions": {
+            name: f"operations.engine.histories:{name}" for name in ("has_same_history", "covers_every_quorum")
+        },
         "operations.membership.installation": {
             "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"
         },

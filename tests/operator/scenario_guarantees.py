@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -110,6 +111,24 @@ def rejected_certificates_are_undone(cluster: TlsCluster) -> None:
     cluster.balsadm("recover", "resume", code=1)
     assert [other.run(f"cat {path}") for other in cluster.hosts] == before
     cluster.wait_until_serving()
+
+
+def missing_address_is_added(cluster: TlsCluster) -> None:
+    """From a machine without client certificates."""
+    host = cluster.hosts[0]
+    path = cluster.leaf_paths(host)[0]
+    key = load_pem_private_key(host.run(f"cat {cluster.key_path(path)}").encode(), None)
+    host.write(path, cluster.pki.leaf("etcd", key, ["127.0.0.1"]))
+    config = cluster.folder / "clusters.toml"
+    settings = config.read_text()
+    config.write_text(re.sub(r"(?m)^(cacert|cert|key) = .*\n", "", settings))
+    (defect,) = (item for item in cluster.balsadm("certs", code=1)["findings"] if item["id"] == "cert-missing-name")
+    renewed = follow(cluster, defect["remedy"])
+    config.write_text(settings)
+    assert host.address in renewed["result"]["plan"][0].partition("missing")[2]
+    assert "certs-verified-on-hosts" in finding_ids(renewed)
+    cluster.wait_until_serving()
+    assert cluster.balsadm("certs")["findings"] == []
 
 
 def self_signed(cluster: TlsCluster) -> None:

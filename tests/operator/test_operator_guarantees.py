@@ -16,7 +16,8 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
 @pytest.mark.parametrize(
     "scenarios",
     [
-        "quota_is_raised_when_full+stopped_and_full+pending_ca_restart+rejected_certificates_are_undone",
+        "quota_is_raised_when_full+stopped_and_full+pending_ca_restart+rejected_certificates_are_undone"
+        "+missing_address_is_added",
         "closed_peer_port+masked_unit+former_member_is_cleared",
         pytest.param("held_member_loses_its_data", marks=soak),
         pytest.param("self_signed+late_crash", marks=soak),

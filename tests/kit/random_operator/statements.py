@@ -29,7 +29,7 @@ def _claim_of(message, revision):
     match message.id:
         case "loss.none":
             return NO_LOSS
-        case "loss.revisions":
+        case "loss.revisions" | "loss.revisions-at-most" | "loss.revisions-at-least":
             return _claim_of_member(message.fields)
         case "loss.entries" | "loss.history":
             return Claim(count_max=message.fields["count"])

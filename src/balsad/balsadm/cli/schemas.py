@@ -145,7 +145,19 @@ LOST_WRITES: Final = {
     "count": int,
     "is_open": bool,
     "unexamined": [str],
-    "members": [{"member": str, "cluster_id": str, "count": int, "first_revision": int, "last_revision": int}],
+    "keys_only": [str],
+    "members": [
+        {
+            "member": str,
+            "cluster_id": str,
+            "count": int,
+            "first_revision": int,
+            "last_revision": int,
+            "bound": str,
+            "auth": bool,
+            "leases": bool,
+        }
+    ],
 }
 REPAIR: Final = {"plan": [str], "repair": str, "path": str, "done": [str]}
 TEXT: Final = bytes

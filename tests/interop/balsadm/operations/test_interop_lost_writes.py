@@ -156,6 +156,39 @@ def test_an_older_source_is_announced_with_the_number_of_lost_writes(cluster):
     assert (unknown["state"], sorted(unknown["unexamined"])) == ("unknown", ["m2", "m3"])
 
 
+def test_a_restore_announces_the_users_and_leases_that_it_loses(single):
+    with Client([single[0].client_url], timeout=60) as client:
+        client.auth.user_add("former", "secret")
+        client.lease.grant(3600)
+        older = save_snapshot(single, "older.db")
+        client.auth.user_delete("former")
+        client.lease.grant(3600)
+        newer = save_snapshot(single, "newer.db")
+    single[0].stop()
+
+    kept = run(f"restore {newer} --dry-run")["result"]["lost_writes"]
+    lost = run(f"restore {older} --yes")["result"]["lost_writes"]
+
+    assert (kept["state"], lost["state"]) == ("none", "some")
+    assert [(loss["auth"], loss["leases"], loss["count"]) for loss in lost["members"]] == [(True, True, 0)]
+
+
+def test_an_older_db_file_does_not_shorten_the_range_of_lost_revisions(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch, "--snapshot-count=10", size=1) as single:
+        snapshot = save_snapshot(single, "a.db")
+        with Client([single[0].client_url], timeout=60) as client:
+            last = [client.kv.put("key", "new").header.revision for _ in range(45)][-1]
+        single[0].stop()
+        (exact,) = run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["members"]
+        (single[0].data_dir / "member/snap/db").write_bytes(snapshot.read_bytes()[:-32])
+
+        (bounded,) = run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["members"]
+
+    assert (exact["bound"], exact["last_revision"]) == ("exact", last)
+    assert (bounded["bound"], bounded["first_revision"]) == ("at-most", exact["first_revision"])
+    assert bounded["last_revision"] >= last
+
+
 def test_a_resumed_recovery_keeps_the_writes_since_its_interruption(single):
     single[0].kill()
     kill_before_step(6, "recover quorum")

@@ -5,7 +5,10 @@ steps.py, intent.py   what an operation declares
 goal.py               the user's request, as a condition on a fresh survey
 roster.py             who the members are, from live lists and from their files
 data_gate.py          the only code that moves data aside; the plan's statement about lost writes
-lost_writes.py        which of a member's writes the surviving data lacks
+lost_writes.py        that statement, as the journal stores it
+kept_data.py          decides which of a member's writes the surviving data lacks; kept_evidence.py reads for it
+histories.py          decides whether two logs belong to one history
+auth_and_leases.py    marks of the users, roles and leases, which have no revisions
 sampled_writes.py     whether the surviving data has the oldest and newest writes of a member's db file
 positions.py          a member's cluster, log, revision and member list, from its files; remote_db.py reads the db
 journal.py            one synced line before and after each step

@@ -24,8 +24,11 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.histories import Verdict
 from balsad.balsadm.operations.engine.journal import PLAN, Journal, OutdatedError
-from balsad.balsadm.operations.engine.lost_writes import Kept, KeptCluster, LostWrites
+from balsad.balsadm.operations.engine.kept_data import Kept
+from balsad.balsadm.operations.engine.kept_evidence import examine_cluster
+from balsad.balsadm.operations.engine.lost_writes import Bound, LossKind, LostWrites
 from balsad.balsadm.operations.engine.positions import DataPosition, read_positions
 from balsad.balsadm.output.printer import Output
 
@@ -47,7 +50,7 @@ class Displacement:
     @classmethod
     def of_member(cls, cluster: ClusterClient, host: MemberHost, member_id: int) -> Displacement:
         """One member of a cluster that keeps running."""
-        return cls(hosts=(host,), kept=lambda hosts, positions: KeptCluster(cluster, host, member_id))
+        return cls(hosts=(host,), kept=lambda _, positions: examine_cluster(cluster, host, member_id, positions[0]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +95,7 @@ class DataGate:
         is_greater = not was_implied and bool(assessment.lost.beyond(self._announced))
         self._announced, self._was_serving = assessment.lost, assessment.is_serving
         self._report(assessment.lost)
-        if unread := [position.name for position in assessment.positions if position.closed_at]:
+        if unread := [position.name for position in assessment.positions if position.is_reported]:
             self._output.say("operation.files-unread", members=", ".join(unread))
         return is_greater or (displacement.stops_cluster and assessment.is_serving)
 
@@ -103,7 +106,7 @@ class DataGate:
         assessment = self._assess(displacement)
         has_returned = displacement.stops_cluster and assessment.is_serving and not self._was_serving
         # The files of a member that has started meanwhile are compared with the confirmed plan after its stop.
-        closed = {position.name for position in assessment.positions if position.closed_at}
+        closed = {position.name for position in assessment.positions if position.is_reported}
         lost = replace(
             assessment.lost,
             uncompared=tuple(name for name in assessment.lost.uncompared if name not in closed),
@@ -163,7 +166,11 @@ class DataGate:
         elif not kept.is_complete(positions):
             unexamined = [*displacement.absent, *(log.name for log in unread), *_without_log(positions)]
         uncompared = [name for name in self._announced.uncompared if name not in names]
-        uncompared += [log.name for log in positions if kept.is_assumed(log) and log.name not in unexamined]
+        uncompared += [
+            log.name for log in positions if kept.history(log) is Verdict.UNKNOWN and log.name not in unexamined
+        ]
+        keys_only = [name for name in self._announced.keys_only if name not in names]
+        keys_only += [log.name for log in positions if kept.covers_only_keys(log)]
         serving = [] if are_stopped else self._serving(hosts, positions)
         listed = [member for position in positions if position.has_writes for member in position.members]
         known_urls = self._announced.peer_urls
@@ -172,6 +179,7 @@ class DataGate:
             unexamined=tuple(dict.fromkeys(unexamined)),
             damaged=tuple(position.name for position in unread if position.fingerprint),
             uncompared=tuple(uncompared),
+            keys_only=tuple(keys_only),
             serving=tuple(position.name for position in serving if not kept.follows(position)),
             peer_urls=tuple(sorted({url for member in listed for url in member.peer_urls}.union(known_urls))),
         )
@@ -207,16 +215,28 @@ class DataGate:
     def _report(self, lost: LostWrites) -> None:
         output = self._output
         output.result[LOST_WRITES] = lost.as_result()
-        for loss in lost.members:
-            output.say(f"loss.{loss.kind}", **to_plain(loss))
+        key_losses = [loss for loss in lost.members if loss.kind != LossKind.NO_KEYS]
+        for loss in key_losses:
+            if loss.kind == LossKind.REVISIONS and loss.bound != Bound.EXACT:
+                output.say(f"loss.revisions-{loss.bound}", **to_plain(loss))
+            else:
+                output.say(f"loss.{loss.kind}", **to_plain(loss))
         if lost.uncompared:
             output.say("loss.uncompared", members=", ".join(lost.uncompared))
         if lost.serving:
             output.say("loss.serving", members=", ".join(lost.serving))
         if lost.unexamined:
             output.say("loss.unexamined", members=", ".join(lost.unexamined))
-        if not (lost.members or lost.serving or lost.unexamined or lost.uncompared):
+        if not (key_losses or lost.serving or lost.unexamined or lost.uncompared):
             output.say("loss.none")
+            if not (lost.members or lost.keys_only):
+                output.say("state-loss.none")
+        if names := [loss.member for loss in lost.members if loss.auth]:
+            output.say("state-loss.auth", members=", ".join(names))
+        if names := [loss.member for loss in lost.members if loss.leases]:
+            output.say("state-loss.leases", members=", ".join(names))
+        if lost.keys_only:
+            output.say("state-loss.uncompared", members=", ".join(lost.keys_only))
 
 
 def _without_log(positions: Sequence[DataPosition]) -> list[str]:

@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
-from typing import Final
+from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
@@ -23,6 +23,7 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, HostUnreachable, on_all
+from balsad.balsadm.operations.engine.auth_and_leases import StateMark, StoredState, read_state
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
@@ -47,7 +48,7 @@ _read_positions: Final[dict[tuple[str, str, str], DataPosition]] = {}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataPosition:
-    """With a `reason`, the member has no log that can be read."""
+    """What a member's files show."""
 
     name: str
     cluster_id: int = 0
@@ -68,11 +69,14 @@ class DataPosition:
     """Of each request, by index. Requests have unique IDs, so another installation does not repeat them."""
     written: float = 0.0
     reason: str = ""
+    """Why it has no log that can be read."""
     db_revision: int = 0
     """0 if the db file is missing or cannot be read."""
     db_reason: str = ""
     revision: int = 0
-    """The highest revision that applying the whole log can reach."""
+    """The highest revision that applying the whole log can reach. Entries between an older db file and the beginning of
+    the log count as one revision each."""
+    state: StateMark = field(default_factory=StateMark)
     compacted: int = 0
     members: tuple[KnownMember, ...] = ()
     """A member that had not yet published its name has none."""
@@ -83,6 +87,30 @@ class DataPosition:
     closed_at: str = ""
     """The host, if its files are in use and the member has reported this itself. `index` is then its commit index, and
     `term` its current term: its log may be longer, and may end in an earlier term."""
+
+    @property
+    def has_log(self) -> bool:
+        return not self.reason
+
+    @property
+    def has_data(self) -> bool:
+        """Whether its log or its db file could be read."""
+        return bool(self.cluster_id or self.db_revision)
+
+    @property
+    def is_reported(self) -> bool:
+        """Whether its files are in use, so that this is only what the running member reports."""
+        return bool(self.closed_at)
+
+    @property
+    def has_exact_revision(self) -> bool:
+        """Whether its db file has every write to a key. A write that only the log has may fail, or change nothing."""
+        return self.revision == self.db_revision
+
+    @property
+    def end(self) -> tuple[int, int]:
+        """The term and index of its last entry, by which Raft orders logs."""
+        return self.term, self.index
 
     @property
     def has_writes(self) -> bool:
@@ -105,41 +133,6 @@ class DataPosition:
         if index > self.index:
             return 0
         return max((begin for begin in self.terms if begin[0] <= index), default=(0, 0))[1]
-
-
-def has_same_history(first: DataPosition, second: DataPosition) -> bool:
-    """Whether two logs can belong to one history of one cluster.
-
-    Members that lost their data and started over under their old names have the same cluster ID, and another history.
-    So has a member that was started with --force-new-cluster.
-    """
-    if first.closed_at or second.closed_at:  # the files decide, once the members have stopped
-        return first.cluster_id == second.cluster_id
-    older, newer = sorted((first, second), key=lambda log: (log.term, log.index))
-    if newer.cluster_id != older.cluster_id or older.commit > newer.index:
-        return False  # the newest log has all that was ever committed
-    if not older.removed.isdisjoint(newer.voters):
-        return False  # a removal is never undone
-    differing = (index for index, crc in older.checksums.items() if newer.checksums.get(index, crc) != crc)
-    if any(older.term_at(index) == newer.term_at(index) for index in differing):
-        return False  # in one history, an index and a term identify an entry
-    at = min(newer.commit, older.commit)
-    if max(older.begins, older.changed) < newer.changed <= at:
-        return False  # only one of them has committed a change of members at that index
-    return at <= max(newer.begins, older.begins) or newer.term_at(at) == older.term_at(at)
-
-
-def share_a_request(first: DataPosition, second: DataPosition) -> bool:
-    """Whether the content of two logs shows a common origin."""
-    return any(second.checksums.get(index) == crc for index, crc in first.checksums.items())
-
-
-def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition]) -> bool:
-    """Whether each acknowledged write has reached one of these logs. Otherwise, a quorum of others may have more."""
-    # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
-    intact = (log for log in positions if not log.reason and (log.term > 1 or log.term == newest.term))
-    examined = {f"{log.member_id:x}" for log in intact if has_same_history(newest, log)}
-    return bool(newest.voters) and 2 * len(newest.voters - examined) <= len(newest.voters)
 
 
 def read_positions(
@@ -259,6 +252,7 @@ class _DbState:
     revision: int = 0
     compacted: int = 0
     stored: StoredMembers = field(default_factory=StoredMembers)
+    state: StoredState = field(default_factory=StoredState)
     reason: str = ""
 
     def position(self, name: str) -> DataPosition:
@@ -268,6 +262,7 @@ class _DbState:
             db_revision=self.revision,
             db_reason=self.reason,
             revision=self.revision,
+            state=self.state.mark(),
             compacted=self.compacted,
             members=self.stored.members,
             removed=self.stored.removed,
@@ -276,11 +271,13 @@ class _DbState:
 
 def _read_db_state(view: View) -> _DbState:
     revision = max(1, plausible_revision(view))
-    return _DbState(revision=revision, compacted=compacted_revision(view), stored=stored_members(view))
+    return _DbState(
+        revision=revision, compacted=compacted_revision(view), stored=stored_members(view), state=read_state(view)
+    )
 
 
 def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition:
-    requests: dict[int, tuple[str, int]] = {}  # by index: the operation if it is a write, and the checksum
+    requests: dict[int, tuple[_Write, int]] = {}  # by index, with the checksum
 
     def abridge(entry: Entry) -> Entry:
         """A log may have gigabytes of values."""
@@ -298,8 +295,15 @@ def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition
     entries, commit = replay.entries, replay.hard_state.commit
     last = entries[-1] if entries else start
     kept = {entry.index: requests[entry.index] for entry in entries if entry.index in requests}
-    writes = {index: operation for index, (operation, _) in kept.items() if operation}
-    unapplied = sum(index > db.stored.index and operation in _KEY_WRITES for index, operation in writes.items())
+    writes = {index: write for index, (write, _) in kept.items() if write.operation}
+    unapplied = [write for index, write in writes.items() if index > db.stored.index]
+    # An older db file may have been copied here, or the leader's snapshot may not be installed yet.
+    skipped = max(0, start.index - db.stored.index)
+    revision = db.revision + skipped + sum(write.operation in _KEY_WRITES for write in unapplied)
+    state = db.state.mark(
+        [(write.lease_id, write.operation == "lease_grant") for write in unapplied if write.lease_id],
+        has_pending_auth=any(write.operation.startswith("auth_") for write in unapplied),
+    )
     # Without a db file, only a log that begins with the first entry has all members.
     members, removed = _members_after(db.stored, entries, commit) if db.revision or not start.index else ((), ())
     member_id, cluster_id = decode_metadata(replay.metadata)
@@ -315,7 +319,8 @@ def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition
         changed=max((entry.index for entry in entries if entry.type != EntryType.NORMAL), default=0),
         writes=tuple(writes),
         checksums={index: checksum for index, (_, checksum) in kept.items()},
-        revision=db.revision + unapplied if db.revision else 0,
+        revision=revision if db.revision else 0,
+        state=StateMark() if skipped else state,
         members=members,
         removed=frozenset(removed),
     )
@@ -326,18 +331,25 @@ def _terms(entries: Sequence[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
     return tuple(entry for entry, last in zip(entries, before, strict=False) if entry[1] != last)
 
 
-def _write_in(entry: Entry) -> str:
-    """The operation of an entry that may change a client's data; empty for any other, such as balsadm's own lock."""
+class _Write(NamedTuple):
+    operation: str = ""
+    lease_id: int = 0
+    """Of a lease that it grants or revokes."""
+
+
+def _write_in(entry: Entry) -> _Write:
+    """Empty unless the entry may change a client's data, which balsadm's own lock does not."""
     if (request := store_request(entry)) is None:
-        return ""
-    operation = operation_of(request)
+        return _Write()
+    operation, lease_id = operation_of(request), 0
     if operation in ("lease_grant", "lease_revoke"):
-        is_write = getattr(request, operation).ID not in LOCK_IDS
+        lease_id = getattr(request, operation).ID
+        is_write = lease_id not in LOCK_IDS
     elif operation.startswith("auth_"):
         is_write = not operation.endswith(_AUTH_READS)
     else:
         is_write = operation in _KEY_WRITES and bool(written_keys(request))
-    return operation if is_write else ""
+    return _Write(operation, lease_id) if is_write else _Write()
 
 
 def _members_after(

@@ -27,13 +27,8 @@ from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.positions import (
-    DataPosition,
-    covers_every_quorum,
-    has_same_history,
-    read_positions,
-    stored_members,
-)
+from balsad.balsadm.operations.engine.histories import covers_every_quorum, has_same_history
+from balsad.balsadm.operations.engine.positions import DataPosition, read_positions, stored_members
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 

@@ -1,12 +1,17 @@
 """Comparison of the oldest and newest writes in a member's db file with the data that is kept.
 
 A cluster that is reinstalled with the same flags repeats its IDs, terms and indexes, so only content shows a member's
-history. A comparison returns True if the writes agree, False if one differs, and None if none can be compared.
+history. The history is DIFFERENT if one sampled write differs, the SAME if one agrees, and otherwise UNKNOWN:
+
+    the kept data                                                           one sampled put
+    has a write at that revision                                            SAME if it is equal, else DIFFERENT
+    has none, although it has reached and not compacted that revision       DIFFERENT
+    has compacted it, or has not reached it                                 UNKNOWN
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from typing import Final, TypeAlias, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -14,6 +19,7 @@ from google.protobuf.message import DecodeError
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.operations.engine.histories import Verdict, combine
 from balsad.balsadm.operations.engine.remote_db import read_db
 from balsad.client.client import Client
 from balsad.errors import CompactedError
@@ -59,46 +65,42 @@ def _decode(value: bytes) -> KeyValue:
         raise ValueError(str(error)) from error
 
 
-def compare_with_host(sample: Sample, host: MemberHost) -> bool | None:
+def compare_with_host(sample: Sample, host: MemberHost) -> Verdict:
     """Raises Problem for an unreachable host."""
-    return _read_if_readable(host, lambda view: _compare_with_db(sample, view))
+    return _read_if_readable(host, lambda view: _compare_with_db(sample, view)) or Verdict.UNKNOWN
 
 
-def compare_with_data_dir(sample: Sample, data_dir: str) -> bool | None:
+def compare_with_data_dir(sample: Sample, data_dir: str) -> Verdict:
     """The data dir is on this machine."""
     try:
         with open_view(DataDir(data_dir).db) as view:
             return _compare_with_db(sample, view)
     except (OpsError, StorageError, ValueError, LookupError, TypeError):
-        return None
+        return Verdict.UNKNOWN
 
 
-def _compare_with_db(sample: Sample, view: View) -> bool | None:
+def _compare_with_db(sample: Sample, view: View) -> Verdict:
     compacted, revision = compacted_revision(view), store_revision(view)
 
-    def compare(row: bytes, put: KeyValue) -> bool | None:
+    def compare(row: bytes, put: KeyValue) -> Verdict:
         if value := FileBuckets("", view).get(schema.KEY, row):
-            return _decode(value) == put
-        return False if compacted < put.mod_revision <= revision else None
+            return Verdict.SAME if _decode(value) == put else Verdict.DIFFERENT
+        return Verdict.DIFFERENT if compacted < put.mod_revision <= revision else Verdict.UNKNOWN
 
-    return _verdict(compare(row, put) for row, put in sample.items())
+    return combine(compare(row, put) for row, put in sample.items())
 
 
-async def compare_with_member(sample: Sample, client: Client, timeout_s: float) -> bool | None:
+async def compare_with_member(sample: Sample, client: Client, timeout_s: float) -> Verdict:
     """The member must have reached the sample's revisions. Raises RequestError."""
 
-    async def compare(put: KeyValue) -> bool | None:
+    async def compare(put: KeyValue) -> Verdict:
         try:
             kvs = (await client.kv.get(put.key, revision=put.mod_revision, serializable=True, timeout=timeout_s)).kvs
         except CompactedError:
             kvs = (await client.kv.get(put.key, serializable=True, timeout=timeout_s)).kvs
             if not kvs or kvs[0].mod_revision > put.mod_revision:
-                return None
-        return bool(kvs) and (kvs[0].mod_revision, kvs[0].value) == (put.mod_revision, put.value)
+                return Verdict.UNKNOWN
+        is_equal = bool(kvs) and (kvs[0].mod_revision, kvs[0].value) == (put.mod_revision, put.value)
+        return Verdict.SAME if is_equal else Verdict.DIFFERENT
 
-    return _verdict([await compare(put) for put in sample.values()])
-
-
-def _verdict(results: Iterable[bool | None]) -> bool | None:
-    known = [result for result in results if result is not None]
-    return all(known) if known else None
+    return combine([await compare(put) for put in sample.values()])

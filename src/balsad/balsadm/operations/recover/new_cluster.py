@@ -39,10 +39,12 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.data_gate import Displacement
+from balsad.balsadm.operations.engine.histories import Verdict, has_same_history
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
-from balsad.balsadm.operations.engine.lost_writes import Kept, KeptLog, KeptSnapshot, SnapshotMark
-from balsad.balsadm.operations.engine.positions import DataPosition, has_same_history, read_copy, read_positions
+from balsad.balsadm.operations.engine.kept_data import Kept, KeptLog, SnapshotMark
+from balsad.balsadm.operations.engine.kept_evidence import examine_snapshot, read_mark, with_samples
+from balsad.balsadm.operations.engine.positions import DataPosition, read_copy, read_positions
 from balsad.balsadm.operations.engine.same_keys import file_digest
 from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
@@ -124,19 +126,27 @@ class ClusterPlan:
 
 
 def make_data(
-    plan: ClusterPlan, snapshot: str, name: str, directory: str, *, is_partial: bool = False, is_salvaged: bool = False
+    plan: ClusterPlan,
+    snapshot: str,
+    name: str,
+    directory: str,
+    *,
+    is_partial: bool = False,
+    is_salvaged: bool = False,
+    salvaged_from: str = "",
 ) -> ClusterPlan:
     """Verify a source, and write the db and each new member's archive; returns the updated plan. Raises Problem.
 
     `is_salvaged`: `salvage` has just written the file, and so has checked its pages and started a member on it. Such a
-    file is used up, like a temporary one.
+    file is used up, like a temporary one. `salvaged_from`: see `SnapshotMark`.
     """
     hosts, db = [host for host in plan.hosts if host.name in plan.members], os.path.join(directory, NEW_DB)
     quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=0)
     if not is_salvaged:
         verify_source(snapshot, name)
     with open_view(snapshot) as original:
-        plan = replace(plan, source_mark=SnapshotMark.of(original, is_partial=is_partial), source_digest="")
+        mark = read_mark(original, is_partial=is_partial, salvaged_from=salvaged_from)
+        plan = replace(plan, source_mark=mark, source_digest="")
         plan = replace(plan, former_version=max(plan.former_version, cluster_series(original), key=series_of))
     plan = replace(plan, data_version=storage_version(snapshot))
     with os_errors_as("system", path=db):
@@ -197,15 +207,15 @@ class NewCluster(Operation[ClusterPlan]):
     def _kept(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         plan = self.plan
         if not plan.source:
-            return KeptSnapshot(plan.mark, hosts, positions)
+            return examine_snapshot(plan.mark, hosts, positions)
         if "fetch-source" in self.journal.done:
-            return KeptLog(self._copy).compared(hosts, positions, self._compare_with_copy)
+            return with_samples(KeptLog(self._copy), hosts, positions, self._compare_with_copy)
         source = choose(positions, plan.source if plan.is_fixed else "", plan.cluster_id)
         host = hosts[positions.index(source)]
         kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
-        return kept.compared(hosts, positions, lambda sample: compare_with_host(sample, host))
+        return with_samples(kept, hosts, positions, lambda sample: compare_with_host(sample, host))
 
-    def _compare_with_copy(self, sample: Sample) -> bool | None:
+    def _compare_with_copy(self, sample: Sample) -> Verdict:
         return compare_with_data_dir(sample, self.journal.path(COPY))
 
     @property

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from typing import Any
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -26,6 +27,7 @@ from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.mounts import require_mounted
+from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.certs.keys import KeyFile
@@ -162,7 +164,7 @@ class RebuildPlanner:
         self.output.say("rebuild.snapshot", backup=name)
         return self._make_data(plan, path, name)
 
-    def _make_data(self, plan: ClusterPlan, path: str, name: str, **options: bool) -> ClusterPlan:
+    def _make_data(self, plan: ClusterPlan, path: str, name: str, **options: Any) -> ClusterPlan:
         try:
             return make_data(replace(plan, stages_first=True), path, name, self.journal.directory, **options)
         except Problem as problem:
@@ -206,8 +208,9 @@ class RebuildPlanner:
         host = next((host for host in plan.hosts if wanted in ("", host.name)), None)
         if host is None:
             raise Problem("no-such-member", code=USAGE, name=wanted, known=names)
+        files = fingerprint(host)  # before the copy, so that it never stands for later writes
         path, is_complete = self.salvage(HostWork(host, plan.stamp))
-        return self._make_data(plan, path, host.name, is_partial=not is_complete, is_salvaged=True)
+        return self._make_data(plan, path, host.name, is_partial=not is_complete, is_salvaged=True, salvaged_from=files)
 
     def _refuse_if_repair_is_wrong(self, known: Membership) -> None:
         """Members that were not among the endpoints may serve, or have expired certificates."""

@@ -16,7 +16,8 @@ from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.transport.machine import FilesInUse
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.positions import DataPosition, has_same_history, read_positions
+from balsad.balsadm.operations.engine.histories import has_same_history
+from balsad.balsadm.operations.engine.positions import DataPosition, read_positions
 from balsad.server.env import Disk
 from balsad.server.raft.messages import HardState
 from balsad.server.storage import Wal, WalOptions, WalSnapshot

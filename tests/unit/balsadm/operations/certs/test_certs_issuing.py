@@ -79,6 +79,18 @@ def test_a_signing_request_has_the_same_key_and_names(key_type: str, tmp_path: P
     assert names == pem.extension(old, x509.SubjectAlternativeName)
 
 
+def test_missing_addresses_are_added_to_a_request_and_to_an_extended_certificate(tmp_path: Path) -> None:
+    pki = Pki()
+    key = pki.new_key()
+    (old,) = pem.parse(pki.leaf("etcd", key, ["10.0.0.31"]))
+    request = signing_request(old, key_file(tmp_path / "key.pem", key), ["etcd.local"])
+    extended = Issuer(pki.ca(), key_file(tmp_path / "ca-key.pem", pki.key)).extend(old, add_names=["etcd.local"])
+    assert pem.names(extended) == ["10.0.0.31", "etcd.local"]
+    assert request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value == pem.extension(
+        extended, x509.SubjectAlternativeName
+    )
+
+
 def test_the_key_of_another_ca_is_not_used(tmp_path: Path) -> None:
     pki = Pki()
     inventory = inventory_of(tmp_path, pki.ca(), pki.leaf("etcd", pki.new_key()))

@@ -16,9 +16,11 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.operations.engine.histories import covers_every_quorum
 from balsad.balsadm.operations.engine.journal import Journal, new_stamp
-from balsad.balsadm.operations.engine.lost_writes import KeptLog, LostWrites
-from balsad.balsadm.operations.engine.positions import DataPosition, covers_every_quorum
+from balsad.balsadm.operations.engine.kept_data import KeptLog
+from balsad.balsadm.operations.engine.lost_writes import LostWrites
+from balsad.balsadm.operations.engine.positions import DataPosition
 from balsad.balsadm.operations.engine.runner import KINDS
 
 MEMBERS = tuple(KnownMember(name=f"m{number}", id=str(number)) for number in (1, 2, 3))

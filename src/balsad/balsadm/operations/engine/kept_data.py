@@ -1,0 +1,365 @@
+"""Which writes in a member's data are missing from the data that survives an operation.
+
+Everything here is a pure function of evidence that kept_evidence.py has read. The statement in a plan and the data
+gate both get their answers from it. In each table, the first row that applies decides.
+
+A member whose history is DIFFERENT loses all its writes. An UNKNOWN history is treated as the same, and the statement
+says that it could not be compared.
+
+KeptLog: the log of one member, the source, from which a new cluster is made
+
+    the member                                          history         loses
+    its sampled writes differ from the source's         DIFFERENT
+    has no readable log                                 by the samples  at least the revisions above the source's
+    its log contradicts the source's (histories.py)     DIFFERENT
+    its log ends no later than the source's             by the samples  nothing
+    it or the source only reports its position          by the samples  the revisions above the source's
+    its log overlaps the source's                       by the samples  the writes after the last common entry
+    has no readable db file                             by the samples  all its writes
+    anything else                                       by the samples  at most the revisions above the source's db
+
+    Without samples, the history is the SAME: they are left out if the logs share a request, or there are no keys.
+
+KeptSnapshot: a backup, a snapshot file or salvaged data
+
+    the member                                          history
+    its files were salvaged whole, and are unchanged    SAME, and it loses nothing
+    has not reached the snapshot's revision             DIFFERENT
+    the snapshot has no revisions                       SAME with a common member ID, else DIFFERENT
+    only reports its position                           UNKNOWN
+    has compacted the last row, and has other IDs       DIFFERENT
+    its db file has the snapshot's last row             SAME if it is equal, else DIFFERENT
+    its db file lacks that row, and has not compacted   DIFFERENT
+    anything else                                       UNKNOWN with a common member ID, else DIFFERENT
+
+    A member whose db file is behind the snapshot, or whose history is UNKNOWN, then takes the best verdict among the
+    logs that its own does not contradict. A member of the snapshot's history loses the revisions above it, and also:
+
+    its users and roles                                 its leases
+    a digest is unknown                 UNKNOWN         a digest is unknown, or both have many     UNKNOWN
+    its log has changes to them         DIFFERENT       the digests are equal                      SAME
+    the digests are equal               SAME            anything else                              DIFFERENT
+    it is behind the snapshot           SAME
+    anything else                       DIFFERENT
+
+KeptCluster: the running cluster, from which one member is removed or replaced
+
+    the member                                          history
+    has neither a log nor a db file                     SAME; UNKNOWN if it runs and its files are in use
+    has another cluster ID                              DIFFERENT
+    has committed or applied more than the cluster      DIFFERENT
+    has removed a member of the cluster                 DIFFERENT
+    has no keys                                         SAME
+    anything else                                       by the samples
+
+    A member of the cluster's history loses nothing.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+
+from balsad.balsadm.operations.engine.auth_and_leases import MANY, StateMark
+from balsad.balsadm.operations.engine.histories import Verdict, compare_logs, covers_every_quorum, has_same_history
+from balsad.balsadm.operations.engine.lost_writes import Bound, Loss, LossKind
+from balsad.balsadm.operations.engine.positions import DataPosition
+from balsad.server.storage import schema
+
+
+class Kept(ABC):
+    """The data that survives."""
+
+    @abstractmethod
+    def history(self, position: DataPosition) -> Verdict:
+        """Whether the member's data is of the same history."""
+
+    @abstractmethod
+    def lacks(self, position: DataPosition) -> Loss | None:
+        """None if it contains every write that can be read in the member's files."""
+
+    @abstractmethod
+    def follows(self, position: DataPosition) -> bool:
+        """Whether it will also contain the writes that the member accepts from now on."""
+
+    @abstractmethod
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        """Whether every acknowledged write is in it, or in one of these members' files."""
+
+    def can_compare(self, position: DataPosition) -> bool:
+        return position.has_log
+
+    def covers_only_keys(self, position: DataPosition) -> bool:
+        """Whether `lacks` may omit changes to users, roles and leases."""
+        return False
+
+
+# ---- the log of one member
+
+
+@dataclass(frozen=True, slots=True)
+class KeptLog(Kept):
+    source: DataPosition
+    follows_source: bool = False
+    """Whether the source is yet to be copied."""
+    follows_newest: bool = False
+    """Whether the source is chosen again once all members have stopped."""
+    samples: Mapping[str, Verdict] = field(default_factory=dict)
+    """By name, for each member that `needs_samples`: whether the source has the writes sampled from its db file."""
+
+    def needs_samples(self, position: DataPosition) -> bool:
+        """Whether it has keys, and the logs leave its history open."""
+        if position.revision <= 1 or (position.name, position.end) == (self.source.name, self.source.end):
+            return False
+        return not position.has_log or compare_logs(self.source, position) is Verdict.UNKNOWN
+
+    def history(self, position: DataPosition) -> Verdict:
+        if position.has_log and not has_same_history(self.source, position):
+            return Verdict.DIFFERENT
+        return self.samples.get(position.name, Verdict.SAME)
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        source = self.source
+        if self.history(position) is Verdict.DIFFERENT:
+            return _whole_history(position)
+        if not position.has_log:
+            return _revisions(position, source.revision) if source.revision else None
+        if position.end <= source.end:
+            return None  # Raft's own rule: the more recent log has all that the other one has acknowledged
+        if source.is_reported or position.is_reported:
+            return _revisions(position, source.revision, source_may_have_more=source.is_reported)
+        if (common := _last_common_index(source, position)) is not None:
+            return _entries(position, common)
+        if not position.revision:
+            return _whole_history(position)
+        revisions = _revisions(position, source.db_revision, source_may_have_more=not source.has_exact_revision)
+        return revisions or _entries(position, source.commit)
+
+    def covers_only_keys(self, position: DataPosition) -> bool:
+        if (loss := self.lacks(position)) is not None:
+            return loss.kind is LossKind.REVISIONS
+        is_reported = self.source.is_reported or position.is_reported
+        return is_reported and position.end > self.source.end
+
+    def follows(self, position: DataPosition) -> bool:
+        if self.follows_newest:
+            return not position.cluster_id or self._is_related(position)
+        return self.follows_source and position.name == self.source.name
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return _covers_newest([self.source, *filter(self._is_related, positions)])
+
+    def _is_related(self, position: DataPosition) -> bool:
+        return position.has_log and self.history(position) is not Verdict.DIFFERENT
+
+
+def _last_common_index(source: DataPosition, position: DataPosition) -> int | None:
+    indexes = range(source.index, max(source.begins, position.begins) - 1, -1)
+    return next((index for index in indexes if source.term_at(index) == position.term_at(index)), None)
+
+
+# ---- a snapshot
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SnapshotMark:
+    """Where a snapshot ends, and what shows that a member's data continues it. A snapshot has no cluster ID."""
+
+    revision: int = 0
+    member_ids: tuple[str, ...] = ()
+    last_row: str = ""
+    """The key of its newest row in the bucket `key`, in hexadecimal."""
+    last_row_crc: int = 0
+    is_partial: bool = False
+    """Whether it was salvaged, and may lack writes below its revision."""
+    salvaged_from: str = ""
+    """The fingerprint of the files that it was salvaged from."""
+    state: StateMark = field(default_factory=StateMark)
+
+    @property
+    def last_row_revision(self) -> int:
+        return schema.decode_revision(bytes.fromhex(self.last_row))[0] if self.last_row else 0
+
+    def has_all_of(self, position: DataPosition) -> bool:
+        """Whether it was salvaged without a loss from the files as they are now."""
+        is_origin = bool(self.salvaged_from) and self.salvaged_from == position.fingerprint
+        return is_origin and not self.is_partial and position.db_revision <= self.revision
+
+
+class LastRow(Enum):
+    """What a member's db file has in the place of a snapshot's last row."""
+
+    EQUAL = auto()
+    OTHER = auto()
+    ABSENT = auto()
+    UNREAD = auto()
+    """The file has not reached that revision, or could not be read."""
+
+
+def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow) -> Verdict:
+    """From this member's files alone. A reinstallation or `etcdutl snapshot restore` can repeat the member IDs."""
+    if mark.has_all_of(position):
+        return Verdict.SAME
+    if position.revision < max(1, mark.revision):
+        return Verdict.DIFFERENT
+    has_same_ids = not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
+    if mark.revision <= 1:
+        return Verdict.SAME if has_same_ids else Verdict.DIFFERENT
+    if position.is_reported:
+        return Verdict.UNKNOWN
+    is_compacted = mark.last_row_revision <= position.compacted
+    if is_compacted and not has_same_ids:
+        return Verdict.DIFFERENT
+    if row is LastRow.EQUAL:
+        return Verdict.SAME
+    if row is LastRow.OTHER or (row is LastRow.ABSENT and not is_compacted):
+        return Verdict.DIFFERENT
+    return Verdict.UNKNOWN if has_same_ids else Verdict.DIFFERENT
+
+
+def compare_auth(mark: SnapshotMark, position: DataPosition) -> Verdict:
+    """Whether the snapshot has all changes to the users and roles of a member of its history."""
+    kept, own = mark.state, position.state
+    if not kept.auth_digest or not own.auth_digest:
+        return Verdict.UNKNOWN
+    if own.has_pending_auth:
+        return Verdict.DIFFERENT
+    is_behind = own.auth_revision < kept.auth_revision and position.revision <= mark.revision
+    return Verdict.SAME if own.auth_digest == kept.auth_digest or is_behind else Verdict.DIFFERENT
+
+
+def compare_leases(mark: SnapshotMark, position: DataPosition) -> Verdict:
+    kept, own = mark.state.lease_digest, position.state.lease_digest
+    if not kept or not own or kept == own == MANY:
+        return Verdict.UNKNOWN
+    return Verdict.SAME if kept == own else Verdict.DIFFERENT
+
+
+@dataclass(frozen=True, slots=True)
+class KeptSnapshot(Kept):
+    mark: SnapshotMark
+    verdicts: Sequence[tuple[DataPosition, Verdict]]
+    """Each examined member, with the result of `continues_snapshot`."""
+
+    def history(self, position: DataPosition) -> Verdict:
+        own = next(verdict for other, verdict in self.verdicts if other == position)
+        if not position.has_log or (own is Verdict.DIFFERENT and position.db_revision >= self.mark.revision):
+            return own
+        found = {verdict for other, verdict in self.verdicts if other.has_log and has_same_history(other, position)}
+        found.add(own)
+        return next((verdict for verdict in (Verdict.SAME, Verdict.UNKNOWN) if verdict in found), Verdict.DIFFERENT)
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        if not position.revision or self.mark.has_all_of(position):
+            return None
+        if self.history(position) is Verdict.DIFFERENT:
+            return _whole_history(position)
+        loss = _revisions(position, max(1, self.mark.revision))
+        auth, leases = (verdict is Verdict.DIFFERENT for verdict in self._compare_state(position))
+        if auth or leases:
+            return replace(loss or _loss(position, LossKind.NO_KEYS, 0), auth=auth, leases=leases)
+        return loss
+
+    def covers_only_keys(self, position: DataPosition) -> bool:
+        return self.history(position) is not Verdict.DIFFERENT and Verdict.UNKNOWN in self._compare_state(position)
+
+    def _compare_state(self, position: DataPosition) -> tuple[Verdict, Verdict]:
+        """A member that is behind the snapshot's revision has nothing newer."""
+        if position.revision < self.mark.revision or self.mark.has_all_of(position):
+            return Verdict.SAME, Verdict.SAME
+        return compare_auth(self.mark, position), compare_leases(self.mark, position)
+
+    def follows(self, position: DataPosition) -> bool:
+        return False
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return not self.mark.is_partial and _covers_newest(list(filter(self.can_compare, positions)))
+
+    def can_compare(self, position: DataPosition) -> bool:
+        return position.has_log and bool(position.revision) and not self.mark.is_partial
+
+
+# ---- the running cluster
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptCluster(Kept):
+    """The other members, as they responded after the files were read. So they are not behind one of their own."""
+
+    cluster_id: int = 0
+    index: int = 0
+    revision: int = 0
+    member_ids: frozenset[str] = frozenset()
+    samples: Verdict = Verdict.UNKNOWN
+    """Whether they have the writes sampled from the member's db file."""
+
+    def history(self, position: DataPosition) -> Verdict:
+        if not position.has_data:
+            return Verdict.UNKNOWN if position.is_reported else Verdict.SAME
+        is_ahead = position.commit > self.index or position.db_revision > self.revision
+        has_split = not self.member_ids.isdisjoint(position.removed)  # --force-new-cluster
+        if position.cluster_id not in (0, self.cluster_id) or is_ahead or has_split:
+            return Verdict.DIFFERENT
+        if position.revision <= 1 and self.samples is Verdict.UNKNOWN:
+            return Verdict.SAME
+        return self.samples
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        return None if self.follows(position) else _whole_history(position)
+
+    def follows(self, position: DataPosition) -> bool:
+        return self.history(position) is not Verdict.DIFFERENT
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return True
+
+
+# ---- the size of a loss
+
+
+def _entries(position: DataPosition, after: int) -> Loss | None:
+    count = sum(index > after for index in position.writes)
+    return _loss(position, LossKind.ENTRIES, count) if count else None
+
+
+def _revisions(position: DataPosition, after: int, *, source_may_have_more: bool = False) -> Loss | None:
+    if position.revision <= after:
+        return None
+    if not position.has_log or position.is_reported:  # its log may have more
+        bound = Bound.AT_LEAST
+    elif source_may_have_more or not position.has_exact_revision:
+        bound = Bound.AT_MOST
+    else:
+        bound = Bound.EXACT
+    return replace(_loss(position, LossKind.REVISIONS, position.revision - after, after + 1), bound=bound)
+
+
+def _whole_history(position: DataPosition) -> Loss | None:
+    if not position.has_writes:
+        return None
+    if not position.revision:  # its db cannot be read
+        return _loss(position, LossKind.ENTRIES, position.index if position.begins else len(position.writes))
+    count = max(position.revision - 1, len(position.writes))
+    loss = _loss(position, LossKind.HISTORY, count, min(2, position.revision))
+    return loss if position.has_log else replace(loss, bound=Bound.AT_LEAST)
+
+
+def _loss(position: DataPosition, kind: LossKind, count: int, first_revision: int = 0) -> Loss:
+    return Loss(
+        member=position.name,
+        kind=kind,
+        cluster_id=f"{position.cluster_id:x}",
+        count=count,
+        first_revision=first_revision,
+        last_revision=position.revision,
+        last_write=position.last_write,
+    )
+
+
+def _covers_newest(positions: Sequence[DataPosition]) -> bool:
+    """Checks the cluster with the most examined members."""
+    ids = [position.cluster_id for position in positions]
+    newest = max(positions, key=lambda log: (ids.count(log.cluster_id), log.end), default=None)
+    return newest is not None and covers_every_quorum(newest, positions)

@@ -1,0 +1,113 @@
+"""Reads what kept_data.py needs besides the members' positions. It decides nothing. All functions raise Problem."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from itertools import cycle
+
+from balsad.balsadm.base.problem import ignored
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.engine.auth_and_leases import read_state
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.histories import Verdict
+from balsad.balsadm.operations.engine.kept_data import (
+    KeptCluster,
+    KeptLog,
+    KeptSnapshot,
+    LastRow,
+    SnapshotMark,
+    continues_snapshot,
+)
+from balsad.balsadm.operations.engine.positions import DataPosition, stored_members
+from balsad.balsadm.operations.engine.remote_db import read_db
+from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_member, read_sample
+from balsad.errors import PermissionDeniedError, UserEmptyError
+from balsad.server.offline.db_file import last_revision, store_revision
+from balsad.server.offline.db_store import FileBuckets
+from balsad.server.storage import schema
+from balsad.server.storage.bolt import View
+
+
+def with_samples(
+    kept: KeptLog, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], compare: Callable[[Sample], Verdict]
+) -> KeptLog:
+    """`compare` looks a sample up in the source's db file."""
+    pairs = zip(hosts, positions, strict=True)
+    return replace(
+        kept, samples={log.name: compare(read_sample(host)) for host, log in pairs if kept.needs_samples(log)}
+    )
+
+
+def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") -> SnapshotMark:
+    rows = FileBuckets("", view).scan(schema.KEY, last_revision(view).to_bytes(8), None, 1)
+    key, value = rows[0] if rows else (b"", b"")
+    return SnapshotMark(
+        revision=max(1, store_revision(view)),
+        member_ids=tuple(member.id for member in stored_members(view).members),
+        last_row=key.hex(),
+        last_row_crc=zlib.crc32(value),
+        is_partial=is_partial,
+        salvaged_from=salvaged_from,
+        state=read_state(view).mark(),
+    )
+
+
+def examine_snapshot(
+    mark: SnapshotMark, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]
+) -> KeptSnapshot:
+    rows = on_all(list(zip(hosts, positions, strict=True)), lambda pair: _read_last_row(mark, *pair))
+    pairs = zip(positions, rows, strict=True)
+    return KeptSnapshot(mark, [(position, continues_snapshot(mark, position, row)) for position, row in pairs])
+
+
+def _read_last_row(mark: SnapshotMark, host: MemberHost, position: DataPosition) -> LastRow:
+    if mark.last_row and not position.is_reported and mark.last_row_revision <= position.db_revision:
+        with ignored("system"):  # a damaged page
+            value = read_db(host, lambda view: view.get(schema.KEY, bytes.fromhex(mark.last_row)))
+            if value is None:
+                return LastRow.ABSENT
+            return LastRow.EQUAL if zlib.crc32(value) == mark.last_row_crc else LastRow.OTHER
+    return LastRow.UNREAD
+
+
+def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, position: DataPosition) -> KeptCluster:
+    """The members other than `member_id`, whose files on `host` are at `position`."""
+    if not position.has_data:
+        return KeptCluster()
+    sample = read_sample(host)
+
+    def probe() -> list[MemberStatus] | None:
+        cluster.serving(cluster.client.endpoints)  # they learn the commit index from this read
+        members = [member for member in cluster.probe() if member_id != member.member.ID]
+        return members if any(member.is_alive for member in members) else None
+
+    others = cluster.until("members", probe)
+    alive = [member for member in others if member.is_alive]
+    revision = max(member.revision for member in alive)
+    kept = KeptCluster(
+        cluster_id=others[0].cluster_id,
+        index=max(member.status.raftIndex for member in alive if member.status is not None),
+        revision=revision,
+        member_ids=frozenset(f"{member.member.ID:x}" for member in others),
+    )
+    if kept.history(position) is Verdict.DIFFERENT:
+        return kept  # samples could not change that
+    reached = {row: put for row, put in sample.items() if put.mod_revision <= revision}
+    endpoints = [member.endpoint for member in alive if member.revision == revision]
+    return replace(kept, samples=_compare_with_cluster(cluster, reached, endpoints))
+
+
+def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Sequence[str]) -> Verdict:
+    alternating = cycle(endpoints)
+
+    def compare() -> Verdict:
+        try:
+            return cluster.at(next(alternating), lambda client: compare_with_member(sample, client, cluster.timeout_s))
+        except (PermissionDeniedError, UserEmptyError):
+            return Verdict.UNKNOWN
+
+    return cluster.settled(compare) if sample else Verdict.UNKNOWN
