@@ -14,6 +14,7 @@ Only this package runs scripts on a host, and only `supervisors` knows the kinds
                                       questions and changes that are the same for every kind of host
     mounts.py                         whether the disks of a member's data and WAL are mounted
     defragmentation.py                the space for a defragmentation, and the files that a failed one leaves
+    owner_records.py                  the user that a member with a start command was last seen running as
     rejoining.py                      whether a member would return to its cluster after a restart
     host_script.py                    the script of `--print`
     scripts/                          the shell functions of these modules

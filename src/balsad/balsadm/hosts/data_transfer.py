@@ -8,8 +8,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.base.disk_space import check_space, require_space
+from balsad.balsadm.base.disk_space import RESERVE_BYTES, check_space, require_space
 from balsad.balsadm.base.files import create_private
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.host_script import archive_name, write_script
@@ -104,12 +107,31 @@ class HostWork:
     def fetch_data_dir(self, data_dir: str) -> None:
         """Replace a local directory with a copy of the member's data dir."""
         shutil.rmtree(data_dir, ignore_errors=True)
-        directories = filter(None, (f"{self.host.data_dir}/member/", self.host.wal_dir))
-        sizes_kib = machine_of(self.host).run(_SCRIPT.call("used_kib", *directories), timeout_s=DISK_WORK_S).split()
-        size_bytes = 1024 * sum(int(size) for size in sizes_kib if size.isdecimal())
+        size_bytes = self._used_bytes(*filter(None, (f"{self.host.data_dir}/member/", self.host.wal_dir)))
         require_space(data_dir, size_bytes)
         with stage("progress.fetch", size_bytes) as advance:
             self.fetch(".", os.path.join(data_dir, "member"), advance)
+
+    def _used_bytes(self, *directories: str) -> int:
+        sizes_kib = machine_of(self.host).run(_SCRIPT.call("used_kib", *directories), timeout_s=DISK_WORK_S).split()
+        return 1024 * sum(int(size) for size in sizes_kib if size.isdecimal())
+
+    def require_space_to_replace(self, db_bytes: int) -> None:
+        """`require_space` for one member of a running cluster, whose own data may be what takes the space."""
+        try:
+            self.require_space(db_bytes)
+        except Problem as problem:
+            host = self.host
+            if problem.id != "disk-space":
+                raise
+            path = f"{host.data_dir}/member"
+            own_bytes, free = self._used_bytes(f"{path}/"), free_bytes(machine_of(host), host.data_dir) or 0
+            if free + own_bytes < db_bytes + RESERVE_BYTES:
+                raise
+            move = host.command_from_here(command_line("mv", path, "DIRECTORY-ON-ANOTHER-DISK"))
+            commands = " && ".join(filter(None, (supervisor_of(host).stop_command(), move)))
+            facts = problem.facts | {"member": host.name, "own": humanize_bytes(own_bytes), "commands": commands}
+            raise Problem("old-data-takes-space", code=REFUSED, **facts) from problem
 
     def require_space(self, db_bytes: int) -> None:
         """Raises Problem unless the host has space for a db of this size beside its present data."""

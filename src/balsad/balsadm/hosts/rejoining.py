@@ -37,12 +37,24 @@ def require_rejoins(
     ):
         return
     values = {name: value for name, value in {**stored.flags, **changes}.items() if value}
-    if values.get("force-new-cluster", "").lower() in ("1", "t", "true"):
+    if _is_forced(values):
         raise Problem("forces-new-cluster", code=REFUSED, member=member.name)
     if member.running is not None and not may_move:
         defaults = _DEFAULTS if stored.settings.is_direct else {}
         with suppress(FilesInUse):  # its sockets cannot be seen either
             _require_listeners(member.host, member.running.pid, defaults | values, endpoints)
+
+
+def forces_new_cluster(member: Installation) -> bool:
+    """Whether its next start would remove all other members. If its settings are hidden, its process stands in."""
+    stored = member.next_start
+    is_known = stored is not None and stored.flags and supervisor_of(member.host).starts_stored_settings
+    server = stored if is_known else member.running
+    return server is not None and _is_forced(server.flags)
+
+
+def _is_forced(settings: Mapping[str, str]) -> bool:
+    return settings.get("force-new-cluster", "").lower() in ("1", "t", "true")
 
 
 def require_intact_files(member: Installation) -> None:

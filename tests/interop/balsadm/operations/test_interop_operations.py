@@ -370,6 +370,22 @@ def test_a_member_that_was_removed_by_hand_is_recovered_at_its_recorded_address(
     run(run("recover member m3", 2, "no-such-member")["next"][0])
 
 
+def test_adding_a_member_warns_of_a_force_new_cluster_that_is_still_set(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch, size=2) as cluster:
+        survivor, lost = cluster.hosts
+        for host in cluster.hosts:
+            host.kill()
+        shutil.rmtree(lost.data_dir)
+        survivor.flags = ["--force-new-cluster"]
+        survivor.write_script(cluster.initial)
+        survivor.start()
+        cluster.wait(survivor)
+
+        findings = run(f"recover member m2 --peer-url {lost.peer_url}")["findings"]
+
+    assert [finding["about"] for finding in findings if finding["id"] == "force-new-cluster-set"] == ["m1"]
+
+
 def test_the_cluster_file_keeps_the_only_endpoint_that_works(single):
     balsadm("status")  # records the members
     single[0].kill()

@@ -270,6 +270,12 @@ def test_the_member_with_the_deviating_clock_is_named_even_if_it_is_the_leader()
     assert (finding.about, finding.facts) == ("etcd01", {"other": "etcd02", "seconds": 59})
 
 
+def test_no_upgrade_is_advised_that_skips_a_release_series() -> None:
+    findings = [finding for finding in diagnose(with_member(3, version="3.7.5")) if finding.id == "version-mixed"]
+
+    assert [finding.remedy for finding in findings] == ["balsadm upgrade --check --to 3.6"] * 2
+
+
 def test_a_database_that_shrank_is_not_predicted_to_fill_up() -> None:
     """After defragmenting the growth is counted from the new size on."""
     shrank = (BackupFacts(taken=NOW - 2 * DAY, state="proven", member="etcd02", size=2_000_000_000), *HEALTHY.backups)

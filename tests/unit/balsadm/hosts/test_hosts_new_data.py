@@ -4,15 +4,21 @@ import os
 import shutil
 import tarfile
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.disk_space import RESERVE_BYTES
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts import data_transfer, placement
+from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.owner_records import recorded_owner
 from balsad.balsadm.hosts.transport.machine import HostFailed
+from tests.kit.programs.fake_etcd import running
 
 STAMP = "20260102-000000"
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files to another user")
@@ -106,3 +112,38 @@ def test_a_directory_that_cannot_be_created_is_refused(field, parent, host, tmp_
 def test_a_start_command_that_fails_is_quoted(host):
     with pytest.raises(HostFailed, match=r"spawn error.*exit code 7"):
         supervisor_of(replace(host, start="echo 'etcd: ERROR (spawn error)'; exit 7")).start()
+
+
+@pytest.mark.slow
+def test_the_user_of_a_running_member_is_remembered_for_its_start_command(tmp_path):
+    urls = ["http://127.0.0.1:1"]
+    with running(tmp_path, "m1", f"http://{tmp_path.name}.invalid:1") as data:
+        settings = {"ssh": "", "data-dir": str(data), "stop": "true", "start": "supervisorctl start etcd"}
+        find_host("m1", urls, settings)
+    shutil.rmtree(data)
+
+    host = find_host("m1", urls, settings)
+
+    assert (host.user, refusal(host)) == (f"{os.geteuid()}:{os.getegid()}", None)
+    assert find_host("m1", urls, settings | {"start": "supervisorctl start other"}).user == ""
+
+
+def test_a_stored_record_of_a_user_is_read():
+    shutil.copytree(Path(__file__).with_name("samples"), os.environ["BALSAD_STATE_DIR"], dirs_exist_ok=True)
+    host = MemberHost(name="m2", ssh="10.0.0.32", data_dir="/data/etcd", start="supervisorctl start etcd")
+
+    assert recorded_owner(host) == "998:997"
+
+
+@pytest.mark.parametrize(("db_bytes", "problem_id"), [(500_000, "old-data-takes-space"), (5_000_000, "disk-space")])
+def test_a_member_whose_old_data_takes_the_space_is_told_to_move_it(db_bytes, problem_id, host, tmp_path, monkeypatch):
+    (tmp_path / "data/member").mkdir(parents=True)
+    with open(tmp_path / "data/member/db", "wb") as file:
+        file.write(os.urandom(1_000_000))
+        os.fsync(file.fileno())
+    monkeypatch.setattr(data_transfer, "free_bytes", lambda *_: RESERVE_BYTES)
+
+    with pytest.raises(Problem) as raised:
+        HostWork(host, STAMP).require_space_to_replace(db_bytes)
+
+    assert (raised.value.id, raised.value.code) == (problem_id, 3)

@@ -12,6 +12,7 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.availability import url_test_command
 from balsad.balsadm.doctor.facts import Facts, Finding, MemberFacts, address, is_loopback, urls_of
+from balsad.balsadm.hosts.model.release import intermediate_series, series_name
 
 T = TypeVar("T")
 _IN_SYNC: Final = 1000
@@ -121,10 +122,15 @@ def _skew_s(member: MemberFacts, other: MemberFacts) -> float:
 
 def version_mixed(facts: Facts) -> Iterator[Finding]:
     newest = max((member.minor_version for member in facts.responding), default=())
+    oldest = min((member.minor_version for member in facts.responding if len(member.minor_version) > 1), default=())
+    following = series_name(intermediate_series(oldest, newest, newest)) if oldest else ""
     for member in facts.responding:
         if member.minor_version != newest:
-            fields = {"found": member.version, "wanted": ".".join(map(str, newest))}
-            yield Finding(id="version-mixed", about=member.name, remedy=member.start, facts=fields)
+            fields, remedy = {"found": member.version, "wanted": series_name(newest)}, member.start
+            if following:
+                fields |= {"state": "skips", "following": following}
+                remedy = f"balsadm upgrade --check --to {following}"
+            yield Finding(id="version-mixed", about=member.name, remedy=remedy, facts=fields)
 
 
 # ---- URLs and names

@@ -23,6 +23,18 @@ def series_name(series: tuple[int, ...]) -> str:
     return ".".join(map(str, series))
 
 
+def intermediate_series(lowest: tuple[int, ...], highest: tuple[int, ...], wanted: tuple[int, ...]) -> tuple[int, ...]:
+    """The series that members from `lowest` to `highest` must run before `wanted`; empty if there is none.
+
+    etcd's cluster version changes by one minor release at a time.
+    """
+    if wanted[1] > lowest[1] + 1:
+        return lowest[0], lowest[1] + 1
+    if wanted[1] < highest[1] - 1:
+        return highest[0], highest[1] - 1
+    return ()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Release:
     version: str

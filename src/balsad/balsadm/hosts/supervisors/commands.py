@@ -14,6 +14,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
+from balsad.balsadm.hosts.owner_records import record_owner, recorded_owner
 from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, Scan, ServiceInstaller, Surveyor
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.static_pod.supervisor import KUBEADM_MANIFEST, StaticPodSupervisor
@@ -135,10 +136,13 @@ class CommandSupervisor(ShellSupervisor):
         if not self.host.start:
             return super().data_user(member, survey)
         if member.running is not None and member.running.user:
+            if not _is_defined(member):
+                record_owner(self.host, member.running.user)
             return member.running.user
         if _is_defined(member):
             return super().data_user(member, survey)
-        return survey.sudo_user if survey.sudo_user and self._keeps_user(member) else ""
+        recorded = recorded_owner(self.host)
+        return survey.sudo_user if (survey.sudo_user or recorded) and self._keeps_user(member) else recorded
 
     def _keeps_user(self, member: Installation) -> bool:
         """A start command runs as the ssh user. So does the server, if the command itself starts it."""

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
@@ -15,6 +16,7 @@ from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.rejoining import forces_new_cluster
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.output.printer import Output
@@ -122,6 +124,8 @@ def take_baseline(cluster: ClusterClient, connection: Connection, output: Output
         return inspect_installation(known_member(member), connection.host_settings(member.name))
 
     installations = on_all(others, inspect)
+    if intent.joined and not intent.installed:  # `member add` has said so in its plan
+        report_forced_members(output, installations)
     inspected = [found.host for found in installations if found.host.data_dir and found.problem is None]
     # The operation does not change these hosts, so it does not depend on access to them.
     if skipped := [found.name for found in installations if found.host not in inspected]:
@@ -139,6 +143,14 @@ def take_baseline(cluster: ClusterClient, connection: Connection, output: Output
         healthy=tuple(f"{member.member.ID:x}" for member in members if member.is_healthy),
         hosts=(*intent.hosts, *inspected),
     )
+
+
+def report_forced_members(output: Output, members: Iterable[Installation]) -> None:
+    """For an operation that adds a member. A repair by hand with --force-new-cluster often leaves that setting."""
+    for member in filter(forces_new_cluster, members):
+        remedy = command_line("balsadm", "restart", member.name, "--unset", "force-new-cluster")
+        is_editable = member.next_start is not None and member.next_start.settings is not None
+        output.find("force-new-cluster-set", about=member.name, remedy=remedy if is_editable else "")
 
 
 def known_member(status: MemberStatus) -> KnownMember:

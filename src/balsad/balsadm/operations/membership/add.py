@@ -32,7 +32,7 @@ from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.gate import Disruption, require_healthy
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
-from balsad.balsadm.operations.engine.intent import Intent, MemberChange
+from balsad.balsadm.operations.engine.intent import Intent, MemberChange, report_forced_members
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.engine.observation import await_healthy
@@ -96,6 +96,7 @@ def plan_add(
         if not any(map(is_host_specific, member.member.peerURLs)):
             raise Problem("peer-url-local", code=REFUSED, member=member.name, url=member.member.peerURLs[0])
     inspected = inspect_members(session, cluster)
+    report_forced_members(output, inspected)
     model = _choose_model(output, inspected, request)
     # The new member gets the program that is on the model's disk, which need not be the one that the model runs.
     running = next((member.status.version for member in members if member.name == model.name and member.status), "")

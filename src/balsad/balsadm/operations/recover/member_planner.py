@@ -71,7 +71,7 @@ class MemberPlanner:
         db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
         require_space(journal.directory, (3 if script_dir else 1) * db_bytes)  # --print also writes archives
         if not script_dir:
-            HostWork(host, journal.stamp).require_space(db_bytes)
+            HostWork(host, journal.stamp).require_space_to_replace(db_bytes)
         plan = MemberPlan(
             member=old.name,
             old_id=old.member.ID,

@@ -17,7 +17,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.installers import Task, own_command
-from balsad.balsadm.hosts.model.release import Release, numbers, series_name, series_of
+from balsad.balsadm.hosts.model.release import Release, intermediate_series, numbers, series_name, series_of
 from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
 from balsad.balsadm.hosts.transport.machine import FilesInUse
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
@@ -84,9 +84,8 @@ class UpgradeCheck:
         highest = max(series_of(member.version) for member in self.members)
         if not _OLDEST <= wanted <= _NEWEST or lowest < _OLDEST or wanted < min(highest, OLDEST_DOWNGRADE):
             yield _error("upgrade-unsupported", "", "", found=series_name(highest), wanted=series_name(wanted))
-        elif wanted[1] > lowest[1] + 1 or wanted[1] < highest[1] - 1:
-            start, step = (lowest, 1) if wanted > lowest else (highest, -1)
-            following = series_name((start[0], start[1] + step))
+        elif between := intermediate_series(lowest, highest, wanted):
+            start, following = lowest if between < wanted else highest, series_name(between)
             facts = {"found": series_name(start), "wanted": series_name(wanted), "following": following}
             yield _error("upgrade-skips", "", f"balsadm upgrade --check --to {following}", **facts)
         elif wanted > lowest and (minimum := _MINIMUM_BEFORE.get(wanted)):

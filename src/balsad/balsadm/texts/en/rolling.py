@@ -32,6 +32,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.roll-timeout": "{member} did not become healthy and catch up within {seconds} s. See balsadm doctor",
     "problem.roll-other-data": "{member} is at revision {found} after its restart, but was at {expected} before: it has started with other data. Stop it, correct the data directory in its settings, and start it again. Then run `balsadm doctor`.",
     "problem.forces-new-cluster": "The settings of {member} enable force-new-cluster, so its next start would remove all other members. Nothing was changed. Remove it from the settings, or run `balsadm restart --unset force-new-cluster`.",
+    "finding.force-new-cluster-set": "{about} still has force-new-cluster set. Its next start would remove all other members, including the one that is being added. Remove that setting before {about} restarts.",
     "problem.roll-version": "{member} reports version {found} after its restart, but {expected} was expected. Check which binary its service starts.",
     "problem.members-not-found": "Cannot determine the members: no endpoint responds, and no etcd configuration for {endpoints} was found on these hosts. Check the endpoints and SSH access. Talos has no SSH: use talosctl there.",
     "problem.file-changed": "{path} on {host} does not have the expected content; it may have been modified after the plan was made. It was not replaced.",

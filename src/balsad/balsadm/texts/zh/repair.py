@@ -182,6 +182,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.nothing-to-salvage": "无法从 {member} 的数据中抢救出任何键：{reason}。未做任何更改。请从备份恢复：balsadm restore latest",
     "problem.newest-data-damaged": "{member} 的日志最新，但数据已损坏：{reason}。日志同样新的成员中没有完好的，未做任何更改。要抢救其数据，请运行 `balsadm recover data --from NAME`。要改用较旧的成员或备份（会丢失较新的写入），请加上 --from NAME 或 --from latest 重新运行。",
     "problem.disk-space": "{host} 上 {path} 的磁盘空间不足：需要 {needed}，可用 {free}。请释放空间后重试。如果该路径位于 balsadm 的状态目录中，也可以把 BALSAD_STATE_DIR 设置到更大的磁盘。",
+    "problem.old-data-takes-space": "{member} 的新数据需要 {host} 上的 {path} 有 {needed} 的空间，但只有 {free} 可用。它的旧数据在那里占用了 {own}，而 balsadm 从不删除旧数据。未做任何更改。其他成员仍构成多数派，因此可以停止 {member}，把旧数据移到另一块磁盘，然后再次运行此命令：{commands}\n`balsadm recover clean` 可删除以往修复移到一旁的数据。",
     "problem.source-over-quota": "{name} 经压缩和碎片整理后仍需 {size}，而成员的配额为 {quota}，集群将拒绝写入。未做任何更改。请调大所有成员的 --quota-backend-bytes，重启后重试。",
     "finding.restored-over-quota": "恢复后的数据库超出配额，集群拒绝写入。请调大所有成员的 --quota-backend-bytes 或删除部分键，然后运行：",
     "problem.restored-unverified": "数据已恢复，成员已启动，但 balsadm 无法连接以完成验证：{reason}。集群现在使用所恢复数据中的用户和密码。请运行 `balsadm recover resume` 继续，并加上 --user NAME:PASSWORD 或 --cacert FILE --cert FILE --key FILE。",

@@ -32,6 +32,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.roll-timeout": "{member} 未能在 {seconds} 秒内恢复健康并追上进度。请查看 balsadm doctor",
     "problem.roll-other-data": "{member} 重启后的修订版本为 {found}，而重启前为 {expected}：它使用了其他数据启动。请停止它，修正配置中的数据目录后重新启动，然后运行 `balsadm doctor`。",
     "problem.forces-new-cluster": "{member} 的配置启用了 force-new-cluster，下次启动会移除所有其他成员。未做任何更改。请从配置中删除它，或运行 `balsadm restart --unset force-new-cluster`。",
+    "finding.force-new-cluster-set": "{about} 仍设置了 force-new-cluster。它下次启动时会移除所有其他成员，包括正在添加的成员。请在 {about} 重启之前删除该设置。",
     "problem.roll-version": "{member} 重启后报告的版本为 {found}，预期为 {expected}。请检查其服务启动的是哪个程序。",
     "problem.members-not-found": "无法确定集群成员：没有端点响应，也未在主机上找到 {endpoints} 对应的 etcd 配置。请检查端点和 SSH 访问。Talos 没有 SSH，请使用 talosctl。",
     "problem.file-changed": "{host} 上 {path} 的内容与预期不符，可能在生成计划后被修改过。该文件未被替换。",

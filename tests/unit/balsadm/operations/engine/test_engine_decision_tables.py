@@ -275,7 +275,8 @@ def test_sampled_writes_are_looked_up_in_a_db_file(case: tuple, tmp_path: Path) 
         for bucket in (schema.KEY, schema.META):
             backend.create_bucket(bucket)
         backend.put(schema.KEY, row(8), KeyValue(key=b"k", value=b"v", mod_revision=8).SerializeToString())
-        backend.put(schema.META, b"finishedCompactRev", row(5))
+        for mark in (b"scheduledCompactRev", b"finishedCompactRev"):
+            backend.put(schema.META, mark, row(5))
         backend.commit()
     sample = {
         row(revision): KeyValue(key=b"k", value=value, mod_revision=revision) for revision, value in values.items()
