@@ -97,7 +97,9 @@ def _inspect(context: Context, cluster: ClusterClient) -> Inventory:
 
 
 def _editable(context: Context, cluster: ClusterClient, task: Task) -> Inventory:
-    inventory = _inspect(context, cluster)
+    members = inspect_members(context.session, cluster)
+    context.output.note("certs.reading")
+    inventory = take_inventory(members, context.session.connection)
     planning.require_editable(inventory, task)
     _report_failures(context, inventory)
     return inventory
@@ -122,12 +124,13 @@ def _replace(
     timeout_s: float,
 ) -> None:
     runner = start(context)
-    context.output.note("certs.reading")
+    context.output.note("certs.finding-members")
     cluster = connect(context.session, may_be_down=True)
     may_restart = task is Task.RENEW_CA or context.name == "certs install"
 
     def make_plan() -> RenewalPlan | None:
         inventory = _editable(context, cluster, task)
+        context.output.note("certs.checking")
         replacements = select(inventory)
         return planning.plan_replacement(
             context.output, cluster, inventory, replacements, timeout_s, may_restart=may_restart

@@ -82,6 +82,8 @@ KINDS: Final = {
 
 _BASELINE: Final = "baseline"
 _OBSERVE_S: Final = "observe_s"
+_SLOW_PLAN_S: Final = 10.0
+"""The second plan prints nothing, so it is announced if the first has taken this long."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -148,7 +150,9 @@ class Runner:
 
         # First, because a planner would report the effects of a running operation as faults.
         cluster_lock.await_free_lease()
+        began = time.monotonic()
         operation = plan()
+        is_slow = time.monotonic() - began > _SLOW_PLAN_S
         if operation is None:
             verification.verify_unchanged(self.session, cluster, self.output, lambda survey: goal.require(survey, None))
             return False
@@ -159,6 +163,8 @@ class Runner:
         if (displacement := operation.displacement()) is not None:
             data_gate.announce(displacement)
         self.confirm([self._describe(step) for step in operation.steps()])
+        if is_slow:
+            self.output.note("operation.checks-again")
         claim = self._claim(journal)
         with _releasing(cluster_lock, journal):
             baseline = take_baseline(cluster, self.session.connection, self.output, operation.intent())

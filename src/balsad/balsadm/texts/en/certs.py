@@ -37,6 +37,8 @@ TEXTS: Final[dict[str, str]] = {
     "finding.certs-verified-on-hosts": "This machine cannot connect to {about}, so each member was asked for its health on its own host, with its own certificate. No write was tested. Other commands need --endpoints, --cacert, --cert and --key here.",
     "certs.request-adds": "{path} also requests the missing addresses {names}.",
     "certs.reading": "Reading the certificates on the members' hosts.",
+    "certs.checking": "Checking the keys, the clocks and the connections.",
+    "certs.finding-members": "Looking for the members. This takes longer while they do not respond.",
     "certs.request": "Write {path} for {file}",
     "certs.requests-written": "Have your CA sign the requests in {path} with their names and key usages. Then run `balsadm certs install DIR` on the directory with the certificates.",
     "finding.cert-unreadable": "Cannot read a certificate from {about}: {reason}",

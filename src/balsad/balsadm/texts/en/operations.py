@@ -84,6 +84,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.removal-finalizes": "An upgrade is unfinished. Without {about}, the cluster version rises to {version}, as with `upgrade --finalize`.",
     "problem.program-too-old": "{member} would start as etcd {found}, which cannot open data of etcd {version}. Nothing was changed. Install etcd {version} on {host}, or use `balsadm upgrade --to RELEASE` if the cluster is healthy. For a restore, you can also choose a backup from before the upgrade.",
     "operation.host-lost": "If the host of {member} is permanently lost: {command}",
+    "operation.checks-again": "Locking the cluster and checking the plan again.",
     "loss.none": "No acknowledged write to a key is lost.",
     "loss.entries": "Lost writes: {member} has up to {count} writes to keys, leases, users or roles that the source lacks. They remain only in its old data.",
     "loss.revisions": "Lost writes: {member} has revisions {first_revision} to {last_revision}, which the source lacks. They remain only in its old data.",

@@ -37,6 +37,8 @@ TEXTS: Final[dict[str, str]] = {
     "finding.certs-verified-on-hosts": "本机无法连接 {about}，因此在每个成员自己的主机上用其自己的证书检查了健康状态。未测试写入。在本机运行其他命令需要 --endpoints、--cacert、--cert 和 --key。",
     "certs.request-adds": "{path} 还申请了缺少的地址 {names}。",
     "certs.reading": "正在读取各成员主机上的证书。",
+    "certs.checking": "正在检查私钥、时钟和连接。",
+    "certs.finding-members": "正在查找成员。成员无响应时需要更长时间。",
     "certs.request": "为 {file} 写入 {path}",
     "certs.requests-written": "请让 CA 签发 {path} 中的请求，并保留其中的名称和密钥用途。然后对存放证书的目录运行 `balsadm certs install DIR`。",
     "finding.cert-unreadable": "无法从 {about} 读取证书：{reason}",

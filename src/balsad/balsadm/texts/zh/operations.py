@@ -84,6 +84,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.removal-finalizes": "升级尚未完成。没有 {about} 后，集群版本会升至 {version}，效果与 `upgrade --finalize` 相同。",
     "problem.program-too-old": "{member} 将以 etcd {found} 启动，无法打开 etcd {version} 的数据。未做任何更改。请在 {host} 上安装 etcd {version}；如果集群健康，可使用 `balsadm upgrade --to RELEASE`。恢复时也可以选择升级之前的备份。",
     "operation.host-lost": "如果 {member} 的主机已永久丢失：{command}",
+    "operation.checks-again": "正在锁定集群并再次检查计划。",
     "loss.none": "不会丢失任何已确认的键写入。",
     "loss.entries": "将丢失写入：{member} 最多有 {count} 次对键、租约、用户或角色的写入不在数据源中。它们只保留在该成员的旧数据里。",
     "loss.revisions": "将丢失写入：{member} 的修订版本 {first_revision} 至 {last_revision} 不在数据源中。它们只保留在该成员的旧数据里。",
