@@ -23,6 +23,7 @@ def test_the_sheet_the_key_and_the_second_target_restore_a_lost_cluster(tmp_path
     play(SCENARIOS, "disaster", tmp_path)
 
 
+@soak
 @pytest.mark.timeout(1800)
 def test_the_commands_of_the_maintenance_guide_keep_the_cluster_protected(tmp_path):
     play(SCENARIOS, "year", tmp_path)

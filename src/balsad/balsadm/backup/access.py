@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import time
 from contextlib import closing, suppress
+from typing import Final
 
 from balsad.balsadm.backup.changes.member import StreamEndedError, open_overlap
 from balsad.balsadm.base.problem import USAGE, Problem
@@ -10,16 +12,25 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.client.client import Client
 from balsad.client.messages import SnapshotRequest, SnapshotResponse
 
+_ATTEMPTS: Final = 6
+_PAUSE_S: Final = 1.0
+
 
 def require_backup_access(session: ClusterSession) -> None:
     """Begin a snapshot and a watch of all keys, and cancel both. Raises Problem."""
-    try:
-        session.call(_begin(session.client, session.timeout_s))
-    except Problem as problem:
-        # etcd 3.5 has its own text for a snapshot request whose certificate names no user.
-        if problem.id in ("user-wanted", "not-permitted") or "user not found" in str(problem.facts.get("reason")):
-            raise Problem("backup-not-permitted", code=USAGE, reason=problem.facts["reason"]) from problem
-        raise
+    for attempt in range(1, _ATTEMPTS + 1):
+        try:
+            session.call(_begin(session.client, session.timeout_s))
+            return
+        except Problem as problem:
+            reason = str(problem.facts.get("reason"))
+            # etcd 3.5 has its own text for a snapshot request whose certificate names no user.
+            if problem.id in ("user-wanted", "not-permitted") or "user not found" in reason:
+                raise Problem("backup-not-permitted", code=USAGE, reason=reason) from problem
+            # A member that has not yet applied the login rejects its token, and a stream is not retried by the client.
+            if "invalid auth token" not in reason or attempt == _ATTEMPTS:
+                raise
+        time.sleep(_PAUSE_S)
 
 
 async def _begin(client: Client, timeout_s: float) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from balsad.balsadm.backup.packing import new_identity
 from balsad.errors import RequestError
+from tests.kit.balsadm.model.checks import require
 from tests.kit.balsadm.year.site import PATIENCE_S, TARGETS, Site
 from tests.kit.waiting import wait_for_success
 
@@ -89,11 +90,16 @@ def rehearse(site: Site) -> None:
     member = site.new_member(data_dir=str(directory))
     member.start()
     member.put("/state", "rehearsal")
+    timelines = set(site.directory.glob("*/timelines/*.json"))
     site.run(spare, "protect", *site.connection_flags(member), "--identity", site.give_key(spare), "--yes")
     site.machines.remove(spare)
     try:
         for url in TARGETS:
             site.restored_value(url)
+        started = set(site.directory.glob("*/timelines/*.json")) - timelines
+        require(
+            not started, "history-taken", f"the rehearsal has led to {len(started)} timelines in production's targets"
+        )
         site.check()
     finally:
         spare.destroy()

@@ -43,7 +43,7 @@ GUARD_TIMINGS = history.Timings(look_s=1.5, second_look_s=0.7, behind_s=4.0)
 ARCHIVER_TIMINGS = {
     "election_poll_s": 0.2,
     "takeover_s": 2.0,
-    "pulse_s": 1.5,
+    "pulse_s": 6.0,
     "record_s": 2.0,
     "retry_s": 0.2,
     "retry_s_max": 0.8,

@@ -110,7 +110,7 @@ class Site:
         return answer
 
     def protect(self, machine: Machine, *flags: object) -> None:
-        if (answer := self.run(machine, "protect", *flags, "--yes")).code:
+        if (answer := self.run(machine, "protect", *flags, "--command-timeout=60s", "--yes")).code:
             raise Violation("protect-fails", f"{answer.error}{answer.out}")
 
     def connection_flags(self, member: Member) -> list[str]:
