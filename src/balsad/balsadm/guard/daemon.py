@@ -168,8 +168,7 @@ class Guard:
             own.append(Alert(id="guard-config", about=socket.gethostname(), text=text, remedy="balsadm guard status"))
         if any(alert.key == (OUTDATED, socket.gethostname()) for alert in result.found):
             own = [alert for alert in own if alert.id not in (STALLED, COPY_FAILING)]  # It stands by on purpose.
-        if any(alert.id == STALLED for alert in own):
-            result = _without_stall_findings(result)
+        result = _without_outside_view(result, is_stalled=any(alert.id == STALLED for alert in own))
         # A cause that has just ended still counts: the archiver needs a moment to catch up.
         causes = {alert.id for alert in (*result.found, *own)} | {alert.id for alert in known if alert.told}
         causes |= {id for id, _ in result.symptoms}
@@ -231,10 +230,13 @@ class Guard:
         self._log.say("guard.reloaded")
 
 
-def _without_stall_findings(result: CheckResult) -> CheckResult:
-    """The archiver's own error says more than what `doctor` sees of it from outside."""
-    keys = {alert.key for alert in result.found if alert.id == "changes-behind"}
-    keys.add(("guard-failing", socket.gethostname()))
+def _without_outside_view(result: CheckResult, *, is_stalled: bool) -> CheckResult:
+    """This guard is running, and its own error says more than what `doctor` sees of it in the target."""
+    keys = {("guard-lost", socket.gethostname())}
+    if is_stalled:
+        keys |= {alert.key for alert in result.found if alert.id == "changes-behind"}
+        keys.add(("guard-failing", socket.gethostname()))
+    keys &= {alert.key for alert in result.found}
     return replace(result, found=[own for own in result.found if own.key not in keys], symptoms=result.symptoms | keys)
 
 

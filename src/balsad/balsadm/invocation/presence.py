@@ -40,7 +40,10 @@ class Presence:
         if state != self._state or now_s >= self._due_s:
             self._state, self._due_s = state, now_s + self._interval_s
             if role is not Role.STARTING or self._published is not None:
+                last = self._published
                 self._publish(role, error, displaced)
+                if self._published is last:  # After an outage of the target, the others must not take it for lost.
+                    self._due_s = now_s + self._interval_s / 6
         if now_s >= self._members_due_s and role in (Role.ACTIVE, Role.STANDBY) and not self._context.selects_copy:
             self._members_due_s = now_s + self._interval_s / 2
             with closing(self._context.separate().session) as session, suppress(*FAILURES):

@@ -16,7 +16,7 @@ from balsad.base.tls.generate import create_ca, issue
 from balsad.testing import Member
 from balsad.testing.certificates import CertificateFiles
 from tests.kit.balsadm.balsadm_kit import Answer
-from tests.kit.balsadm.model.checks import Violation
+from tests.kit.balsadm.model.checks import Violation, require
 from tests.kit.balsadm.year.machine import Machine
 from tests.kit.waiting import WaitTimeout, wait_until
 
@@ -154,7 +154,15 @@ class Site:
         return [(own, alert) for own in self.guarded for alert in own.alerts(since) if alert["severity"] == "error"]
 
     def check(self) -> None:
-        """A new write is restored from each target, or an error alert prints the command after which it is."""
+        """A new write is restored from each target, or an error alert prints the command after which the next one is."""
+        for _ in range(_REMEDIES_MAX):
+            if not (errors := self._write_and_restore()):
+                return
+            self.follow(*min(errors, key=lambda error: " protect" not in error[1]["remedy"]))
+        require(not self._write_and_restore(), "dead-end", "new writes are not restored after the advised commands")
+
+    def _write_and_restore(self) -> list[tuple[Machine, dict[str, Any]]]:
+        """The errors that were sent instead; none if the write was restored."""
         value = f"production-{next(self.numbers)}"
         self.member.put("/state", value)
         pending, since = list(TARGETS), time.time()
@@ -163,13 +171,8 @@ class Site:
             pending[:] = [url for url in pending if self.restored_value(url) != value]
             return not pending or self.errors(since)
 
-        for _ in range(_REMEDIES_MAX):
-            errors = self.wait(outcome, "silent-failure", f"{pending} cannot restore {value}, and no error is sent")
-            if not pending:
-                return
-            self.follow(*min(errors, key=lambda error: not error[1]["remedy"].startswith("balsadm -C prod protect")))
-            since = time.time()
-        raise Violation("dead-end", f"{pending} cannot restore {value} after the advised commands")
+        errors = self.wait(outcome, "silent-failure", f"{value} cannot be restored, and no error is sent")
+        return errors if pending else []
 
     def follow(self, sender: Machine, alert: dict[str, Any]) -> None:
         """Run the command of an alert, on the host that it is about."""

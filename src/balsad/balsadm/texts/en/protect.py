@@ -94,7 +94,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.guard-keys-differ": "The guards encrypt for different keys ({keys}). Run this on the host with the right key, and then on the others:",
     "finding.guard-failing": "The guard on {about} cannot store changes: {reason} Run on that host:",
     "finding.guard-lost.partner": "The guard on {about} has not reported since {since}, so it would not take over. Start it again, or install one on another host. If that host is gone for good, run this on one that has a guard:",
-    "finding.guard-lost.last": "No guard is running, so no changes are stored. The one on {about} has not reported since {since}. Run on that host or another:",
+    "finding.guard-lost.last": "No guard reports to the target, so no changes are stored. The one on {about} has been silent since {since}: it is stopped, or cannot write there. Run on that host or another:",
     "finding.guards-take-turns": "The guards on {hosts} have taken the work from each other {count} times in the last hour, and the times around each takeover may not be restorable. The target or one of the hosts is too slow for `max-lag`. Test the target on each host:",
     "finding.no-restore-tests": "No running guard has the secret key, so the stored backups get no daily restore test. Copy the key to a guard's host, and run there:",
     "finding.recovery-sheet-stale": "The members have changed since {path} was written. Write it again, and replace your copy of it:",

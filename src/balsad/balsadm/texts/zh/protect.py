@@ -94,7 +94,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.guard-keys-differ": "各 guard 使用不同的密钥加密（{keys}）。请先在密钥正确的主机上运行以下命令，再在其他主机上运行：",
     "finding.guard-failing": "{about} 上的 guard 无法存储变更：{reason} 请在该主机上运行：",
     "finding.guard-lost.partner": "{about} 上的 guard 自 {since} 起没有报告状态，因此不会接管。请重新启动它，或在另一台主机上安装一个。如果该主机已永久下线，请在有 guard 的主机上运行：",
-    "finding.guard-lost.last": "没有正在运行的 guard，因此不会存储任何变更。{about} 上的 guard 自 {since} 起没有报告状态。请在该主机或另一台主机上运行：",
+    "finding.guard-lost.last": "没有 guard 向备份目标报告状态，因此不会存储任何变更。{about} 上的 guard 自 {since} 起一直沉默：它已停止，或无法写入备份目标。请在该主机或另一台主机上运行：",
     "finding.guards-take-turns": "过去一小时内，{hosts} 上的 guard 相互接管了 {count} 次，每次接管前后的时间点可能无法恢复。备份目标或某台主机的速度跟不上 `max-lag`。请在每台主机上测试备份目标：",
     "finding.no-restore-tests": "正在运行的 guard 都没有私钥，因此已存储的备份不会接受每日恢复测试。请把密钥复制到某个 guard 的主机上，并在那里运行：",
     "finding.recovery-sheet-stale": "自 {path} 写入以来，成员已发生变化。请重新生成，并替换你保存的副本：",
