@@ -16,7 +16,7 @@ import socket
 import threading
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
@@ -25,6 +25,7 @@ from balsad.balsadm.backup.targets import Item, Target
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.config.cluster_file import is_valid_backup_table
 
 OUTDATED: Final = "policy-outdated"
 RECIPIENTS: Final = "recipients"
@@ -109,9 +110,13 @@ def load_generation(target: Target, cluster: str, items: Iterable[Item] | None =
 
 def _decode(number: int, data: bytes) -> Generation:
     try:
-        return of_plain(Generation, {**decode_checksummed(data, _FORMAT), "number": number})
+        generation = of_plain(Generation, {**decode_checksummed(data, _FORMAT), "number": number})
     except ValueError:
         return Generation(number)
+    # `protect` adopts these, and whoever can write to the target must not set local paths.
+    settings = {name: generation.settings.get(name) for name in _SETTINGS}
+    is_valid = is_valid_backup_table({name: value for name, value in settings.items() if value is not None})
+    return replace(generation, settings=settings) if is_valid else Generation(number)
 
 
 def publish_generation(target: Target, cluster: str, generation: Generation) -> None:

@@ -154,7 +154,7 @@ class Site:
         return [(own, alert) for own in self.guarded for alert in own.alerts(since) if alert["severity"] == "error"]
 
     def check(self) -> None:
-        """A new write is restored from each target, or an error alert prints the command after which the next one is."""
+        """A new write is restored from each target, or an error prints the command after which the next one is."""
         for _ in range(_REMEDIES_MAX):
             if not (errors := self._write_and_restore()):
                 return

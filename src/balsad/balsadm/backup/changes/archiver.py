@@ -238,8 +238,9 @@ class Archiver:
     def _check_policy(self) -> None:
         try:
             self._options.check_policy()
-        except Problem:
-            remove_unmerged(self._options.directory)
+        except Problem as problem:
+            if problem.id == OUTDATED:
+                remove_unmerged(self._options.directory)
             raise
 
     def _history_in(self, catalog: Catalog, cluster: ClusterIdentity) -> ClusterHistory:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import os
 import shutil
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -333,3 +334,22 @@ def test_changed_recipients_apply_to_the_next_segment(etcd: Member, tmp_path: Pa
 
         assert mark is not None and mark.digest and not mark.digests
         assert keys_of(reader.restore(tmp_path)) == live_keys(etcd)
+
+
+@pytest.mark.long
+def test_only_the_time_after_the_last_segment_is_unknown_after_a_kill(
+    etcd: Member, target: DirectoryTarget, tmp_path: Path
+) -> None:
+    with archiving([etcd.endpoint], target, tmp_path) as running:
+        running.wait_for(events.BackupFinished)
+        running.wait_until_stored(stored := etcd.put("key", "before"))
+    before = running.history().timelines[0]
+    # A killed archiver leaves no last observation.
+    late = [seen for seen in before.observations if seen.revision == stored]
+    target.delete([f"timelines/{before.timeline.id}/{seen.name}" for seen in late])
+    missed = etcd.put("key", "while it is down")
+    time.sleep(1.5)  # Times are accurate to a second.
+    with archiving([etcd.endpoint], target, tmp_path) as running:
+        running.wait_until_stored(missed)
+
+    assert running.history().timelines[0].delays[-1].since_ms >= before.segments[-1].time_ms
