@@ -44,6 +44,7 @@ nav:
       - guides/upgrade-balsad.md
       - guides/try-balsad.md
   - Repair:
+      - guides/recover.md
       - guides/error-messages.md
       - guides/server-problems.md
       - guides/replace-member.md
@@ -63,6 +64,7 @@ nav:
   - Reference:
       - reference/balsadm.md
       - reference/cluster-file.md
+      - reference/situations.md
       - reference/backups.md
       - reference/restore.md
       - reference/guard-actions.md

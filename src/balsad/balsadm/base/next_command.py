@@ -18,7 +18,15 @@ CHANGING: Final = frozenset(
     {
         *("protect", "restore", "restart", "upgrade", "rollback", "check-disk", "ui", "demo", "demo break"),
         *("backup run", "backup follow", "backup check", "backup verify", "backup schedule", "backup prune"),
-        *("recover member", "recover quorum", "recover reset", "recover data", "recover space", "recover leader"),
+        *(
+            "recover",
+            "recover member",
+            "recover quorum",
+            "recover reset",
+            "recover data",
+            "recover space",
+            "recover leader",
+        ),
         *("recover resume", "recover abandon", "recover clean", "certs renew", "certs install"),
         *("member add", "member remove", "member move", "k8s delete", "k8s undo"),
         *("guard", "guard pause", "guard resume", "guard test", "guard install"),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from importlib import import_module
 from typing import Any, Final, Self
@@ -32,6 +32,8 @@ class Problem(Exception):
         self.code = code
         self.facts = facts
         self.next_commands: tuple[NextCommand, ...] = ()
+        self.way_out: Mapping[str, object] = {}
+        """The fields of the situation from which the next commands come; empty if they are the problem's own."""
 
     def suggest(self, *commands: str) -> Self:
         """Name the commands to run next, best first, in place of those in `texts/commands.py`."""

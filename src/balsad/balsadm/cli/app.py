@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
 from typing import Final
@@ -13,6 +14,7 @@ from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cli.etcdctl_names import redirect
 from balsad.balsadm.cli.help import print_help
 from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.cli.way_out import add_way_out
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.output.progress import showing_stages
 from balsad.balsadm.output.terminal import printable
@@ -20,6 +22,7 @@ from balsad.balsadm.texts import Texts, language_of
 from balsad.ctl.command import Command, UnknownCommandError
 from balsad.ctl.console import EXIT_OK, Console, Exit
 from balsad.ctl.flags import FlagError
+from balsad.errors import RequestError
 
 FORMS: Final = ("simple", "json", "table")
 _CHILD_OF_OLD_GUARD: Final = ["-P", "-c", "from balsad.ctl.balsadm import main; main()"]
@@ -40,7 +43,7 @@ def run(console: Console, args: list[str]) -> int:
         if wants_help or flags.on("help") or (not command.run and not flags.args):
             print_help(command, console, texts)
             return EXIT_OK
-        if not command.run:
+        if not command.run or (command.commands and flags.args and command.use == command.name):
             raise _unknown(command, flags.args[0], args)
         if flags.on("schema"):
             from balsad.balsadm.cli.schemas import print_schema
@@ -61,7 +64,7 @@ def _run_subcommand(context: Context) -> int:
     try:
         with context.reporting(), showing_stages(context.output.progress), suppress(Done):
             context.check_arguments()
-            getattr(import_module(module), function)(context)
+            _call(context, getattr(import_module(module), function))
     except KeyboardInterrupt:
         context.output.fail(Problem("interrupted", code=PARTLY))
     except Exit as ended:  # standard output cannot be written, which has been reported
@@ -74,6 +77,19 @@ def _run_subcommand(context: Context) -> int:
         adapt_for_old_guard(context)
     context.output.finish()
     return context.output.code
+
+
+def _call(context: Context, function: Callable[[Context], None]) -> None:
+    try:
+        function(context)
+    except (Problem, RequestError) as error:
+        problem = context.session.problem_of(error)
+        is_unchanged = problem.code == USAGE and not context.output.result.get("repair")
+        if problem.id == "user-wanted" and is_unchanged and context.session.ask_for_login():
+            function(context)
+            return
+        add_way_out(context, problem)
+        raise problem from problem.__cause__
 
 
 def _find(root: Command, args: list[str]) -> tuple[Command, list[str], bool]:

@@ -14,13 +14,12 @@ from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import new_dir, state_dir
-from balsad.balsadm.cluster.connection import Connection, make_client, with_flags
+from balsad.balsadm.cluster.connection import Connection, connection_of, make_client
 from balsad.balsadm.cluster.member_records import Membership, forget, listed_members, note, notes_path
 from balsad.balsadm.cluster.members import reach
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
-from balsad.balsadm.hosts.detection import find_running
-from balsad.balsadm.hosts.model.installers import find_local_distribution
+from balsad.balsadm.doctor.survey import Depth, find_members, visiting_hosts
 from balsad.balsadm.invocation.context import Context
 from balsad.client.client import Client
 from balsad.client.messages import MemberListResponse
@@ -49,7 +48,7 @@ def add(context: Context) -> None:
 
         settings, membership = discover(context)
     else:
-        settings, membership = ask_cluster(context, name)
+        settings, membership = ask_cluster(context, name, may_be_down=True)
     connection = context.session.connection
     settings |= credentials_of(connection, referenced=settings.get("kubernetes", ()))
     for cluster in context.session.cluster_file.clusters.values():
@@ -60,46 +59,78 @@ def add(context: Context) -> None:
     cluster_file.add(path, name, settings, make_default=is_default)
     known = cluster_file.KnownCluster(name=name, path=path, settings=settings)
     context.session.connection = replace(connection, cluster=known)
-    if "id" in settings:
+    is_up = bool(membership.told_by) or ("id" in settings and "kubernetes" in settings)
+    if is_up:
         with suppress(Problem):
             context.session.probe()  # records the members, for use when the cluster is unreachable
     elif all(member.peer_urls for member in membership.members):
         note(notes_path(path), name, membership, is_new=True)
     context.output.result.update(_facts(known, is_default=is_default))
     context.output.say("cluster.added", name=name, count=len(membership.members), path=path)
-    _warn_unless_fit_for_backups(context, settings)
-    context.output.say("cluster.next", name=name)
+    _warn_unless_fit_for_backups(context, settings, is_up=is_up)
+    context.output.say("cluster.next" if is_up else "cluster.next-down", name=name)
 
 
-def _warn_unless_fit_for_backups(context: Context, settings: Mapping[str, Any]) -> None:
+def _warn_unless_fit_for_backups(context: Context, settings: Mapping[str, Any], *, is_up: bool) -> None:
     """Credentials that can only inspect the cluster are useful too, so these are warnings."""
     connection = context.session.connection
     if connection.user and "password" not in settings.get("kubernetes", ()):
         context.output.find("password-not-saved", about=connection.user_name)
-    if "id" in settings:
+    if is_up:
         try:
             require_backup_access(context.session)
         except Problem as problem:
             context.output.find("backup-access", reason=context.text(f"problem.{problem.id}", **problem.facts))
 
 
-def ask_cluster(context: Context, name: str) -> tuple[dict[str, Any], Membership]:
+def ask_cluster(context: Context, name: str, *, may_be_down: bool = False) -> tuple[dict[str, Any], Membership]:
     """Connect to a cluster that is not in the cluster file. Returns its ID and endpoints, and its members."""
     if flags := context.given("context", "container", "helper-image"):
         raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
     session = context.session
     session.connection = connection = _choose_connection(context, name)
-    session.call(reach(session.client, connection.command_timeout_s, patience_s=connection.dial_timeout_s))
-    listed = session.call(session.client.cluster.members(linearizable=False, timeout=connection.command_timeout_s))
+    context.announce_cluster()
+    try:
+        session.call(reach(session.client, connection.command_timeout_s, patience_s=connection.dial_timeout_s))
+        listed = session.call(session.client.cluster.members(linearizable=False, timeout=connection.command_timeout_s))
+    except Problem as problem:
+        if not may_be_down or problem.code == USAGE or not (found := _find_on_hosts(context)).members:
+            raise
+        urls = [url for member in found.members for url in member.client_urls]
+        endpoints = urls if all(member.client_urls for member in found.members) else list(connection.endpoints)
+        return {**({"id": found.cluster_id} if found.cluster_id else {}), "endpoints": endpoints}, found
+    if connection.detected is None:
+        _refuse_two_clusters(context)
     settings = {"id": f"{listed.header.cluster_id:x}", "endpoints": _all_endpoints(context, connection, listed)}
     return settings, listed_members(listed, 0, context.name)
+
+
+def _find_on_hosts(context: Context) -> Membership:
+    depth = Depth(uses_ssh=True, is_thorough=True)
+    with visiting_hosts(depth):
+        return replace(find_members(context, depth), source=context.name, told_by="")
+
+
+def _refuse_two_clusters(context: Context) -> None:
+    """Also names the endpoints that do not respond, because the saved ones are those that the members advertise."""
+    from balsad.balsadm.operations.engine.cluster_client import connect
+
+    endpoints = context.session.client.endpoints
+    if len(endpoints) < 2:
+        return
+    ids = {found.source: found.cluster_id for found in connect(context.session).memberships(endpoints)}
+    if len(set(ids.values())) > 1:
+        listing = ", ".join(f"{endpoint} ({cluster_id})" for endpoint, cluster_id in ids.items())
+        raise Problem("endpoints-of-two-clusters", code=REFUSED, listing=listing)
+    if silent := [endpoint for endpoint in endpoints if endpoint not in ids]:
+        context.output.note("cluster.silent-endpoints", endpoints=", ".join(silent))
 
 
 def credentials_of(connection: Connection, *, referenced: Collection[str]) -> dict[str, Any]:
     """`referenced`: the settings that come from Secrets."""
     settings: dict[str, Any] = {}
     for field in ("cacert", "cert", "key"):
-        if field not in referenced and (value := getattr(connection, field)):
+        if field not in referenced and not connection.borrowed_from and (value := getattr(connection, field)):
             settings[field] = os.path.abspath(value)
     if connection.user:
         settings["user"] = connection.user_name
@@ -109,40 +140,21 @@ def credentials_of(connection: Connection, *, referenced: Collection[str]) -> di
 
 
 def _choose_connection(context: Context, name: str) -> Connection:
-    """The connection given by flags or the environment, otherwise one to the local etcd with the given credentials."""
-    in_environment = any(os.environ.get("ETCDCTL_" + variable) for variable in ("ENDPOINTS", "CACERT", "CERT"))
-    if context.given("endpoints", "discovery-srv") or in_environment:
+    """The connection given by flags or the environment, otherwise the one to this machine's member."""
+    if context.given("endpoints", "discovery-srv") or os.environ.get("ETCDCTL_ENDPOINTS"):
         return _with_password(replace(context.session.connection, cluster=None, statefulset=None))
-    local = _local_connection(context)
-    if local is None:
-        if context.given("cacert", "cert", "key", "user"):
-            return replace(context.session.connection, cluster=None, statefulset=None)
+    # Not the default cluster of the file, which is known already.
+    given = connection_of(context.flags, {**os.environ, "BALSAD_CLUSTER": ""}, cluster_file.ClusterFile())
+    connection = context.session.complete(given)
+    if connection.detected is None and not connection.has_credentials:
         raise Problem("no-local-etcd", code=USAGE, command=f"{context.name} {name}".strip())
-    return _with_password(with_flags(local.of_user(os.environ.get("ETCDCTL_USER", ""), ""), context.flags))
+    return _with_password(connection)
 
 
 def _with_password(connection: Connection) -> Connection:
     if not connection.user or ":" in connection.user or connection.password:
         return connection
     return connection.of_user(connection.user, os.environ.get("ETCDCTL_PASSWORD", ""))
-
-
-def _local_connection(context: Context) -> Connection | None:
-    if distribution := find_local_distribution():
-        context.output.note("cluster.found-distribution", installer=distribution[0].value)
-        return Connection(**distribution[1])
-    servers = find_running()
-    if not servers:
-        return None
-    server = servers[0]
-    if context.given("cacert", "cert", "key", "user"):  # As for etcdctl, credentials alone mean the default port.
-        server = next((own for own in servers if any(url.endswith(":2379") for url in own.endpoints)), server)
-    context.output.note(
-        "cluster.found", name=server.name, source=server.unit or server.source, endpoints=", ".join(server.endpoints)
-    )
-    if len(servers) > 1:
-        context.output.note("cluster.found-more", count=len(servers) - 1)
-    return Connection(endpoints=server.endpoints, **server.client_files())
 
 
 def _all_endpoints(context: Context, connection: Connection, listed: MemberListResponse) -> list[str]:

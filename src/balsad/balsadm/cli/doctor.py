@@ -4,13 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict
+from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import FAILED, Problem, unknown
-from balsad.balsadm.doctor.checks import CHECKS
-from balsad.balsadm.doctor.health import examine
+from balsad.balsadm.base.problem import FAILED, USAGE, unknown
+from balsad.balsadm.cluster.members import cluster_health, cluster_status
+from balsad.balsadm.cluster.verdict import ClusterState
+from balsad.balsadm.doctor.checks import CHECKS, HOSTS
+from balsad.balsadm.doctor.health import Report, examine
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.terminal import Color
+
+_STATE_COLORS: Final = {
+    ClusterState.HEALTHY: Color.GOOD,
+    ClusterState.SINGLE: Color.GOOD,
+    ClusterState.DEGRADED: Color.WARNING,
+    ClusterState.AT_RISK: Color.WARNING,
+    ClusterState.PARTLY_VISIBLE: Color.WARNING,
+}
 
 
 def run(context: Context) -> None:
@@ -18,34 +30,74 @@ def run(context: Context) -> None:
     for check_id in ids:
         if check_id not in CHECKS:
             raise unknown("unknown-check", check_id, CHECKS)
-    if not connection.is_named:
+    context.announce_cluster()
+    if not connection.is_named and connection.detected is None:
         output.say("doctor.local" if connection.cluster is None else "doctor.default", name=connection.title)
-    report = examine(
-        context, ids, inspects_hosts=bool(ids) or not context.flags.on("skip-hosts"), root=context.flag("root") or "/"
-    )
-    output.result["checks"] = list(ids or CHECKS)
+    inspects_hosts = bool(ids) or not context.flags.on("skip-hosts")
+    report = examine(context, ids, inspects_hosts=inspects_hosts, root=context.flag("root") or "/")
+    unread = {source.source for source in report.facts.unread} | (set() if inspects_hosts else {HOSTS})
+    not_checked = [id for id in ids or CHECKS if not report.members or unread.intersection(CHECKS[id].needs)]
+    output.result.update(checks=list(ids or CHECKS), not_checked=not_checked)
     output.result["unread"] = [
         {"source": unread.source, "about": unread.about, "reason": unread.reason} for unread in report.facts.unread
     ]
     output.report(*report.findings)
     output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
     for diagnosis in report.facts.diagnoses:
-        diagnosis.say(output)
-    for unread in report.facts.unread:
-        source = context.text(f"source.{unread.source}")
-        output.note("doctor.unread", source=source, about=unread.about, reason=unread.reason)
+        if diagnosis.log_line or diagnosis.error or not diagnosis.running:
+            diagnosis.say(output)
+    for source in report.facts.unread:
+        name = context.text(f"source.{source.source}")
+        output.note("doctor.unread", source=name, about=source.about, reason=source.reason)
+    say_redundancy(context, report)
     if report.failure is not None:
-        report_failure(output, report.failure, report.findings)
+        report_failure(output, report, report.findings)
     elif report.findings:
         output.code = FAILED
+    elif not_checked:
+        passed = len(ids or CHECKS) - len(not_checked)
+        output.say("doctor.incomplete", name=connection.label, count=passed, unchecked=len(not_checked))
+        output.code = FAILED if ids else 0  # a check that was asked for by name has not been observed to hold
     else:
-        is_complete = not ids and not report.facts.unread
-        output.say("doctor.well" if is_complete else "doctor.passed", name=connection.title, count=len(ids or CHECKS))
+        output.say("doctor.passed" if ids else "doctor.well", name=connection.label, count=len(ids or CHECKS))
 
 
-def report_failure(output: Output, failure: Problem, findings: Sequence[Finding]) -> None:
+def say_state(context: Context, report: Report) -> None:
+    """The verdict on the cluster, in one sentence."""
+    health, summary = cluster_health(report.members), cluster_status(report.members)
+    state = report.facts.state or health.state
+    context.output.say_in(
+        _STATE_COLORS.get(state, Color.ERROR),
+        f"status.{state}",
+        name=context.session.connection.label,
+        alive=health.healthy_voters,
+        count=health.voters,
+        may_fail=health.can_lose,
+        leader=summary.leader or "-",
+        alarms=", ".join(sorted({alarm for _, alarm in health.alarms})),
+    )
+
+
+def say_redundancy(context: Context, report: Report) -> None:
+    """Two voters are less available than one. It is no finding, because a cluster may be that small on purpose."""
+    members = report.facts.members
+    if len(members) == len(report.facts.voters) == 2 and all(member.is_alive for member in members):
+        command = context.output.advice("balsadm member add NAME --host HOST")
+        context.output.say("doctor.two-voters", command=command)
+
+
+def report_failure(output: Output, report: Report, findings: Sequence[Finding]) -> None:
     """Report that no endpoint responded; in JSON, as a symptom of the finding that explains the outage."""
-    output.fail(failure)
+    failure = report.failure
+    assert failure is not None
+    text_id = "survey.rejected" if failure.id == "unreachable" and failure.code == USAGE else f"survey.{failure.id}"
+    if text_id not in output.text:
+        output.fail(failure)
+    else:  # the problem's own message sends other commands here
+        output.record_failure(failure)
+        output.note(text_id, **failure.facts)
+        if not report.members and failure.code != USAGE:
+            output.note("situation.not-found")
     for finding in findings:
         if any(part.id == "no-leader" for part in (finding, *finding.symptoms)):
             output.findings[-1]["cause"] = {"id": finding.id, "about": finding.about}

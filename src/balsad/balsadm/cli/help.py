@@ -33,6 +33,8 @@ _VALUE_NAMES: Final = {
         "IMAGE": "helper-image",
         "MEMBER": "from member only gone",
         "NAME=URL": "members",
+        "NAME=ADDRESS": "recover.address",
+        "SOURCE": "recover.from",
         "NAME=VALUE": "set target-option copy-option",
         "ID": "timeline",
         "BACKUP": "backup",

@@ -21,6 +21,7 @@ def make_runner(context: Context) -> Runner:
     """From now on, every failure of the command names the next commands. Raises Problem."""
     TIMING.load(os.environ)
     context.session.needs_one_cluster = True
+    context.announce_cluster()
     refuse_for_pods(context)
     common = {*context.command.root.persistent_flags.flags, "yes"}
     given = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)

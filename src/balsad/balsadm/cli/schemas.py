@@ -234,6 +234,7 @@ RESULTS: Final[dict[str, Any]] = {
     },
     "doctor": {
         "checks": [str],
+        "not_checked": [str],
         "unread": [{"source": str, "about": str, "reason": str}],
         "diagnoses": [
             dict.fromkeys(("member", "host", "state", "log_line", "message_id", "log_command", "error"), str)
@@ -363,6 +364,7 @@ RESULTS: Final[dict[str, Any]] = {
     "member remove": {**REPAIR, "member": str, "id": str, "aside": str, "voters": int, "lost_writes": LOST_WRITES},
     "member move": {**REPAIR, **DIFFS, "member": str, "id": str, "peer_urls": [str], "client_urls": [str]},
     "cluster create": {**REPAIR, "name": str, "id": str, "endpoints": [str], "pki": str},
+    "recover": {"situation": str, "plan": [str], "steps": [{"command": str, "code": int, "result": {}}]},
     "recover member": {**REPAIR, **REPLACED, "lost_writes": LOST_WRITES},
     "recover quorum": {**REPAIR, **REBUILT},
     "recover data": {**REPAIR, **REBUILT},

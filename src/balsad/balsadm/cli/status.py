@@ -11,9 +11,9 @@ from typing import Final
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import state_dir
-from balsad.balsadm.cli.doctor import report_failure
+from balsad.balsadm.cli.doctor import report_failure, say_state
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
-from balsad.balsadm.cluster.verdict import ClusterState, Health
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.doctor.health import Report, summarize
 from balsad.balsadm.invocation.context import Context
@@ -23,19 +23,13 @@ from balsad.ctl.go_text import humanize_bytes
 
 WATCH_S: Final = 2.0
 _FRONT_FINDINGS_MAX: Final = 3
-_STATE_COLORS: Final = {
-    ClusterState.HEALTHY: Color.GOOD,
-    ClusterState.SINGLE: Color.GOOD,
-    ClusterState.DEGRADED: Color.WARNING,
-    ClusterState.AT_RISK: Color.WARNING,
-    ClusterState.PARTLY_VISIBLE: Color.WARNING,
-}
 _HEALTH_COLORS: Final = {Health.HEALTHY: Color.GOOD, Health.UNREACHABLE: Color.WARNING}
 
 
 def run(context: Context) -> None:
     """With --watch, repeat until interrupted, also while no member responds."""
     watches = context.flags.on("watch") and context.output.format != "json"
+    context.announce_cluster()
     while True:
         report = summarize(context)
         _show(context, report)
@@ -47,23 +41,16 @@ def run(context: Context) -> None:
 
 
 def front(context: Context) -> None:
-    """The status with the most urgent findings, or the first steps if no cluster is known."""
-    flags, output = context.flags, context.output
-    is_selected = flags.flags["endpoints"].changed or flags.text("cluster") or os.environ.get("ETCDCTL_ENDPOINTS")
-    if is_selected or context.session.cluster_file.clusters:
+    """The status with the most urgent findings, or the first steps if no cluster is known or found."""
+    output, connection = context.output, context.session.connection
+    if connection.has_endpoints or connection.detected is not None:
+        context.announce_cluster()
         _show(context, summarize(context, is_thorough=True), findings_max=_FRONT_FINDINGS_MAX)
-        return
-    from balsad.balsadm.hosts.detection import find_running
-
-    servers = find_running()
-    if servers:
-        output.say("front.found", name=servers[0].name, source=servers[0].unit or servers[0].source)
     else:
         output.say("front.none")
-    output.line()
-    output.say("front.steps" if servers else "front.steps-elsewhere")
-    output.line()
-    output.say("front.then")
+    if not connection.has_endpoints:
+        output.line()
+        output.say("front.then")
 
 
 def _show(context: Context, report: Report, findings_max: int | None = None) -> None:
@@ -78,7 +65,7 @@ def _show(context: Context, report: Report, findings_max: int | None = None) -> 
     if len(shown) < len(report.findings):
         output.say("doctor.more", count=len(report.findings) - len(shown))
     if report.failure is not None:
-        report_failure(output, report.failure, shown)
+        report_failure(output, report, shown)
 
 
 def _show_members(context: Context, report: Report) -> None:
@@ -94,16 +81,7 @@ def _show_members(context: Context, report: Report) -> None:
         revision=max((member.revision for member in members if member.is_alive), default=0),
         alarms=alarms,
     )
-    output.say_in(
-        _STATE_COLORS.get(state, Color.ERROR),
-        f"status.{state}",
-        name=context.session.connection.title,
-        alive=health.healthy_voters,
-        count=health.voters,
-        may_fail=health.can_lose,
-        leader=summary.leader or "-",
-        alarms=", ".join(alarms),
-    )
+    say_state(context, report)
     columns = ("member", "health", "role", "version", "db-size", "endpoint")
     output.table(
         columns, [_row(context, *pair) for pair in zip(members, report.facts.members, strict=True)], header=True
@@ -164,7 +142,7 @@ def _json(member: MemberStatus, facts: MemberFacts) -> dict[str, object]:
     status = member.status
     fields: dict[str, object] = {
         "name": member.name,
-        "id": f"{member.member.ID:x}",
+        "id": facts.id,
         "endpoint": member.endpoint,
         "answers": status is not None,
         "health": _health(member, facts),

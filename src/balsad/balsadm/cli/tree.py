@@ -211,8 +211,13 @@ def _cluster_flags() -> list[Flag]:
 
 
 def _recover() -> Command:
-    return Command(
+    return _subcommand(
         "recover",
+        "recover_dispatch:run",
+        *lists("gone", "address"),
+        text("from"),
+        *repeated("ca-key"),
+        *change_flags(),
         commands=[
             _subcommand("member NAME", "recover:member", *texts("peer-url", "print"), *change_flags()),
             _subcommand("quorum", "rebuild:quorum", *texts("from", "print"), *_cluster_flags()),

@@ -1,6 +1,6 @@
 """The connection to the cluster that is meant.
 
-    --endpoints and its like > --cluster > ETCDCTL_* > BALSAD_CLUSTER > the file's default > 127.0.0.1:2379
+    --endpoints and its like > --cluster > ETCDCTL_* > BALSAD_CLUSTER > the file's default > this machine
 
 A cluster that was named beats the environment as a whole: a forgotten ETCDCTL_ENDPOINTS must never aim a repair at
 another cluster. Endpoints that all belong to one known cluster mean that cluster, wherever they come from.
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
@@ -36,6 +36,21 @@ _TEXTS: Final = ("cacert", "cert", "key", "user", "password", "discovery-srv")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Detected:
+    """The member on this machine through which a cluster was found."""
+
+    member: str = ""
+    source: str = ""
+    """Its unit, manifest, container or process."""
+    peer_urls: tuple[str, ...] = ()
+    has_data: bool = False
+    initial_endpoints: tuple[str, ...] = ()
+    """Where the other members of its `initial-cluster` would serve, if its data does not list them."""
+    refusal: Problem | None = None
+    """Why no cluster was selected. A command that contacts none is not affected."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Connection:
     """The settings of a client. `cluster` is None where the endpoints belong to no known cluster."""
 
@@ -54,6 +69,13 @@ class Connection:
     command_timeout_s: float = 5.0
     is_named: bool = True
     """Whether the cluster was named; else it is the default."""
+    has_endpoints: bool = True
+    """False if nothing has set them, so that the cluster is looked for on this machine."""
+    detected: Detected | None = None
+    borrowed_from: str = ""
+    """The host from which the TLS files were read. They then exist only in the memory of this process."""
+    ssh_by_member: Mapping[str, str] = field(default_factory=dict)
+    """Where hosts were found, if their peer URLs do not say; empty for this machine."""
 
     @property
     def name(self) -> str:
@@ -62,8 +84,22 @@ class Connection:
 
     @property
     def title(self) -> str:
-        """The name of the cluster in messages, which is typed to agree."""
+        """The name under which journals and other state are stored. A detected cluster keeps it at any address."""
+        return self.name or (LOCAL if self.detected else self.endpoints[0])
+
+    @property
+    def label(self) -> str:
+        """The name of the cluster in reports and prompts."""
         return self.name or self.endpoints[0]
+
+    @property
+    def has_credentials(self) -> bool:
+        return any((self.cacert, self.cert, self.key, self.user))
+
+    @property
+    def lacks_tls_files(self) -> bool:
+        has_setting = any((self.cacert, self.cert, self.key, self.insecure_skip_tls_verify, self.statefulset))
+        return not has_setting and all(url.startswith("https://") for url in self.endpoints)
 
     @property
     def user_name(self) -> str:
@@ -75,6 +111,8 @@ class Connection:
         """The variables with which etcdctl authenticates in the same way. It prompts for the password."""
         files = {"ETCDCTL_CACERT": self.cacert, "ETCDCTL_CERT": self.cert, "ETCDCTL_KEY": self.key}
         variables = {name: os.path.abspath(path) for name, path in files.items() if path}
+        if self.borrowed_from:
+            variables = dict.fromkeys(variables, "FILE")
         if self.insecure_skip_tls_verify:
             variables["ETCDCTL_INSECURE_SKIP_TLS_VERIFY"] = "true"
         if self.user_name:
@@ -85,7 +123,8 @@ class Connection:
         """The cluster file's settings for a member's host, and the cluster's `endpoints`, separated by commas."""
         routes.select(self.statefulset)
         hosts = {} if self.cluster is None else self.cluster.settings.get("hosts", {})
-        return {**hosts.get(member, {}), "endpoints": ",".join(self.endpoints)}
+        found = {"ssh": self.ssh_by_member[member]} if member in self.ssh_by_member else {}
+        return {**hosts.get(member, {}), **found, "endpoints": ",".join(self.endpoints)}
 
     def metrics_url(self, member: str, endpoint: str) -> str:
         """With --listen-client-http-urls, a member's client URL serves only gRPC."""
@@ -99,7 +138,8 @@ def connection_of(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile
     """Raises Problem for an unknown cluster."""
     connection = with_flags(_base(flags, environ, known), flags)
     cluster = connection.cluster or known.by_endpoints(list(connection.endpoints))
-    return replace(connection, cluster=cluster, statefulset=_statefulset(cluster, connection.endpoints))
+    connection = replace(connection, cluster=cluster, statefulset=_statefulset(cluster, connection.endpoints))
+    return replace(connection, has_endpoints=True) if cluster is not None or connection.discovery_srv else connection
 
 
 def _statefulset(cluster: KnownCluster | None, endpoints: Sequence[str] = ()) -> StatefulSet | None:
@@ -118,7 +158,7 @@ def with_flags(base: Connection, flags: FlagSet) -> Connection:
         changed["endpoints"] = tuple(one.strip() for one in flags.texts("endpoints") if one.strip())
         if not changed["endpoints"]:
             raise Problem("no-endpoints", code=USAGE)
-        changed["is_named"] = True
+        changed["is_named"] = changed["has_endpoints"] = True
     changed |= {f"{name.replace('-', '_')}_s": flags.seconds(name) for name in ("dial-timeout", "command-timeout")}
     return replace(base, **changed)
 
@@ -140,7 +180,7 @@ def _base(flags: FlagSet, environ: Mapping[str, str], known: ClusterFile) -> Con
         return replace(connection_of_cluster(known.get(known.default)), is_named=False)
     if len(known.clusters) == 1:
         return replace(connection_of_cluster(next(iter(known.clusters.values()))), is_named=False)
-    return Connection(endpoints=(LOCAL,), is_named=False)
+    return Connection(endpoints=(LOCAL,), is_named=False, has_endpoints=False)
 
 
 def _texts(names: Sequence[str], get: Callable[[str], str]) -> dict[str, Any]:
@@ -178,15 +218,20 @@ def _of_environment(environ: Mapping[str, str]) -> Connection | None:
 
     if not any(get(name) for name in ("endpoints", *_TEXTS) if name != "password"):
         return None
-    endpoints = tuple(one.strip() for one in get("endpoints").split(",") if one.strip()) or (LOCAL,)
+    endpoints = tuple(one.strip() for one in get("endpoints").split(",") if one.strip())
     is_insecure = get("insecure-skip-tls-verify").lower() in ("1", "t", "true")
-    return Connection(endpoints=endpoints, insecure_skip_tls_verify=is_insecure, **_texts(_TEXTS, get))
+    connection = Connection(
+        endpoints=endpoints or (LOCAL,), insecure_skip_tls_verify=is_insecure, **_texts(_TEXTS, get)
+    )
+    return replace(connection, has_endpoints=bool(endpoints))
 
 
 def make_client(connection: Connection, loop: Loop, console: Console) -> Client:
     """A client that has not asked for its token yet. Raises Problem."""
     from balsad.client.client import Client
 
+    if connection.detected is not None and connection.detected.refusal is not None:
+        raise connection.detected.refusal
     endpoints = list(connection.endpoints)
     if connection.discovery_srv:
         from balsad.ctl.discovery import find_endpoints

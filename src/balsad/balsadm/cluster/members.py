@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.cluster.probing import Probed, probe_endpoint, probe_member
+from balsad.balsadm.cluster.probing import Probed, probe_endpoint, probe_member, read_linearizably
 from balsad.balsadm.cluster.probing import reach as reach
 from balsad.balsadm.cluster.probing import why_unreachable as why_unreachable
 from balsad.balsadm.cluster.verdict import ClusterHealth, Contact, Health, Probe, Read, classify
@@ -241,6 +241,19 @@ async def _probe_other_endpoints(client: Client, members: Sequence[MemberStatus]
         if member is not None:
             probe = replace(probed.probe, member_id=member.member.ID, is_learner=member.member.isLearner)
             _record(member, replace(probed, probe=probe))
+
+
+async def read_at_each(client: Client) -> list[Read]:
+    """The result of a linearizable read at each endpoint."""
+
+    async def read(endpoint: str) -> Read:
+        with suppress(RequestError):
+            async with single_endpoint(client, endpoint) as single:
+                await reach(single, _IDENTIFY_TIMEOUT_S)
+                return await read_linearizably(single, PROBE_TIMEOUT_S)
+        return Read.NOT_TRIED
+
+    return await run_concurrently(client, map(read, client.endpoints))
 
 
 async def serves(client: Client, timeout_s: float) -> bool:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Coroutine, Sequence
+import sys
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import cached_property
 from shlex import join, quote
 from typing import TYPE_CHECKING, Any, Final, TypeVar
@@ -40,10 +42,12 @@ class ClusterSession:
         """A login needs a quorum. Commands that only inspect members set this to False."""
         self.needs_one_cluster = False
         """Operations set this: even without a recorded ID, their requests must not alternate between two clusters."""
+        self.complete: Callable[[Connection], Connection] = lambda connection: connection
+        """Adds what the members' own settings say. Hosts are known only to higher layers, which set it."""
         self._flags = flags
         self.console = console
         self._command = command
-        self._is_anonymous = False
+        self._login_failure: Problem | None = None
 
     @cached_property
     def cluster_file(self) -> ClusterFile:
@@ -55,7 +59,7 @@ class ClusterSession:
     def connection(self) -> Connection:
         from balsad.balsadm.cluster.connection import connection_of
 
-        found = connection_of(self._flags, os.environ, self.cluster_file)
+        found = self.complete(connection_of(self._flags, os.environ, self.cluster_file))
         self.cluster_name = found.name
         self.runs_in_pods = found.statefulset is not None
         return found
@@ -84,19 +88,57 @@ class ClusterSession:
                 self.connection.endpoints,
                 self.recorded_id,
                 self.other_urls,
-                needs_one_cluster=self.needs_one_cluster,
+                needs_one_cluster=self.needs_one_cluster or self.connection.detected is not None,
                 others_id="".join(record.cluster_id for record in self.recorded[-1:]),
             )
         )
         try:
             self.call(log_in(client))
         except Problem as problem:
-            if self.needs_login or problem.code == USAGE or not self.connection.user:
+            if problem.code == USAGE or not self.connection.user:
                 raise
-            self._is_anonymous = True
             self.call(client.close())
             client = make_client(self.connection.of_user("", ""), self.loop, self.console)
+            failure = self._explain_failed_login(client, problem)
+            if self.needs_login or failure.id == "login-slow":
+                self.call(client.close())
+                raise failure from None
+            self._login_failure = failure
         return client
+
+    def _explain_failed_login(self, anonymous: Client, problem: Problem) -> Problem:
+        """A login needs a quorum and a slow password check. A timeout does not show which of the two was missing."""
+        from balsad.balsadm.cluster.members import read_at_each
+        from balsad.balsadm.cluster.verdict import Read
+
+        reads = self.call(read_at_each(anonymous))
+        name, user = self.connection.label, self.connection.user_name
+        if Read.SERVED in reads and problem.id == "no-answer":
+            return Problem("login-slow", seconds=f"{self.timeout_s:g}", name=name, user=user)
+        return Problem("no-login", name=name, user=user) if Read.NO_LEADER in reads and Read.SERVED not in reads else problem
+
+    def ask_for_login(self) -> bool:
+        """On a terminal, ask for the user that etcd requires. Returns whether the next request will log in."""
+        if self.connection.user or not (os.isatty(0) and os.isatty(2)) or self._flags.text("write-out") == "json":
+            return False
+        self.console.flush()
+        os.write(2, b"User [root]: ")
+        self._flags.flags["user"].set(user := sys.stdin.readline().strip() or "root")
+        self._flags.flags["user"].changed = True
+        self.reconnect(self.connection.of_user(user, ""))
+        return True
+
+    def reconnect(self, connection: Connection) -> None:
+        """Use these settings from the next request on."""
+        if "client" in vars(self):
+            self.loop.run(self.client.close())
+            del self.client
+        self.connection, self._login_failure = connection, None
+
+    def add_endpoints(self, urls: Sequence[str]) -> None:
+        """Also ask at these client URLs of members."""
+        if new := [url for url in urls if url not in self.connection.endpoints]:
+            self.reconnect(replace(self.connection, endpoints=(*self.connection.endpoints, *dict.fromkeys(new))))
 
     @property
     def timeout_s(self) -> float:
@@ -197,9 +239,8 @@ class ClusterSession:
 
     def problem_of(self, error: Exception) -> Problem:
         """One of FAILURES as a Problem."""
-        if isinstance(error, UserEmptyError) and self._is_anonymous:
-            # The login failed earlier, and the members do not respond to anonymous clients.
-            return Problem("no-login", name=self.connection.title, user=self.connection.user_name)
+        if isinstance(error, UserEmptyError) and self._login_failure is not None:
+            return self._login_failure  # the members do not respond to anonymous clients
         if isinstance(error, RequestError):
             from balsad.balsadm.cluster.call_problem import problem_of_call
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -10,9 +11,11 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
+from balsad.balsadm.doctor.evidence import HostEvidence, Rival
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.timelines.health import BackupHealth
+    from balsad.balsadm.cluster.member_records import KnownMember
     from balsad.balsadm.doctor.member_log import MemberDiagnosis
     from balsad.balsadm.performance.samples import ClusterSample
 
@@ -38,8 +41,7 @@ class MemberFacts:
     health: Health = Health.DOWN
     is_zombie: bool = False
     """Whether it was removed from the cluster and is listed again."""
-    lost_data_dir: str = ""
-    """The data dir of a stopped member on this machine, if it has no data."""
+    host: HostEvidence = field(default_factory=HostEvidence)
     crashes: int = 0
     """How often it was restarted, if it is in a crash loop."""
     crash_log: str = ""
@@ -93,6 +95,16 @@ class KeyHash:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Divergence:
+    """How a member's hash differs from that of the others."""
+
+    other: str
+    revision: int
+    is_outvoted: bool
+    """False in a tie, where the leader's hash is the reference."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class CertificateFacts:
     """`about` is a member or a file. `host` is the address it was shown at, empty for a file."""
 
@@ -136,6 +148,8 @@ class MachineFacts:
     flags: Mapping[str, str] = field(default_factory=dict)
     cron: tuple[CronLine, ...] = ()
     old_data_dirs: tuple[OldDataDir, ...] = ()
+    port_findings: tuple[Finding, ...] = ()
+    """Installed members that cannot start, because another etcd has their port."""
     shares_disk: bool = False
     """Whether the backup directory is on the same disk as the data dir."""
 
@@ -173,6 +187,9 @@ class Facts:
     members: tuple[MemberFacts, ...] = ()
     foreign_endpoints: Mapping[str, str] = field(default_factory=dict)
     """Cluster IDs by endpoint, for configured endpoints that no member advertises."""
+    rivals: tuple[Rival, ...] = ()
+    removed_here: KnownMember | None = None
+    """This machine's member, if it has data but the cluster does not list it."""
     alarms: Mapping[str, str] = field(default_factory=dict)
     """Alarms by the member's id."""
     has_users: bool | None = None
@@ -180,6 +197,7 @@ class Facts:
     certificates: tuple[CertificateFacts, ...] = ()
     ca_file: tuple[str, str] | None = None
     """The path of --cacert, and the PEM text of its relevant CAs."""
+    has_expired_ca: bool = False
     backups: tuple[BackupFacts, ...] | None = None
     backup_target: str = ""
     backup_findings: tuple[Finding, ...] = ()
@@ -215,6 +233,28 @@ class Facts:
     @property
     def has_quorum(self) -> bool:
         return self.state not in (None, ClusterState.NO_QUORUM, ClusterState.UNKNOWN)
+
+    @property
+    def restorable_revision(self) -> int:
+        """What `restore latest` would yield; 0 without a backup."""
+        return 0 if self.backup_health is None else self.backup_health.latest_revision
+
+    @property
+    def divergent(self) -> dict[str, Divergence]:
+        """By member. Only hashes with the same compaction revision are comparable."""
+        leader, divergent = "" if self.leader is None else self.leader.name, {}
+        for compacted in sorted({key_hash.compacted for key_hash in self.hashes}):
+            comparable = [key_hash for key_hash in self.hashes if key_hash.compacted == compacted]
+            comparable.sort(key=lambda key_hash: key_hash.member != leader)
+            ((common, count),) = Counter(key_hash.hash for key_hash in comparable).most_common(1)
+            other = next(key_hash.member for key_hash in comparable if key_hash.hash == common)
+            for key_hash in comparable:
+                if key_hash.hash != common:
+                    is_outvoted = 2 * count > len(comparable)
+                    divergent[key_hash.member] = Divergence(
+                        other=other, revision=key_hash.revision, is_outvoted=is_outvoted
+                    )
+        return divergent
 
     def peer_of(self, member: MemberFacts) -> str:
         """The leader's name if this member is known to run; otherwise empty."""

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import call_endpoint, why_unreachable
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.doctor.evidence import HostAccess
 from balsad.balsadm.doctor.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
 from balsad.errors import RequestError
 
@@ -38,7 +39,7 @@ def _member(probed: MemberStatus) -> MemberFacts:
     member, status = probed.member, probed.status
     known = MemberFacts(
         name=probed.name,
-        id=f"{member.ID:x}",
+        id=f"{max(0, member.ID):x}",
         client_urls=tuple(member.clientURLs),
         peer_urls=tuple(member.peerURLs),
         is_learner=member.isLearner,
@@ -63,6 +64,10 @@ def _member(probed: MemberStatus) -> MemberFacts:
     )
 
 
+def _is_off(member: MemberFacts) -> bool:
+    return member.health is Health.DOWN and member.host.access is HostAccess.UNREACHABLE
+
+
 @dataclass(slots=True)
 class Gatherer:
     """Each method adds one source to `facts`."""
@@ -76,21 +81,6 @@ class Gatherer:
         self.facts = replace(self.facts, unread=(*self.facts.unread, unread))
 
     # ---- by the API
-
-    def foreign_endpoints(self) -> None:
-        """Find servers of other clusters at endpoints that no member advertises."""
-        known = {address(url) for member in self.facts.members for url in member.client_urls}
-        cluster_ids = {}
-        for endpoint in self.facts.endpoints:
-            if address(endpoint) not in known:
-                try:
-                    status = call_endpoint(
-                        self.client, endpoint, lambda single: single.maintenance.status(timeout=REQUEST_S)
-                    )
-                    cluster_ids[endpoint] = f"{self.loop.run(status).header.cluster_id:x}"
-                except RequestError:
-                    continue  # an unused address is harmless
-        self.facts = replace(self.facts, foreign_endpoints=cluster_ids)
 
     def users(self) -> None:
         """Detect whether authentication is enabled: it rejects an anonymous read."""
@@ -170,11 +160,13 @@ class Gatherer:
         """
         from balsad.balsadm.doctor import http_probes
 
-        members = self.facts.members
+        # A host that ssh could not reach would only add its timeout.
+        members = [member for member in self.facts.members if member.responds or not _is_off(member)]
         clients = [(member.name, url) for member in members for url in member.client_urls]
-        clients = clients or [(address(url), url) for url in self.facts.endpoints]
         peers = [(member.name, url) for member in members for url in member.peer_urls]
-        if not members:
+        if not any(member.client_urls for member in self.facts.members):
+            clients = [(address(url), url) for url in self.facts.endpoints]
+        if not self.facts.members:
             # The peer URLs are unknown: try the default peer port where the default client port is used.
             usual = [(about, url) for about, url in clients if url.endswith(_CLIENT_PORT)]
             peers = [(about, url.removesuffix(_CLIENT_PORT) + _PEER_PORT) for about, url in usual]
@@ -210,7 +202,9 @@ class Gatherer:
             return
         issuers = {certificate.issuer for certificate in self.facts.certificates}
         used = [ca for ca in cas if ca.subject.rfc4514_string() in issuers]
-        self.facts = replace(self.facts, ca_file=(routes.file_name(path), pem.encode(used or cas)))
+        is_expired = bool(cas) and all(pem.expiry(ca).timestamp() <= self.facts.now for ca in used or cas)
+        ca_file = routes.file_name(path), pem.encode(used or cas)
+        self.facts = replace(self.facts, ca_file=ca_file, has_expired_ca=is_expired)
 
     def backups(self, listed: Sequence[Backup], target: str) -> None:
         backups = [

@@ -4,24 +4,22 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.connection import page_tls
-from balsad.balsadm.cluster.members import MemberStatus, cluster_health, probe_members
-from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.checks import (
     BACKUPS,
     CERTIFICATES,
+    CHECKS,
     HASHES,
     HOSTS,
     MACHINE,
@@ -33,16 +31,18 @@ from balsad.balsadm.doctor.checks import (
     diagnose,
     needs,
 )
-from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, Unread, address
+from balsad.balsadm.doctor.facts import Facts, address
 from balsad.balsadm.doctor.gather import Gatherer, members_of
-from balsad.balsadm.doctor.missing_members import LOWERED_STATES, find_missing_members
-from balsad.balsadm.operations.engine.journal import unfinished
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.doctor.survey import Depth, take_survey
+from balsad.balsadm.doctor.survey import Sources as Sources
+from balsad.balsadm.doctor.survey import initial_facts as initial_facts
+from balsad.balsadm.doctor.survey import probe_facts as probe_facts
+from balsad.balsadm.doctor.survey import recorded_members as recorded_members
 from balsad.client.client import Client
-from balsad.client.messages import Member
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
+    from balsad.balsadm.doctor.host_evidence import Visit
     from balsad.balsadm.operations.engine.cluster_client import ClusterClient
     from balsad.balsadm.performance.samples import ClusterSample
 
@@ -50,21 +50,6 @@ _SAMPLE_S: Final = 1.1
 """Long enough to notice a client that acts once a second. Anything suspicious extends it."""
 _NO_SHELL: Final = "no-ssh"
 """balsad's image has no shell, and no member to find with one. A guard there must still check the cluster."""
-_NO_MEMBER_LIST: Final = ("unreachable", "no-answer", "no-login")
-"""Problems after which the recorded members are probed instead."""
-
-
-class Sources(Protocol):
-    """The parts of a command that the doctor uses. The backup settings are loaded only if a check needs them."""
-
-    @property
-    def session(self) -> ClusterSession: ...
-
-    @property
-    def output(self) -> Output: ...
-
-    @property
-    def backups(self) -> BackupSettings: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,24 +59,34 @@ class Report:
     findings: Sequence[Finding] = ()
     """Root causes, errors first."""
     failure: Problem | None = None
-    """Why no endpoint supplied the member list. `members` are then the recorded ones, if there are any."""
+    """Why no endpoint supplied the member list. `members` then come from the hosts or from the record."""
+    visits: Mapping[str, Visit] = field(default_factory=dict)
 
 
-def examine(sources: Sources, ids: Sequence[str] = (), *, inspects_hosts: bool = False, root: str = "/") -> Report:
+def examine(
+    sources: Sources,
+    ids: Sequence[str] = (),
+    *,
+    inspects_hosts: bool = False,
+    root: str = "/",
+    depth: Depth | None = None,
+) -> Report:
     """Run these checks, by default all. `inspects_hosts`: whether ssh may be used."""
-    report = observe(sources, restarts=True)
-    facts = report.facts
+    checks_hosts = inspects_hosts and HOSTS in needs(ids)
+    is_thorough = checks_hosts or (inspects_hosts and any(CHECKS[id].is_advised for id in ids))
+    depth = depth or Depth(uses_ssh=is_thorough, is_thorough=is_thorough, expects_ssh=bool(ids), asks_former=True)
+    survey = take_survey(sources, depth)
+    facts = survey.facts
     if SAMPLE in needs(ids):  # first, so that it does not measure the load of the other checks
         facts = replace(
-            facts, sample=_take_sample(sources, report.members, uses_ssh=inspects_hosts, is_requested=bool(ids))
+            facts, sample=_take_sample(sources, survey.members, uses_ssh=inspects_hosts, is_requested=bool(ids))
         )
     facts = gather(sources, facts, needs(ids), ids, root)
-    if inspects_hosts and HOSTS in needs(ids):
-        from balsad.balsadm.doctor.hosts import with_diagnoses, with_host_findings
+    if checks_hosts:
+        from balsad.balsadm.doctor.hosts import with_host_findings
 
-        facts = with_host_findings(facts, sources.session.connection, sources.output, is_requested=bool(ids))
-        facts = with_diagnoses(facts, sources.session, sources.output)
-    return replace(report, facts=facts, findings=diagnose(facts, ids))
+        facts = with_host_findings(facts, survey.visits, sources.output, is_requested=bool(ids))
+    return Report(facts, survey.members, diagnose(facts, ids), survey.failure, survey.visits)
 
 
 def _take_sample(
@@ -114,178 +109,16 @@ def _take_sample(
 
 def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:
     """Run the checks of `balsadm status`. `is_thorough`: also all others that need only metrics and certificates."""
-    report = observe(sources)
+    survey = take_survey(sources, Depth(uses_ssh=True))
     wanted = {BACKUPS} if sources.session.connection.cluster is not None else set()
     if is_thorough:
         wanted |= {CERTIFICATES, METRICS}
-    elif report.failure is not None or not all(member.is_healthy for member in report.members):
+    elif survey.failure is not None or not all(member.is_healthy for member in survey.members):
         wanted.add(CERTIFICATES)  # an expired one may be the cause
-    if any(not member.quota for member in report.facts.responding):
+    if any(not member.quota for member in survey.facts.responding):
         wanted.add(METRICS)
-    facts = gather(sources, report.facts, frozenset(wanted))
-    findings = diagnose(facts, () if is_thorough else STATUS_CHECKS)
-    return replace(report, facts=facts, findings=findings)
-
-
-def observe(sources: Sources, *, restarts: bool = False) -> Report:
-    """Probe the members, without running any check. `restarts`: also find the commands that restart outdated ones."""
-    try:
-        facts, members = probe_facts(sources, restarts=restarts)
-    except Problem as problem:
-        members = _probe_recorded(sources) if problem.id in _NO_MEMBER_LIST else []
-        return Report(_facts_of(sources, members), members, failure=problem)
-    return Report(facts, members)
-
-
-def probe_facts(sources: Sources, *, restarts: bool = False) -> tuple[Facts, list[MemberStatus]]:
-    """Like `observe`, but raises Problem if no endpoint supplies the member list."""
-    sources.session.needs_login = False
-    members = sources.session.probe()
-    return _facts_of(sources, members, restarts=restarts), members
-
-
-def _probe_recorded(sources: Sources) -> list[MemberStatus]:
-    session = sources.session
-    recorded = [member.member for member in recorded_members(sources, "")]
-    if not recorded:
-        return []
-    cluster_id = int(session.recorded[-1].cluster_id or "0", 16)
-    return session.call(probe_members(session.client, recorded, cluster_id, session.timeout_s))
-
-
-def _facts_of(sources: Sources, members: Sequence[MemberStatus], *, restarts: bool = False) -> Facts:
-    facts = initial_facts(sources)
-    if not members:
-        return facts
-    health = cluster_health(members)
-    # Where a member has both alarms, CORRUPT is the one to keep.
-    alarms = {f"{member_id:x}": alarm for member_id, alarm in sorted(health.alarms, reverse=True)}
-    zombies = {f"{zombie.member.ID:x}" for zombie in find_zombies(members, sources.session.recorded)}
-    described = _with_starts(sources, members, restarts=restarts)
-    described = tuple(replace(member, is_zombie=member.id in zombies) for member in described)
-    facts = replace(facts, state=health.state, alarms=alarms, members=described)
-    if missing := find_missing_members(sources.session, members):
-        facts = replace(facts, missing_members=missing, state=LOWERED_STATES.get(health.state, health.state))
-    return _with_replicas(sources, facts)
-
-
-def _with_replicas(sources: Sources, facts: Facts) -> Facts:
-    if (statefulset := sources.session.connection.statefulset) is None:
-        return facts
-    from balsad.balsadm.cluster.member_records import KnownMember
-    from balsad.balsadm.hosts.supervisors.statefulset.replicas import crash_loop, replica_findings
-
-    members = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
-
-    def with_crashes(member: MemberFacts, known: KnownMember) -> MemberFacts:
-        crashes, command = crash_loop(statefulset, known) if member.health in (Health.STOPPED, Health.DOWN) else (0, "")
-        return replace(member, crashes=crashes, crash_log=command)
-
-    try:
-        described = tuple(map(with_crashes, facts.members, members))
-        return replace(facts, members=described, replica_findings=tuple(replica_findings(statefulset, members)))
-    except Problem as problem:
-        reason = sources.output.text.reason(problem.id, problem.facts)
-        return replace(facts, unread=(Unread(source="hosts", about=statefulset.title, reason=reason),))
-
-
-def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:
-    """The recorded members, each with this error in place of a status."""
-    known = sources.session.recorded[-1].members if sources.session.recorded else ()
-    return [
-        MemberStatus(
-            Member(
-                ID=int(member.id or "0", 16),
-                name=member.name,
-                peerURLs=list(member.peer_urls),
-                clientURLs=list(member.client_urls),
-                isLearner=member.is_learner,
-            ),
-            endpoint=next(iter(member.client_urls), ""),
-            error=error,
-        )
-        for member in known
-    ]
-
-
-def initial_facts(sources: Sources) -> Facts:
-    """The facts that are known before any member is contacted."""
-    connection, cluster = sources.session.connection, sources.session.connection.cluster
-    return Facts(
-        now=time.time(),
-        title=connection.title,
-        recorded_id=sources.session.recorded_id,
-        host_names=() if cluster is None else tuple(cluster.settings.get("hosts", {})),
-        endpoints=connection.endpoints,
-        credentials=connection.etcdctl_credentials,
-        repair=_open_repair(sources),
-    )
-
-
-def _open_repair(sources: Sources) -> OpenRepair | None:
-    """An unfinished repair of the cluster, which may explain other findings."""
-    try:
-        known = unfinished(state_dir(os.environ, "repairs"), sources.session.connection.title)
-    except (OSError, Problem):
-        return None  # a user who cannot read the journals has started no repair
-    return OpenRepair(id=known[0].id, is_running=known[0].is_held) if known else None
-
-
-def _with_starts(
-    sources: Sources, statuses: Sequence[MemberStatus], *, restarts: bool = False
-) -> tuple[MemberFacts, ...]:
-    """The members, with the command that starts each stopped or hung one; with `restarts`, each outdated one too."""
-    members = members_of(statuses)
-    newest = max((member.minor_version for member in members), default=())
-    return tuple(
-        replace(member, start=_start_command(sources, member), lost_data_dir=_lost_data_dir(sources, member))
-        if member.health in (Health.STOPPED, Health.HUNG)
-        or (restarts and member.responds and member.minor_version != newest)
-        else member
-        for member in members
-    )
-
-
-def _start_command(sources: Sources, member: MemberFacts) -> str:
-    """The command that starts or restarts a member from this machine; empty if its service manager is unknown."""
-    # Imported late: it would add a third to the start-up time of `status`, which rarely needs it.
-    from balsad.balsadm.hosts.inspection import start_of
-
-    settings = sources.session.connection.host_settings(member.name)
-    is_running = member.health is not Health.STOPPED
-    with ignored(_NO_SHELL):
-        return start_of(member.name, member.peer_urls, settings, are_pods=lambda: _are_pods(sources), runs=is_running)
-    return ""
-
-
-def _lost_data_dir(sources: Sources, member: MemberFacts) -> str:
-    """The data dir of a stopped member if it is on this machine and has no data. No other machine is contacted."""
-    from balsad.balsadm.hosts.detection import configured_host
-    from balsad.balsadm.hosts.inspection import find_host
-
-    place = member.name, member.peer_urls, sources.session.connection.host_settings(member.name)
-    host = configured_host(*place)
-    if member.health is not Health.STOPPED or host.ssh:
-        return ""
-    try:
-        host = host if host.data_dir else find_host(*place)
-        os.stat(f"{host.data_dir}/member")
-    except FileNotFoundError:
-        return host.data_dir
-    except (OSError, Problem):
-        pass  # this user may not inspect it
-    return ""
-
-
-def _are_pods(sources: Sources) -> bool:
-    """Whether the members are static pods: they are if we use kubeadm's certificates, or if the local one is."""
-    from balsad.balsadm.hosts.detection import find_local
-    from balsad.balsadm.hosts.model.servers import KUBEADM_PKI
-
-    if os.path.dirname(sources.session.connection.cert) == KUBEADM_PKI:
-        return True
-    ours = {address(url) for url in sources.session.connection.endpoints}
-    return any(server.manifest and ours & {address(url) for url in server.endpoints} for server in find_local())
+    facts = gather(sources, survey.facts, frozenset(wanted))
+    return Report(facts, survey.members, diagnose(facts, () if is_thorough else STATUS_CHECKS), survey.failure)
 
 
 def gather(sources: Sources, facts: Facts, wanted: frozenset[str], ids: Sequence[str] = (), root: str = "/") -> Facts:
@@ -293,11 +126,11 @@ def gather(sources: Sources, facts: Facts, wanted: frozenset[str], ids: Sequence
     connection = sources.session.connection
     gatherer = Gatherer(facts, sources.session.client, sources.session.loop)
     if CERTIFICATES in wanted:
-        _gather_certificates(sources, gatherer, [connection.cert] if connection.cert else [])
+        is_own = connection.cert and not connection.borrowed_from
+        _gather_certificates(sources, gatherer, [connection.cert] if is_own else [])
         if connection.cacert:
             gatherer.ca_file(connection.cacert)
     if facts.responding:
-        gatherer.foreign_endpoints()
         if METRICS in wanted:
             gatherer.metrics(page_tls(connection), connection.metrics_url)
         if PEER_PORTS in wanted:
@@ -353,7 +186,7 @@ def report_hidden(sources: Sources, statuses: Sequence[MemberStatus]) -> None:
 def report_removed_pods(sources: Sources) -> None:
     """Warn of the pods that still need a repair. A full database fails Bitnami's probe, which triggers its hook."""
     if sources.session.connection.statefulset is not None:
-        for finding in diagnose(observe(sources).facts, ["pod-not-member"]):
+        for finding in diagnose(take_survey(sources, Depth()).facts, ["pod-not-member"]):
             sources.output.report(replace(finding, severity="warning"))
 
 
@@ -364,7 +197,7 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
 
     connection = sources.session.connection
     if connection.cluster is None:
-        gatherer.unread("backups", connection.title, sources.output.text("doctor.no-cluster"), is_fault=False)
+        gatherer.unread("backups", connection.label, sources.output.text("doctor.no-cluster"), is_fault=False)
         return
     revision = max((member.revision for member in gatherer.facts.members if member.is_alive), default=0)
     gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
@@ -410,14 +243,21 @@ def _with_copy(sources: Sources, facts: Facts, settings: BackupSettings, revisio
 def _gather_machine(gatherer: Gatherer, root: str) -> None:
     """This machine, and the member of the cluster that runs on it, if one does."""
     from balsad.balsadm.doctor.machine import inspect_machine
-    from balsad.balsadm.hosts.detection import find_running
+    from balsad.balsadm.hosts.local_clusters import find_installed, port_conflicts
 
     facts = gatherer.facts
     ours = {address(url) for member in facts.members for url in member.client_urls}
-    own = None
+    installed = []
     with ignored(_NO_SHELL):
-        own = next((server for server in find_running(root) if ours & {address(url) for url in server.endpoints}), None)
+        installed = find_installed(proc=os.path.join(root, "proc"), with_containers=False)
+    servers = (member.server for member in installed if member.is_running or member.server.manifest)
+    own = next((server for server in servers if ours & {address(url) for url in server.endpoints}), None)
+    # A member of this cluster has a finding of its own.
+    listed = {url for member in facts.members for url in member.peer_urls}
+    conflicts = [item for item in port_conflicts(installed) if listed.isdisjoint(item.member.server.peer_urls)]
     flags, data_dir = ({}, "") if own is None else (own.flags, own.data_dir)
     if data_dir and not data_dir.startswith(root):
         data_dir = os.path.join(root, data_dir.lstrip("/"))
-    gatherer.facts = replace(facts, machine=inspect_machine(root, flags, data_dir, facts.backup_target))
+    machine = inspect_machine(root, flags, data_dir, facts.backup_target)
+    ports = tuple(conflict.finding for conflict in conflicts if conflict.holder.server is own)
+    gatherer.facts = replace(facts, machine=replace(machine, port_findings=ports))

@@ -55,7 +55,7 @@ def notification_text(context: Context, notification: Notification, *, with_send
     text = without_advice(alert.text) if notification.is_resolved else alert.text
     lines = [texts(headline, name=context.session.connection.title, text=text)]
     if not notification.is_resolved:
-        lines += [alert.remedy, alert.otherwise and texts("finding.otherwise", command=alert.otherwise)]
+        lines += [alert.remedy, alert.otherwise and texts.otherwise(alert.facts, alert.otherwise)]
     if with_sender:
         lines.append(texts("guard.sender", host=socket.gethostname(), time=time.strftime("%Y-%m-%d %H:%M:%S %Z")))
     if not notification.is_resolved:

@@ -24,6 +24,11 @@ def free_bytes(machine: Machine, path: str) -> int | None:
     return 1024 * int(free_kib) if free_kib.isdecimal() else None
 
 
+def has_foreign_files(machine: Machine, path: str, user: str) -> bool:
+    """Whether a directory, or a member's file in it, belongs to another user than this name or `UID:GID`."""
+    return bool(machine.run(_SCRIPT.call("foreign_file", path, user.partition(":")[0])))
+
+
 def mount_options(machine: Machine, path: str) -> list[str]:
     return machine.run(_SCRIPT.call("mount_options", path)).split(",")
 

@@ -24,7 +24,7 @@ _MARKED_LINE: Final = re.compile(rf"(?m)^ +(?:annotations:|balsad/started: \S+) 
 
 
 def read_file(machine: Machine, path: str) -> str | None:
-    """The text of a file; None if it does not exist. Never use this for a private key."""
+    """The text of a file; None if it does not exist. Never use this to copy a private key to a disk."""
     marked = machine.run(_SCRIPT.call("read_file", path))
     return without_start_mark(marked[1:-1]) if marked else None
 

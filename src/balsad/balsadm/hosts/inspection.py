@@ -7,7 +7,7 @@ host. Hosts are inspected for each command: a record could predate the last move
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import replace
@@ -25,7 +25,6 @@ from balsad.balsadm.hosts.model.installers import Installer, Task, recognize
 from balsad.balsadm.hosts.model.release import Release, release_of_image
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.programs import release_of_process
-from balsad.balsadm.hosts.supervisors.static_pod.supervisor import KUBEADM_MANIFEST
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 
@@ -136,25 +135,11 @@ def find_any_data(name: str, peer_urls: Sequence[str], settings: Mapping[str, st
     return [replace(host, data_dir=data_dir, wal_dir=wal_dir) for data_dir, wal_dir in wal_dirs.items()]
 
 
-def start_of(
-    name: str,
-    peer_urls: Sequence[str],
-    settings: Mapping[str, str],
-    are_pods: Callable[[], bool],
-    *,
-    runs: bool = False,
-) -> str:
-    """The command that starts a member from this machine, or restarts one that runs; empty where it is not known.
-
-    No other machine is asked. `are_pods`: whether the members of this cluster are static pods.
-    """
-    host = configured_host(name, peer_urls, settings)
-    if not host.ssh and not host.start:
-        host = inspect_installation(KnownMember(name=name, peer_urls=tuple(peer_urls)), settings).host
+def start_of(member: Installation, settings: Mapping[str, str], *, runs: bool = False) -> str:
+    """The command that starts a member from this machine, or restarts one that runs; empty where it is not known."""
+    host = member.host
     if not (host.is_certain or host.start or host.pod or "service" in settings):
-        if not are_pods():
-            return ""
-        host = replace(host, manifest=KUBEADM_MANIFEST)
+        return ""
     return supervisor_of(host).restart_command() if runs else supervisor_of(host).start_command()
 
 

@@ -18,6 +18,7 @@ from balsad.ctl.console import Console
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
+    from balsad.balsadm.cluster.connection import Connection
     from balsad.balsadm.history.sources import Sources
 
 
@@ -39,6 +40,28 @@ class Context:
         self.output = Output(console, self.text, format=output_format, command=name, session=self.session)
         self.selects_copy = False
         """Whether `backups` are those of the second target."""
+        self.session.complete = self._complete
+        self._has_announced = False
+
+    def _complete(self, connection: Connection) -> Connection:
+        if connection.has_endpoints and not connection.lacks_tls_files:
+            return connection
+        from balsad.balsadm.invocation.detection import borrow_certificates, detect_cluster
+
+        if connection.has_endpoints:
+            if (connection := borrow_certificates(connection)).borrowed_from:
+                self.output.note("detected.certificates", host=connection.borrowed_from)
+            return connection
+        return detect_cluster(connection, self.text, " ".join([self.name, *self.args]))
+
+    def announce_cluster(self) -> None:
+        """Say which cluster was found, if nothing has named one. Raises Problem if this machine has several."""
+        if (detected := self.session.connection.detected) is not None:
+            if detected.refusal is not None:
+                raise detected.refusal
+            if not self._has_announced:
+                self.output.note("detected.member", member=detected.member, source=detected.source)
+        self._has_announced = True
 
     @property
     def backups(self) -> BackupSettings:
@@ -127,7 +150,7 @@ class Context:
             raise Done
         if self.flags.on("yes"):
             return
-        name = self.session.connection.title
+        name = self.session.connection.label
         if self.output.format == "json" or not sys.stdin.isatty():
             raise Problem("not-agreed", code=REFUSED)
         self.output.console.flush()

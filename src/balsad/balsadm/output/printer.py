@@ -80,6 +80,20 @@ class Output:
             self._clear_progress()
             self.console.error(printable(redact(text)))
 
+    def ask(self, text_id: str, /, **facts: object) -> None:
+        """Print a question on standard error. The caller reads the answer."""
+        self.console.flush()
+        self.console.write_error(f"{printable(self.text(text_id, **facts))} ")
+
+    @contextmanager
+    def muted_text(self) -> Iterator[None]:
+        """For findings that were already described: they are only added to the JSON object."""
+        output_format, self.format = self.format, "json"
+        try:
+            yield
+        finally:
+            self.format = output_format
+
     @contextmanager
     def muted(self) -> Iterator[None]:
         """For work that is repeated: nothing is printed, and its findings are dropped unless it fails."""
@@ -161,10 +175,11 @@ class Output:
             if remedy:
                 self.line(f"    {redact_passwords(remedy)}")
             if otherwise:
-                self.line("    " + redact(self.text("finding.otherwise", command=otherwise)))
+                self.line("    " + redact(self.text.otherwise(finding.facts, otherwise)))
             for symptom in finding.symptoms:
                 self._record(symptom, cause={"id": finding.id, "about": finding.about})
-                text = self.text.finding(symptom.id, printable(symptom.about, keep=""), symptom.facts)
+                facts = {name: value for name, value in symptom.facts.items() if name != "situation"}
+                text = self.text.finding(symptom.id, printable(symptom.about, keep=""), facts)
                 self.line(f"    - {redact(without_advice(text))}")
 
     def _record(self, finding: Finding, **more: object) -> tuple[str, str]:
@@ -184,17 +199,31 @@ class Output:
             return comment
         return NextCommand(command).render(self._session.for_this_cluster)
 
-    def fail(self, problem: Problem) -> None:
+    def record_failure(self, problem: Problem) -> None:
+        """Set the exit code and add the problem to the JSON object, without printing it."""
         self.code = problem.code
         self.findings.append(
             {"id": problem.id, "severity": "error", "about": "", "facts": problem.facts, "remedy": ""},
         )
+
+    def adopt(self, step: Output) -> None:
+        """Take over the findings, the next commands and the exit code of a command that ran as a step of this one."""
+        self.findings += step.findings
+        self.code, self.next_commands, self._next_details = step.code, step.next_commands, step._next_details
+
+    def fail(self, problem: Problem) -> None:
+        self.record_failure(problem)
         commands = problem.next_commands or commands_in(f"problem.{problem.id}", problem.facts)
         if not self.retry_command:  # only an operation lists its next commands below the message
             self._fail_inline(problem, commands)
             return
         self.note(f"problem.{problem.id}", **problem.facts)
-        if commands:
+        if problem.way_out:
+            self.note(f"situation.{problem.way_out['id']}", **problem.way_out)
+            self.log(f"    {self.record_next(commands)[0]}")
+            for command in self.next_commands[1:]:
+                self.log("    " + self.text.otherwise({"situation": problem.way_out}, command))
+        elif commands:
             self.suggest(commands)
         elif problem.code != USAGE:
             self.suggest([self.retry_command], "next.retry")
@@ -202,7 +231,7 @@ class Output:
     def _fail_inline(self, problem: Problem, commands: Sequence[str]) -> None:
         """Print the message of a problem, with each next command that it names as it must be typed."""
         text = self.text(f"problem.{problem.id}", **problem.facts)
-        rendered = dict(zip(commands, self._record_next(commands), strict=True))
+        rendered = dict(zip(commands, self.record_next(commands), strict=True))
         if any(command != typed for command, typed in rendered.items()):
             pattern = "|".join(map(re.escape, sorted(rendered, key=len, reverse=True)))
             self.note("problem.tool", text=re.sub(pattern, lambda match: rendered[match[0]], text))
@@ -211,13 +240,13 @@ class Output:
 
     def suggest(self, commands: Sequence[str], text_id: str = "next.first") -> None:
         """Print the commands to run next, with their descriptions. They are alternatives, best first."""
-        for number, command in enumerate(map(NextCommand, self._record_next(commands))):
+        for number, command in enumerate(map(NextCommand, self.record_next(commands))):
             self.note("next.other" if number else text_id, command=command)
             if command.description_id:
                 effect = "next.changes" if command.changes else "next.reads"
                 self.note(effect, description=self.text(command.description_id))
 
-    def _record_next(self, commands: Sequence[str]) -> list[str]:
+    def record_next(self, commands: Sequence[str]) -> list[str]:
         """Add commands to the JSON object. Returns them for the selected cluster."""
         self.next_commands = [redact_passwords(self.advice(command)) for command in commands]
         self._next_details = [

@@ -59,7 +59,16 @@ class Texts:
         by_state = f"finding.{id}.{facts.get('state')}"
         candidates = (f"{by_state}.{facts.get('variant')}", by_state, f"finding.{id}")
         text_id = next((candidate for candidate in candidates if candidate in self), f"problem.{id}")
-        return self(text_id, **{"about": about, **facts})
+        sentences = [self(text_id, **{"about": about, **facts})]
+        for kind in ("evidence", "situation"):  # what the member's host shows, and the way out
+            if isinstance(fields := facts.get(kind), Mapping):
+                sentences.append(self(f"{kind}.{fields['id']}", **fields))
+        return ("" if self.language == "zh" else " ").join(sentences)
+
+    def otherwise(self, facts: Mapping[str, Any], command: str) -> str:
+        """The line with a finding's second command. A situation says when that one applies."""
+        own = f"otherwise.{facts['situation']['id']}" if isinstance(facts.get("situation"), Mapping) else ""
+        return self(own if own in self else "finding.otherwise", command=command)
 
     def reason(self, id: str, facts: Mapping[str, Any]) -> str:
         """The cause of a problem, for use in another message: its `reason`, or else its whole text."""

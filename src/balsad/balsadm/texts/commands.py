@@ -14,7 +14,7 @@ from balsad.balsadm.base.shell import quote
 NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(
         (
-            *("no-answer", "no-login", "other-keys", "member-crashed", "members-unexpected"),
+            *("unreachable", "no-answer", "no-login", "other-keys", "member-crashed", "members-unexpected"),
             *("member-unhealthy-after", "old-cluster-serves", "alarm-remains", "goal-unobserved"),
             *("goal-member-missing", "goal-member-remains", "goal-other-address", "goal-other-data"),
             *("unknown-message", "roll-unhealthy", "roll-alarm", "roll-timeout", "roll-other-data"),

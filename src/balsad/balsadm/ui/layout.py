@@ -125,7 +125,7 @@ def finding(texts: Texts, one: Finding, symptoms: Sequence[Finding] = ()) -> Mar
         tag("span", texts(f"ui.severity.{severity}"), class_="severity"),
         tag("p", sentence(texts.finding(one["id"], one["about"], one["facts"]))),
         tag("code", one["remedy"]) if one["remedy"] else None,
-        tag("p", sentence(texts("finding.otherwise", command=f"`{one['otherwise']}`")), class_="otherwise")
+        tag("p", sentence(texts.otherwise(one["facts"], f"`{one['otherwise']}`")), class_="otherwise")
         if one.get("otherwise")
         else None,
         [

@@ -36,7 +36,7 @@ def found(root: Path, *ids: str) -> dict[str, dict[str, str]]:
     """Run `doctor` and return its findings by ID."""
     result = balsadm("doctor", *ids, f"--root={root}", "-w=json")
     whole = result.json
-    assert result.code == int(bool(whole["findings"])), result.error
+    assert result.code == int(bool(whole["findings"] or (ids and whole["result"]["not_checked"]))), result.error
     assert all(finding["remedy"] for finding in whole["findings"]), whole["findings"]
     return {finding["id"]: finding for finding in whole["findings"]}
 
@@ -69,10 +69,9 @@ def test_only_the_injected_faults_are_reported(kind: str, tmp_path: Path, monkey
         cluster[2].kill()
         cluster.leader(cluster[0], cluster[1])  # during an election, all members are reported
         down = wait_found(root, "member-down")
-        assert (down["about"], down["otherwise"]) == ("m3", "balsadm recover member m3")
-        assert down["remedy"] == f"sh {cluster[2].script} start"
+        assert (down["about"], down["remedy"]) == ("m3", "balsadm recover")
         cluster[1].kill()
-        assert wait_found(root, "no-leader")["otherwise"] == "balsadm recover quorum"
+        assert wait_found(root, "no-leader")["remedy"] == "balsadm recover"
 
 
 def change_data(cluster: Hosts) -> None:
@@ -101,7 +100,8 @@ def test_an_endpoint_of_another_cluster_is_reported(tmp_path: Path, monkeypatch:
         mismatch = found(root, "cluster-mismatch")["cluster-mismatch"]
 
         assert mismatch["about"] in urls
-        assert mismatch["remedy"] == "balsadm recover reset"
+        assert mismatch["remedy"].startswith("endpoints = ") and mismatch["about"] not in mismatch["remedy"]
+        assert balsadm("cluster", "add", "both", "--endpoints", ",".join(urls)).code == 3
 
 
 def openssl(folder: Path, command: str) -> None:
@@ -139,7 +139,9 @@ def test_certificate_problems_are_found_and_their_remedies_fix_them(
                     f"--endpoints={url}", f"--cacert={tmp_path}/ca.pem", "doctor", *checks, f"--root={root}", "-w=json"
                 )
                 findings = {finding["id"]: finding for finding in result.json["findings"]}
-                is_complete = findings.keys() == set(wanted) and not result.json["result"]["unread"]
+                is_complete = findings.keys() == set(wanted) and not any(
+                    unread["source"] == "certificates" for unread in result.json["result"]["unread"]
+                )
                 return [findings] if is_complete else None
 
             return wait_until(complete_findings, member.logs, interval_s=0.2)[0]
@@ -149,7 +151,7 @@ def test_certificate_problems_are_found_and_their_remedies_fix_them(
 
     assert soon["cert-expiry"]["remedy"].endswith(" certs renew")
     shutil.copyfile(tmp_path / "elsewhere-key.pem", tmp_path / "etcd-key.pem")
-    openssl(tmp_path, elsewhere["cert-names"]["remedy"])
+    openssl(tmp_path, elsewhere["cert-names"]["otherwise"])
     (tmp_path / "etcd-key.pem").rename(tmp_path / "mended-key.pem")
     (tmp_path / "new.pem").rename(tmp_path / "mended.pem")
     ask("mended")

@@ -14,9 +14,12 @@ from balsad.balsadm.config import cluster_file
 from balsad.balsadm.hosts.detection import find_running
 from balsad.balsadm.hosts.model.servers import describe_server
 from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.invocation.detection import client_files
 from balsad.ctl.console import Console
 from balsad.ctl.flags import FlagSet
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.certs.pki import Pki
 
 TWO = """
 default = "prod"
@@ -245,7 +248,7 @@ def test_a_running_etcd_is_found_by_flags_environment_and_config_file(tmp_path: 
         ("m2", ("http://localhost:2379",), "/var/lib/data"),
         ("m3", ("https://10.0.0.3:2379",), "/var/lib/m3.etcd"),
     ]
-    assert servers[2].client_files() == {"cacert": "/var/lib/ca.pem", "cert": "/c", "key": "/k"}
+    assert client_files(servers[2], Machine("", "m3")) == {"cacert": "/var/lib/ca.pem", "cert": "/c", "key": "/k"}
 
 
 def test_kubeadm_s_etcd_is_found_with_the_certificate_for_health_checks(tmp_path: Path) -> None:
@@ -257,13 +260,13 @@ def test_kubeadm_s_etcd_is_found_with_the_certificate_for_health_checks(tmp_path
     )
     certificates = tmp_path / "etc" / "kubernetes" / "pki" / "etcd"
     certificates.mkdir(parents=True)
-    for name in ("ca.crt", "healthcheck-client.crt", "healthcheck-client.key"):
-        (certificates / name).touch()
+    pki = Pki()
+    (certificates / "healthcheck-client.crt").write_text(pki.leaf("client", pki.new_key()))
 
     server = describe_server(PodSettings.parse(str(manifest), manifest.read_text()))
 
     assert (server.name, server.endpoints, server.data_dir) == ("cp1", ("https://10.0.0.1:2379",), "/var/lib/etcd")
-    assert server.client_files()["cert"] == str(certificates / "healthcheck-client.crt")
+    assert client_files(server, Machine("", "cp1"))["cert"] == str(certificates / "healthcheck-client.crt")
 
 
 def test_the_data_dir_of_a_pod_maps_to_its_host_path(tmp_path: Path) -> None:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.cli.status import WATCH_S
 from balsad.base.ports import HeldPort
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -52,8 +54,10 @@ def test_an_unreachable_cluster_gets_advice_to_start_its_known_members(
 def test_watch_continues_while_no_member_responds(monkeypatch: pytest.MonkeyPatch) -> None:
     """An outage is when an operator is most likely to watch."""
 
-    def interrupt(_seconds: float) -> None:
-        raise KeyboardInterrupt
+    def interrupt(seconds: float, sleep=time.sleep) -> None:
+        if seconds == WATCH_S:
+            raise KeyboardInterrupt
+        sleep(seconds)
 
     monkeypatch.setenv("BALSAD_CONFIG", "/dev/null")
     monkeypatch.setattr("time.sleep", interrupt)

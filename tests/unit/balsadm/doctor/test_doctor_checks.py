@@ -14,6 +14,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
+from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence, Obstacle
 from balsad.balsadm.doctor.facts import (
     BackupFacts,
     CertificateFacts,
@@ -112,6 +113,16 @@ def with_data(folder: Path) -> Facts:
 SILENT = {"role": "no-answer", "error": "connection refused", "leader_id": 0, "health": Health.STOPPED}
 DOWN = {**SILENT, "error": "timed out", "health": Health.DOWN}
 WAITING = {"role": "follower", "leader_id": 0, "health": Health.NO_QUORUM}
+UNMOUNTED = HostEvidence(
+    access=HostAccess.EXAMINED,
+    obstacle=Obstacle(id="unmounted-running", command="mount /data", facts={"source": "/dev/sdb", "origin": "fstab"}),
+)
+PORT_TAKEN = Finding(
+    id="port-taken",
+    about="other",
+    remedy="systemctl disable --now etcd",
+    facts={"source": "a.service", "address": "127.0.0.1:2379", "holder": "etcd.service"},
+)
 DATA_LOST = Finding(id="data-lost", about="prod", remedy="balsadm restore latest", facts={"revision": 1, "saved": 9})
 
 
@@ -127,13 +138,15 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     ),
     "no-leader": (
         without_quorum(replace(member(1), **WAITING), *(replace(member(at), **SILENT) for at in (2, 3))),
-        "balsadm recover quorum",
+        "balsadm recover",
     ),
-    "member-down": (with_member(3, **SILENT), "balsadm recover member etcd03"),
+    "member-down": (with_member(3, **SILENT), "balsadm recover"),
     "member-hidden": (
         with_member(3, **SILENT | {"health": Health.UNREACHABLE}),
         "https://10.0.0.33:2379/version",
     ),
+    "disk-not-mounted": (with_member(3, host=UNMOUNTED), "mount /data"),
+    "port-taken": (with_machine(port_findings=(PORT_TAKEN,)), "systemctl disable"),
     "member-zombie": (with_member(3, **SILENT, is_zombie=True), "etcdctl member remove 3"),
     "data-lost": (replace(HEALTHY, backup_findings=(DATA_LOST,)), "balsadm restore latest"),
     "backup-target-unreachable": (
@@ -153,7 +166,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     "cert-expiry": (with_certificate(expires_at=NOW + 12 * DAY), "balsadm certs renew"),
     "ca-expiry": (replace(HEALTHY, ca_file=("ca.pem", Pki().ca(days=1))), "certs renew --ca"),
     "cert-usage": (with_certificate(is_peer=True, usages=("serverAuth",)), "balsadm certs"),
-    "cert-names": (with_certificate(host="10.0.0.34", is_for_host=False), "IP:10.0.0.34"),
+    "cert-names": (with_certificate(host="10.0.0.34", is_for_host=False), "balsadm certs renew"),
     "no-backup": (replace(HEALTHY, backups=()), "balsadm backup run"),
     "backup-old": (
         replace(HEALTHY, backups=(replace(HEALTHY.backups[0], taken=NOW - 3 * DAY),)),
@@ -296,42 +309,6 @@ def test_a_burst_of_writes_is_no_trend(facts: Facts) -> None:
     assert diagnose(facts, ["space-forecast"]) == []
 
 
-START = "ssh 10.0.0.33 systemctl start etcd"
-
-
-def test_starting_is_advised_first_for_a_stopped_member() -> None:
-    """Its machine answers, so the data may be there; new data is for when that does not help."""
-    (finding,) = diagnose(with_member(3, **SILENT, start=START))
-    (gone,) = diagnose(with_member(3, **DOWN, start=START))
-
-    assert (finding.remedy, finding.otherwise) == (START, "balsadm recover member etcd03")
-    assert (gone.remedy, gone.otherwise) == ("balsadm recover member etcd03", "")
-
-
-def test_a_dry_run_is_advised_if_the_start_command_is_unknown() -> None:
-    """No unit is named: there may be none."""
-    (single,) = diagnose(with_member(3, **SILENT))
-    stopped = replace(member(2), **SILENT, start="start 2"), replace(member(3), **SILENT)
-    findings = diagnose(without_quorum(replace(member(1), **WAITING), *stopped), ["no-leader"])
-
-    assert (single.remedy, single.otherwise) == (
-        "balsadm recover member etcd03 --dry-run",
-        "balsadm recover member etcd03",
-    )
-    assert [(finding.remedy, finding.otherwise) for finding in findings] == [
-        ("balsadm recover quorum --dry-run", "balsadm recover quorum")
-    ]
-
-
-def test_starting_is_advised_first_for_a_stopped_majority() -> None:
-    stopped = [replace(member(at), **SILENT, start=f"start {at}") for at in (2, 3)]
-    findings = diagnose(without_quorum(replace(member(1), **WAITING), *stopped), ["no-leader"])
-
-    assert [(finding.remedy, finding.otherwise) for finding in findings] == [
-        ("start 2; start 3", "balsadm recover quorum")
-    ]
-
-
 def test_no_advice_conflicts_with_an_unfinished_repair() -> None:
     """It removed the member and added it again: that one looks as if it had never started."""
     facts = with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=())
@@ -341,12 +318,12 @@ def test_no_advice_conflicts_with_an_unfinished_repair() -> None:
     assert {finding.remedy for finding in findings} == {"balsadm recover resume"}
 
 
-def test_resuming_is_not_described_as_a_dry_run() -> None:
+def test_a_member_that_is_down_during_an_unfinished_repair_gets_no_repair_of_its_own() -> None:
     facts = replace(with_member(3, **SILENT), repair=OpenRepair(id="20261218-prod", is_running=False))
 
     (finding,) = diagnose(facts, ["member-down"])
 
-    assert (finding.remedy, finding.facts.get("variant")) == ("balsadm recover resume", None)
+    assert (finding.remedy, finding.otherwise) == ("balsadm recover resume", "balsadm recover abandon")
 
 
 def test_no_advice_resumes_a_repair_that_is_running() -> None:
@@ -366,7 +343,7 @@ def test_the_recorded_cluster_is_recognized_while_one_member_belongs_to_it() -> 
     findings = {finding.id: finding for finding in diagnose(facts, ["cluster-mismatch", "no-leader"])}
 
     assert (findings["cluster-mismatch"].about, findings["cluster-mismatch"].facts["wanted"]) == ("etcd01", "c1")
-    assert {finding.remedy for finding in findings.values()} == {"balsadm recover quorum"}
+    assert {finding.remedy for finding in findings.values()} == {"balsadm recover quorum --gone etcd02"}
 
 
 def test_the_id_of_a_cluster_that_restarted_empty_is_not_recorded() -> None:
@@ -383,10 +360,10 @@ def test_members_behind_a_load_balancer_are_not_reported_as_down() -> None:
 
 
 def test_a_remedy_quotes_the_name_of_a_member() -> None:
-    (finding,) = diagnose(with_member(3, **SILENT, name="$(reboot)"), ["member-down"])
+    (finding,) = diagnose(with_member(3, **DOWN, name="$(reboot)"), ["member-down"])
 
-    assert finding.otherwise == "balsadm recover member '$(reboot)'"
-    assert finding.remedy == f"{finding.otherwise} --dry-run"
+    assert shlex.split(finding.remedy) == ["balsadm", "recover", "--gone", "$(reboot)"]
+    assert finding.otherwise == "balsadm recover --address '$(reboot)=ADDRESS'"
 
 
 def keys(findings: Sequence[Finding]) -> list[tuple[str, str]]:
@@ -415,13 +392,13 @@ def test_a_lost_quorum_is_one_finding_with_the_members_as_symptoms() -> None:
     assert keys(finding.symptoms) == [("member-down", f"etcd0{number}") for number in (1, 2, 3)]
 
 
-def test_a_machine_that_is_cut_off_advises_no_repair() -> None:
+def test_a_machine_that_is_cut_off_advises_a_repair_only_if_the_hosts_are_lost() -> None:
     members = replace(member(1), **WAITING), replace(member(2), **DOWN), replace(member(3), **DOWN)
 
     (finding,) = diagnose(without_quorum(*members, state=ClusterState.UNKNOWN))
 
     assert (finding.id, finding.facts["state"]) == ("no-leader", "unknown")
-    assert {(part.remedy, part.otherwise) for part in (finding, *finding.symptoms)} == {("balsadm status", "")}
+    assert {part.remedy for part in (finding, *finding.symptoms)} == {"balsadm recover quorum --gone etcd02,etcd03"}
 
 
 def test_expired_certificates_are_one_finding_and_need_no_quorum_recovery() -> None:
@@ -433,12 +410,6 @@ def test_expired_certificates_are_one_finding_and_need_no_quorum_recovery() -> N
     assert finding.key == ("cert-expiry", "etcd01")
     assert len(finding.symptoms) == 6
     assert [part for part in (finding, *finding.symptoms) if "recover" in part.remedy + part.otherwise] == []
-
-
-def test_a_single_member_that_does_not_start_is_salvaged() -> None:
-    (finding,) = diagnose(without_quorum(replace(member(1), **SILENT, start=START)), ["no-leader"])
-
-    assert (finding.remedy, finding.otherwise) == (START, "balsadm recover data")
 
 
 def test_the_advice_for_an_open_cluster_locks_no_client_out() -> None:
@@ -489,17 +460,6 @@ def test_status_reports_a_file_over_its_quota_before_the_next_write_raises_the_a
     assert (finding.key, finding.severity, finding.facts["state"]) == (("space-forecast", "etcd02"), "error", "full")
 
 
-@pytest.mark.parametrize("start", ["", START])
-@pytest.mark.parametrize("health", [Health.STOPPED, Health.HUNG])
-def test_a_dry_run_is_not_presented_as_the_fix(health: Health, start: str) -> None:
-    absent = [replace(member(at), **SILENT | {"health": health}, start=start) for at in (2, 3)]
-    (outage,) = diagnose(without_quorum(replace(member(1), **WAITING), *absent))
-    (single,) = diagnose(replace(HEALTHY, members=(member(1), member(2), absent[1])))
-
-    for finding in (outage, single):
-        assert ("dry run" in Texts("en").finding(finding.id, finding.about, finding.facts)) == (not start)
-
-
 @pytest.mark.parametrize("id", ["member-zombie", "learner-stuck", "url-scheme", "open-to-all"])
 def test_each_etcdctl_command_names_the_endpoints_and_credentials(id: str) -> None:
     planted = PLANTED[id][0]
@@ -514,8 +474,8 @@ def test_each_etcdctl_command_names_the_endpoints_and_credentials(id: str) -> No
 
 
 def test_a_member_without_its_data_is_not_started() -> None:
-    lost = replace(member(3), **SILENT, start=START, lost_data_dir="/var/lib/etcd")
-    stopped = replace(member(2), **DOWN)
+    empty = HostEvidence(access=HostAccess.EXAMINED, data=DataState.MISSING, data_dir="/var/lib/etcd")
+    lost, stopped = (replace(member(at), **SILENT, host=empty) for at in (3, 2))
 
     (single,) = diagnose(replace(HEALTHY, members=(member(1), member(2), lost)))
     (outage,) = diagnose(without_quorum(replace(member(1), **WAITING), stopped, lost))

@@ -16,6 +16,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.inspection import find_any_data, find_host, start_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.base.ports import HeldPort
@@ -104,18 +105,15 @@ ELSEWHERE = ["https://203.0.113.9:2380"]
 
 
 @pytest.mark.parametrize(
-    ("settings", "are_pods", "command"),
+    ("settings", "command"),
     [
-        ({"service": "dcs.service"}, True, "ssh 203.0.113.9 systemctl start dcs"),
-        ({"ssh": "root@m1", "start": "docker start etcd"}, True, "ssh root@m1 'docker start etcd'"),
-        ({"ssh": "root@m1"}, True, "ssh root@m1 systemctl start kubelet"),
-        ({"ssh": "root@m1"}, False, ""),  # nothing tells whether there is a unit
+        ({"ssh": "m1", "service": "dcs.service"}, "ssh m1 systemctl start dcs"),
+        ({"ssh": "root@m1", "start": "docker start etcd"}, "ssh root@m1 'docker start etcd'"),
+        ({"ssh": "root@m1"}, ""),  # nothing shows that there is a unit
     ],
 )
-def test_the_start_command_comes_from_the_recorded_settings(
-    settings: dict[str, str], are_pods: bool, command: str
-) -> None:
-    assert start_of("m1", ELSEWHERE, settings, lambda: are_pods) == command
+def test_the_start_command_comes_from_the_recorded_settings(settings: dict[str, str], command: str) -> None:
+    assert start_of(Installation(host=configured_host("m1", ELSEWHERE, settings)), settings) == command
 
 
 def test_a_host_with_openrc_gets_openrc_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -136,7 +134,7 @@ def test_the_start_command_comes_from_the_host_inspection() -> None:
         "",
     )
     assert supervisor_of(unit).start_command() == "ssh m1 systemctl start etcd@a"
-    assert start_of("m1", ELSEWHERE, {"service": "dcs"}, bool, runs=True) == "ssh 203.0.113.9 systemctl restart dcs"
+    assert start_of(Installation(host=unit), {}, runs=True) == "ssh m1 systemctl restart etcd@a"
 
 
 @pytest.mark.parametrize("runtime", ["docker", "podman"])
@@ -162,7 +160,7 @@ def test_a_stopped_container_is_started_by_its_runtime(
         (tmp_path / program).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
 
-    assert start_of(name, address, {"ssh": ""}, lambda: False) == f"{runtime} start etcd-1"
+    assert start_of(Installation(host=find_host(name, address, {"ssh": ""})), {}) == f"{runtime} start etcd-1"
     assert (
         supervisor_of(find_host(name, address, {"ssh": "far"})).start_command() == f"ssh far '{runtime} start etcd-1'"
     )

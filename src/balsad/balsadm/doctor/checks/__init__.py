@@ -16,6 +16,7 @@ from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING
 from balsad.balsadm.doctor.checks.declaration import Alerting as Alerting
 from balsad.balsadm.doctor.checks.declaration import Check as Check
 from balsad.balsadm.doctor.facts import Facts, Finding
+from balsad.balsadm.doctor.situations import situation_of
 
 METRICS: Final = "metrics"
 SAMPLE: Final = "sample"
@@ -65,14 +66,16 @@ CHECKS: Final[dict[str, Check]] = {
     # ---- whether the cluster serves
     "repair-runs": Check(
         recovery.repair_runs,
+        is_advised=True,
         severity=INFO,
         in_status=True,
         alerting=Alerting.EXPECTED_OF_OPERATION | Alerting.EXPECTED_OF_REPLACEMENT,
     ),
-    "repair-unfinished": Check(recovery.repair_unfinished, severity=ERROR, in_status=True),
+    "repair-unfinished": Check(recovery.repair_unfinished, is_advised=True, severity=ERROR, in_status=True),
     "scaled-down": Check(availability.scaled_down, in_status=True),
     "no-leader": Check(
         availability.no_leader,
+        is_advised=True,
         severity=ERROR,
         in_status=True,
         alerting=Alerting.OUTAGE,
@@ -88,6 +91,7 @@ CHECKS: Final[dict[str, Check]] = {
     ),
     "member-down": Check(
         availability.member_down,
+        is_advised=True,
         severity=ERROR,
         in_status=True,
         alerting=Alerting.SILENT_MEMBER | Alerting.EXPECTED_OF_RESTART,
@@ -101,11 +105,16 @@ CHECKS: Final[dict[str, Check]] = {
         alerting=Alerting.SILENT_MEMBER | Alerting.EXPECTED_OF_RESTART,
     ),
     "member-zombie": Check(
-        availability.member_zombie, severity=ERROR, in_status=True, alerting=Alerting.EXPECTED_OF_REPLACEMENT
+        availability.member_zombie,
+        is_advised=True,
+        severity=ERROR,
+        in_status=True,
+        alerting=Alerting.EXPECTED_OF_REPLACEMENT,
     ),
-    "members-missing": Check(lambda facts: filter(None, [facts.missing_members]), severity=ERROR, in_status=True),
+    "members-missing": Check(availability.members_missing, is_advised=True, severity=ERROR, in_status=True),
     "alarm-space": Check(
         resources.alarm_space,
+        is_advised=True,
         severity=ERROR,
         in_status=True,
         alerting=Alerting.WITH_PREFIXES,
@@ -114,19 +123,23 @@ CHECKS: Final[dict[str, Check]] = {
     "pod-not-member": Check(availability.pod_not_member, in_status=True, alerting=Alerting.EXPECTED_OF_REPLACEMENT),
     "alarm-corrupt": Check(
         members.alarm_corrupt,
+        is_advised=True,
         severity=ERROR,
         in_status=True,
         explains=("changes-behind", "backup-verification-failed"),
         explains_of_member=("hash-differs", "member-down"),
     ),
-    "cluster-mismatch": Check(members.cluster_mismatch, in_status=True),
-    "hash-differs": Check(members.hash_differs, (HASHES,), severity=ERROR),
+    "cluster-mismatch": Check(members.cluster_mismatch, is_advised=True, in_status=True),
+    "hash-differs": Check(members.hash_differs, (HASHES,), is_advised=True, severity=ERROR),
+    "disk-not-mounted": Check(availability.disk_not_mounted, (HOSTS,), severity=ERROR, is_advised=True),
+    "port-taken": Check(lambda facts: facts.machine.port_findings if facts.machine else (), (MACHINE,), severity=ERROR),
     # ---- certificates
     "cert-expiry": Check(setup.cert_expiry, (CERTIFICATES,), in_status=True),
     "ca-expiry": Check(certificates.ca_expiry, (CERTIFICATES,), in_status=True),
     "cert-names": Check(setup.cert_names, (CERTIFICATES,), severity=WARNING, in_status=True),
     "cert-usage": Check(certificates.cert_usage, (CERTIFICATES,)),
     # ---- whether it could be restored and repaired
+    "repair-blocked": Check(lambda facts: facts.host_findings, (HOSTS,), severity=WARNING),
     "data-lost": Check(
         recovery.data_lost,
         (BACKUPS,),
@@ -150,7 +163,6 @@ CHECKS: Final[dict[str, Check]] = {
         recovery.backup_unproven, (BACKUPS,), severity=WARNING, alerting=Alerting.EXPECTED_BEFORE_BACKUP
     ),
     "backup-same-disk": Check(recovery.backup_same_disk, (MACHINE, BACKUPS), severity=WARNING),
-    "repair-blocked": Check(lambda facts: facts.host_findings, (HOSTS,), severity=WARNING),
     "space-forecast": Check(
         resources.space_forecast,
         (METRICS, BACKUPS),
@@ -200,13 +212,22 @@ def with_alerting(alerting: Alerting) -> frozenset[str]:
 def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
     """The root causes that these checks (by default all) find, each with its symptoms; errors first."""
     findings = [
-        replace(finding, severity=check.severity or finding.severity)
+        _declared(finding, check, facts)
         for id, check in CHECKS.items()
         if not ids or id in ids
         for finding in check.run(facts)
     ]
     findings = [recovery.beside_repair(facts, finding) for finding in findings]
     return sorted(group_by_cause(findings, CHECKS), key=lambda finding: finding.severity != ERROR)
+
+
+def _declared(finding: Finding, check: Check, facts: Facts) -> Finding:
+    finding = replace(finding, severity=check.severity or finding.severity)
+    if not check.is_advised or finding.remedy:
+        return finding
+    situation = situation_of(facts, finding.about)
+    fields = {**finding.facts, "situation": situation.fields}
+    return replace(finding, remedy=situation.command, otherwise=situation.otherwise, facts=fields)
 
 
 def needs(ids: Sequence[str] = ()) -> frozenset[str]:

@@ -1,4 +1,4 @@
-"""Findings for the verdicts of the health model: no quorum, and unhealthy members."""
+"""Findings for the verdicts of the health model. They describe; their remedies come from `situations.py`."""
 
 from __future__ import annotations
 
@@ -6,112 +6,98 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
+from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence
 from balsad.balsadm.doctor.facts import Facts, MemberFacts, address
+from balsad.balsadm.doctor.situations import url_test_command
 
-_RECOVER_QUORUM: Final = "balsadm recover quorum"
-_RECOVER_DATA: Final = "balsadm recover data"
-_CHECK_CERTIFICATES: Final = "balsadm doctor cert-expiry cert-names"
-_CHECK_AGAIN: Final = "balsadm status"
 _REJECTING: Final = (Health.TLS_REJECTED, Health.ACCESS_DENIED)
 _REPORTED_ELSEWHERE: Final = (Health.HEALTHY, Health.UNREACHABLE, Health.CORRUPT, Health.FOREIGN)
+_DATA_TEXTS: Final = {
+    DataState.MISSING: "data-missing",
+    DataState.DAMAGED: "data-damaged",
+    DataState.OUTDATED: "data-outdated",
+}
 
 
 def no_leader(facts: Facts) -> Iterator[Finding]:
-    """The advice is the least invasive step that can bring a quorum back. Quorum recovery can lose writes."""
     if facts.state not in (ClusterState.NO_QUORUM, ClusterState.UNKNOWN):
         return
     voters = facts.voters
     quorum = quorum_of(len(voters))
     running = sum(member.health.is_running for member in voters)
     rejecting = sum(member.health in _REJECTING for member in voters)
-    restartable = [member for member in voters if _is_restartable(member)]
-    state, remedy, otherwise = "lost", _RECOVER_QUORUM, ""
+    stopped = sum(
+        member.health in (Health.STOPPED, Health.HUNG) and not member.is_zombie and member.host.data not in _DATA_TEXTS
+        for member in voters
+    )
     if running >= quorum:
-        state, remedy = "split", "balsadm doctor url-scheme cluster-mismatch cert-expiry"
+        state = "split"
     elif running + rejecting >= quorum:
-        state, remedy = "rejected", _CHECK_CERTIFICATES
+        state = "rejected"
     elif facts.state is ClusterState.UNKNOWN:
-        state, remedy = "unknown", _CHECK_AGAIN
-    elif running + rejecting + len(restartable) >= quorum:
-        otherwise = _repair_without_quorum(facts)
-        state, remedy = "stopped", _start_all(restartable, otherwise)
-    fields = {"state": state, "alive": running, "count": len(voters), **_variant(remedy)}
-    yield Finding(id="no-leader", severity="error", remedy=remedy, otherwise=otherwise, facts=fields)
-
-
-def _is_restartable(member: MemberFacts) -> bool:
-    """A member that is started without its data crashes, or bootstraps a new, empty cluster."""
-    return member.health in (Health.STOPPED, Health.HUNG) and not member.is_zombie and not member.lost_data_dir
-
-
-def _repair_without_quorum(facts: Facts) -> str:
-    """A single member that does not start has damaged data; there is no survivor to rebuild it from."""
-    return _RECOVER_DATA if len(facts.voters) == 1 else _RECOVER_QUORUM
-
-
-def _start_all(members: Sequence[MemberFacts], repair: str) -> str:
-    """The commands that start these members. If one is unknown, a dry run of the repair finds it on the host."""
-    commands = dict.fromkeys(member.start for member in members)
-    return "; ".join(commands) if all(commands) else f"{repair} --dry-run"
-
-
-def _variant(remedy: str) -> dict[str, str]:
-    """A dry run starts nothing. Unless the text says so, it seems to have failed, and the repair seems necessary."""
-    return {"variant": "dry-run"} if remedy.endswith(" --dry-run") else {}
+        state = "unknown"
+    else:
+        state = "stopped" if running + rejecting + stopped >= quorum else "lost"
+    yield Finding(id="no-leader", remedy="", facts={"state": state, "alive": running, "count": len(voters)})
 
 
 def member_down(facts: Facts) -> Iterator[Finding]:
     """One ID covers all verdicts, so that a member that hangs, is stopped and catches up raises a single alert."""
-    diagnoses = {diagnosis.member: diagnosis for diagnosis in facts.diagnoses}
     for member in facts.members:
         is_catching_up = member.is_learner and member.health is Health.LAGGING
         if member.health in _REPORTED_ELSEWHERE or member.is_zombie or is_catching_up:
             continue
-        remedy, otherwise = _advice(facts, member)
         reason = "unstarted" if member.health is Health.UNSTARTED else member.error or member.health.value
-        fields = {"reason": reason, "state": member.health.value, **_variant(remedy)}
-        if member.lost_data_dir:
-            fields |= {"variant": "data-lost", "path": member.lost_data_dir}
-        elif member.crashes:
+        fields: dict[str, object] = {"reason": reason, "state": member.health.value, **host_fields(member)}
+        if member.crashes:
             fields |= {"state": "crash-loop", "count": str(member.crashes)}
-        elif member.health is Health.STOPPED and (diagnosis := diagnoses.get(member.name)):
-            if diagnosis.is_fatal:
-                fields["variant"] = "exited"
-            elif diagnosis.running:
-                fields["variant"] = "running"
-                remedy, otherwise = diagnosis.log_command or _CHECK_AGAIN, ""
-        yield Finding(
-            id="member-down", about=member.name, severity="error", remedy=remedy, otherwise=otherwise, facts=fields
-        )
+        elif member.health is Health.LAGGING and not member.responds:
+            fields["variant"] = "starting"
+        elif member.health is Health.UNSTARTED and member.host.is_running:
+            fields["variant"] = "running"
+        elif member.health is Health.STOPPED:
+            fields |= _stopped_variant(member.host)
+        yield Finding(id="member-down", about=member.name, remedy="", facts=fields)
 
 
-def _advice(facts: Facts, member: MemberFacts) -> tuple[str, str]:
-    """The remedy for an unhealthy member, and the command to run if it does not help."""
-    repair = f"balsadm recover member {quote(member.name)}" if facts.has_quorum else _repair_without_quorum(facts)
-    if member.crashes:
-        return member.crash_log, repair
-    match member.health:
-        case Health.UNSTARTED:
-            return f"balsadm member remove {member.id} --gone", ""  # --gone refuses it if it has started since
-        case Health.STOPPED | Health.HUNG:
-            return (_start_all([member], repair), repair) if _is_restartable(member) else (repair, "")
-        case Health.TLS_REJECTED:
-            return _CHECK_CERTIFICATES, ""
-        case Health.ACCESS_DENIED:
-            return facts.etcdctl("endpoint", "status", endpoints=member.client_urls[:1]), ""
-        case Health.PARTITIONED if member.peer_urls:
-            return url_test_command(member.peer_urls[0]), ""
-        case Health.LAGGING:
-            return "balsadm doctor disk-slow peer-slow", ""
-        case Health.DOWN if facts.state is not ClusterState.UNKNOWN:
-            return repair, ""
-    return _CHECK_AGAIN, ""
+def _stopped_variant(host: HostEvidence) -> dict[str, str]:
+    if host.data is DataState.MISSING:
+        return {"variant": "data-lost", "path": host.data_dir}
+    if host.has_failed:
+        return {"variant": "exited"}
+    return {"variant": "running"} if host.is_running else {}
 
 
-def url_test_command(url: str) -> str:
-    return f"curl -v --max-time 5 {quote(url.rstrip('/') + '/version')}"
+def host_fields(member: MemberFacts) -> dict[str, object]:
+    """The field `evidence` of a finding: what the member's host shows, for the text `evidence.ID`."""
+    host = member.host
+    fields: dict[str, object] = {"host": host.host, "path": host.data_dir, "reason": host.reason}
+    if host.obstacle is not None:
+        fields |= {"id": host.obstacle.id, **host.obstacle.facts}
+    elif host.addresses:
+        fields |= {"id": "address-lost", "addresses": ", ".join(host.addresses)}
+    elif host.data in _DATA_TEXTS:
+        fields["id"] = _DATA_TEXTS[host.data]
+    elif host.has_failed:
+        fields["id"] = "exited"
+    elif host.access not in (HostAccess.NOT_VISITED, HostAccess.EXAMINED) and not member.health.is_running:
+        fields["id"] = host.access.value
+    return {"evidence": fields} if "id" in fields else {}
+
+
+def disk_not_mounted(facts: Facts) -> Iterator[Finding]:
+    """A member that serves from the empty mount point. For any other, this is the evidence of its own finding."""
+    for member in facts.members:
+        if member.health in (Health.HEALTHY, Health.UNREACHABLE) and member.host.obstacle is not None:
+            yield Finding(id="disk-not-mounted", about=member.name, remedy="", facts=host_fields(member))
+
+
+def members_missing(facts: Facts) -> Iterator[Finding]:
+    if facts.missing_members is not None and not facts.rivals:
+        yield facts.missing_members
+    if facts.removed_here is not None:
+        yield Finding(id="members-missing", about=facts.removed_here.name, remedy="", facts={"state": "removed"})
 
 
 def member_hidden(facts: Facts) -> Iterator[Finding]:
@@ -142,10 +128,7 @@ def member_zombie(facts: Facts) -> Iterator[Finding]:
     """A removed member that is listed again. Recovering it would overwrite the member that took its place."""
     for member in facts.members:
         if member.is_zombie:
-            remedy = facts.etcdctl("member", "remove", member.id)
-            yield Finding(
-                id="member-zombie", about=member.id, severity="error", remedy=remedy, facts={"name": member.name}
-            )
+            yield Finding(id="member-zombie", about=member.id, remedy="", facts={"name": member.name})
 
 
 def scaled_down(facts: Facts) -> Iterator[Finding]:

@@ -50,6 +50,8 @@ class Check:
     severity: str = GRADED
     in_status: bool = False
     """Whether `balsadm status` runs it: it shows whether the cluster serves now, or whether it could be restored."""
+    is_advised: bool = False
+    """Whether a finding without a remedy of its own gets the way out from the table of situations."""
     alerting: Alerting = Alerting.DEFAULT
     explains: tuple[str, ...] = ()
     """The findings that are its symptoms, whichever member they are about."""

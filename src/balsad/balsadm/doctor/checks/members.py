@@ -10,8 +10,9 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor.checks.availability import url_test_command
+from balsad.balsadm.doctor.checks.availability import host_fields
 from balsad.balsadm.doctor.facts import Facts, Finding, MemberFacts, address, is_loopback, urls_of
+from balsad.balsadm.doctor.situations import url_test_command
 from balsad.balsadm.hosts.model.release import intermediate_series, series_name
 
 T = TypeVar("T")
@@ -37,33 +38,27 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
         if facts.recorded_id in ids
         else _most_common(member.cluster_id for member in facts.responding)
     )
-    mismatches = []
+    rivals = {rival.name for rival in facts.rivals}
     for member in facts.responding:
-        if member.cluster_id != common:
-            remedy = f"balsadm recover member {quote(member.name)}" if facts.has_quorum else _without_quorum(facts)
-            mismatches.append((member.name, member.cluster_id, remedy))
-    foreign_endpoints = [(endpoint, id) for endpoint, id in facts.foreign_endpoints.items() if id != common]
-    remedy = _without_quorum(facts)
-    if facts.has_quorum and 2 * len(foreign_endpoints) < len(facts.endpoints):
-        # No member has these addresses: the list of endpoints is wrong, not the cluster.
-        remedy = f"endpoints = {json.dumps([url for member in facts.members for url in member.client_urls])}"
-    mismatches += [(endpoint, id, remedy) for endpoint, id in foreign_endpoints]
-    for about, id, remedy in mismatches:
-        fields = {"found": id, "wanted": common}
-        yield Finding(id="cluster-mismatch", about=about, severity="error", remedy=remedy, facts=fields)
-    if facts.recorded_id and common and facts.recorded_id != common:
+        if member.cluster_id != common and member.name not in rivals:
+            fields = {"found": member.cluster_id, "wanted": common, **host_fields(member)}
+            yield Finding(id="cluster-mismatch", about=member.name, severity="error", remedy="", facts=fields)
+    for rival in facts.rivals[:1]:
+        fields = {"state": "rival", "found": rival.cluster_id, "wanted": common, "endpoint": rival.endpoint}
+        yield Finding(id="cluster-mismatch", about=rival.name, severity="error", remedy="", facts=fields)
+    # No member has these addresses: the list of endpoints is wrong, not the cluster.
+    endpoints = f"endpoints = {json.dumps([url for member in facts.members for url in member.client_urls])}"
+    for endpoint, id in facts.foreign_endpoints.items():
+        if id != common:
+            remedy, fields = endpoints if facts.has_quorum else "", {"found": id, "wanted": common}
+            yield Finding(id="cluster-mismatch", about=endpoint, severity="error", remedy=remedy, facts=fields)
+    if facts.recorded_id and common and facts.recorded_id != common and not rivals:
         fields = {"found": common, "wanted": facts.recorded_id}
         remedy, otherwise = f'id = "{common}"', ""
         if _is_behind_backups(facts):
             # The cluster started empty: recording its ID would abandon the old data.
             remedy, otherwise = "balsadm restore latest", remedy
         yield Finding(id="cluster-mismatch", about=facts.title, remedy=remedy, otherwise=otherwise, facts=fields)
-
-
-def _without_quorum(facts: Facts) -> str:
-    """If a member has the recorded cluster ID, `recover quorum` rebuilds from the newest log of that cluster."""
-    is_known = any(facts.recorded_id == member.cluster_id for member in facts.responding)
-    return "balsadm recover quorum" if is_known else "balsadm recover reset"
 
 
 def _is_behind_backups(facts: Facts) -> bool:
@@ -75,24 +70,13 @@ def alarm_corrupt(facts: Facts) -> Iterator[Finding]:
     names = {member.id: member.name for member in facts.members}
     for id, alarm in facts.alarms.items():
         if alarm == "CORRUPT":
-            name = names.get(id, "")
-            remedy = f"balsadm recover member {quote(name)}" if name else "balsadm doctor hash-differs"
-            yield Finding(id="alarm-corrupt", about=name or facts.title, severity="error", remedy=remedy)
+            yield Finding(id="alarm-corrupt", about=names.get(id) or facts.title, remedy="")
 
 
 def hash_differs(facts: Facts) -> Iterator[Finding]:
-    """Only hashes with the same compaction revision are comparable. In a tie, the leader's hash is the reference."""
-    leader = "" if facts.leader is None else facts.leader.name
-    for compacted in sorted({key_hash.compacted for key_hash in facts.hashes}):
-        comparable = [key_hash for key_hash in facts.hashes if key_hash.compacted == compacted]
-        comparable.sort(key=lambda key_hash: key_hash.member != leader)
-        common = _most_common(key_hash.hash for key_hash in comparable)
-        other = next(key_hash.member for key_hash in comparable if key_hash.hash == common)
-        for key_hash in comparable:
-            if key_hash.hash != common:
-                fields = {"member": key_hash.member, "other": other, "revision": key_hash.revision}
-                remedy = f"balsadm recover member {quote(key_hash.member)}"
-                yield Finding(id="hash-differs", about=key_hash.member, severity="error", remedy=remedy, facts=fields)
+    for member, divergence in facts.divergent.items():
+        fields = {"member": member, "other": divergence.other, "revision": divergence.revision}
+        yield Finding(id="hash-differs", about=member, remedy="", facts=fields)
 
 
 def clock_differs(facts: Facts) -> Iterator[Finding]:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.doctor.facts import Facts, Finding
+from balsad.balsadm.doctor.situations import situation_of
 
 _HOUR_S: Final = 3600
 _OLD_HOURS: Final = 25
@@ -56,26 +57,23 @@ def backup_same_disk(facts: Facts) -> Iterator[Finding]:
 
 # ---- an unfinished repair
 
-_RESUME: Final = "balsadm recover resume"
-_WATCH: Final = "balsadm status --watch"
 _OF_MEMBERS: Final = re.compile(r"^(balsadm (recover|restore|member)|id =|--initial-cluster)| etcdctl member ")
 """Remedies that would interfere with an unfinished repair."""
 
 
 def repair_runs(facts: Facts) -> Iterator[Finding]:
     if facts.repair is not None and facts.repair.is_running:
-        yield Finding(id="repair-runs", about=facts.repair.id, remedy=_WATCH)
+        yield Finding(id="repair-runs", about=facts.repair.id, remedy="")
 
 
 def repair_unfinished(facts: Facts) -> Iterator[Finding]:
     if facts.repair is not None and not facts.repair.is_running:
-        yield Finding(id="repair-unfinished", about=facts.repair.id, remedy=_RESUME)
+        yield Finding(id="repair-unfinished", about=facts.repair.id, remedy="")
 
 
 def beside_repair(facts: Facts, finding: Finding) -> Finding:
     """The finding, with a remedy that does not interfere with an unfinished repair."""
     commands = (finding.remedy, finding.otherwise)
-    if facts.repair is None or not any(map(_OF_MEMBERS.search, commands)):
+    if facts.repair is None or "situation" in finding.facts or not any(map(_OF_MEMBERS.search, commands)):
         return finding
-    fields = {name: value for name, value in finding.facts.items() if name != "variant"}  # it describes the remedy
-    return replace(finding, remedy=_WATCH if facts.repair.is_running else _RESUME, otherwise="", facts=fields)
+    return replace(finding, remedy=situation_of(facts).command, otherwise="")

@@ -22,7 +22,7 @@ _REVISIONS_MAX: Final = 100_000
 
 def alarm_space(facts: Facts) -> Iterator[Finding]:
     if "NOSPACE" in facts.alarms.values():
-        yield Finding(id="alarm-space", remedy=_RECOVER)
+        yield Finding(id="alarm-space", remedy="")
 
 
 def space_forecast(facts: Facts) -> Iterator[Finding]:

@@ -47,7 +47,8 @@ def cert_names(facts: Facts) -> Iterator[Finding]:
         )
         request = f"openssl req -new -key etcd-key.pem -subj /CN=etcd -addext {quote(f'subjectAltName={names}')}"
         fields = {"host": certificate.host, "names": ", ".join(certificate.names) or "-"}
-        yield Finding(id="cert-names", about=certificate.about, remedy=f"{request} | {_SIGN}", facts=fields)
+        remedy, by_hand = "balsadm certs renew", f"{request} | {_SIGN}"
+        yield Finding(id="cert-names", about=certificate.about, remedy=remedy, otherwise=by_hand, facts=fields)
 
 
 # ---- the machine

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
+from balsad.balsadm.hosts.model.host import MemberHost
 
 
 class Installer(StrEnum):
@@ -120,6 +121,13 @@ def recognize(paths: Iterable[str], *, is_static_pod: bool) -> Installer:
         if part in text:
             return installer
     return Installer.KUBEADM if is_static_pod and "/pki/etcd/" in text else Installer.NONE
+
+
+def start_command(installer: Installer, host: MemberHost) -> str:
+    """What the operator types on this machine to start the etcd of an installer that owns its files."""
+    if installer in _UNITS:
+        return host.command_from_here(f"systemctl start {_UNITS[installer]}")
+    return f"talosctl --nodes {quote(host.place)} service etcd start"
 
 
 def own_command(installer: Installer, task: Task) -> str:

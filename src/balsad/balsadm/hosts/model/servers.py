@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -11,7 +10,6 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, MemberSettings
 
-KUBEADM_PKI: Final = "/etc/kubernetes/pki/etcd"
 _DEFAULT_PEER_URL: Final = "http://localhost:2380"
 
 
@@ -60,16 +58,6 @@ class EtcdServer:
         """The file on the host that a setting names; empty if it is not set."""
         value = self.flags.get(setting, "")
         return self.settings.host_path(value) if value and self.settings is not None else value
-
-    def client_files(self) -> dict[str, Any]:
-        """The `cacert`, `cert` and `key` with which a client can connect to a server on this machine."""
-        if not any(url.startswith("https") for url in self.endpoints):
-            return {}
-        ca = self.path("trusted-ca-file")
-        kubeadm = [f"{os.path.dirname(ca)}/healthcheck-client.{suffix}" for suffix in ("crt", "key")]
-        if all(os.access(path, os.R_OK) for path in kubeadm):
-            return {"cacert": ca, "cert": kubeadm[0], "key": kubeadm[1]}
-        return {"cacert": ca, "cert": self.path("cert-file"), "key": self.path("key-file")}
 
     @property
     def auto_compaction_retention(self) -> str:

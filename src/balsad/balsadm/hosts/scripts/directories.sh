@@ -12,6 +12,11 @@ free_kib() {
     df -Pk "$nearest" 2> /dev/null | awk 'NR == 2 { print $4 }'
 }
 
+# DIRECTORY USER. Data that a repair has moved aside, and its lock, may belong to root.
+foreign_file() {
+    { find "$1/" -maxdepth 0 ! -user "$2"; find "$1/member" "$1"/*.wal ! -user "$2"; } 2> /dev/null | head -n 1
+}
+
 mount_options() {
     resolve_path "$1"
     point=$(df -Pk "$nearest" 2> /dev/null | awk 'NR == 2 { print $6 }')

@@ -198,6 +198,10 @@ class Supervisor(ABC):
         """The same for a stop."""
         return ""
 
+    def enable_command(self) -> str:
+        """What makes the member start at boot; empty if it does already, or if that is unknown. Asks the host."""
+        return ""
+
     def dependents_command(self, names: Sequence[str]) -> str:
         """What starts these of `host.dependents`."""
         return ""

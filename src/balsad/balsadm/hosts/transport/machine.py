@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import gzip
 import tarfile
+import time
 import zlib
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
-from contextvars import copy_context
-from dataclasses import dataclass, replace
+from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar, copy_context
+from dataclasses import dataclass, field, replace
 from typing import IO, Final, TypeVar, cast
 from urllib.parse import urlsplit
 
@@ -23,7 +24,7 @@ from balsad.balsadm.hosts.transport.interface import LocalTransport, Transport
 from balsad.balsadm.hosts.transport.interface import SshMissing as SshMissing
 from balsad.balsadm.hosts.transport.pods.exec import PodTransport
 from balsad.balsadm.hosts.transport.script import load_script
-from balsad.balsadm.hosts.transport.ssh import SshTransport
+from balsad.balsadm.hosts.transport.ssh import SshTransport, without_prompts
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -33,6 +34,41 @@ CALL_S: Final = 120.0
 DISK_WORK_S: Final = 3600.0
 """For a script that reads, writes or syncs a member's whole data without any output."""
 _CONNECT: Final = load_script(__name__, "connect.sh")
+_VISIT_CONNECT_S: Final = 5
+
+
+@dataclass(slots=True)
+class _Visit:
+    deadline: float
+    uses_ssh: bool
+    failures: dict[str, HostUnreachable] = field(default_factory=dict)
+    """By the host's address."""
+
+
+_visit: Final[ContextVar[_Visit | None]] = ContextVar("visit", default=None)
+
+
+class HostSkipped(HostUnreachable):
+    """The command was told not to contact other machines."""
+
+
+@contextmanager
+def visiting(duration_s: float, *, uses_ssh: bool = True, may_prompt: bool = False) -> Iterator[Callable[[], None]]:
+    """For a block that only reads hosts: its calls share one deadline, and a host that fails is not tried again.
+
+    Yields a function that starts the time again, for the hosts that have not failed.
+    """
+    visit = _Visit(time.monotonic() + duration_s, uses_ssh)
+
+    def renew() -> None:
+        visit.deadline = time.monotonic() + duration_s
+
+    token = _visit.set(visit)
+    try:
+        with nullcontext() if may_prompt else without_prompts(f"-oConnectTimeout={_VISIT_CONNECT_S}"):
+            yield renew
+    finally:
+        _visit.reset(token)
 
 
 class ArchiveBroken(HostFailed):
@@ -100,6 +136,22 @@ class Machine:
             with open(send, "rb", buffering=0) as file:
                 blocks = iter(lambda: file.read(BLOCK_BYTES), b"")
                 return self.run(command, send=blocks, consume=consume, timeout_s=timeout_s)
+        if (visit := _visit.get()) is None:
+            return self._call(command, send, consume, timeout_s)
+        if not visit.uses_ssh and isinstance(self._transport, SshTransport):
+            raise HostSkipped(self.place, self.member, "ssh is not used")
+        if failure := visit.failures.get(self.ssh):
+            raise type(failure)(self.place, self.member, str(failure.facts["reason"]))
+        remaining_s = round(visit.deadline - time.monotonic())
+        try:
+            return self._call(command, send, consume, min(timeout_s, max(remaining_s, _VISIT_CONNECT_S)))
+        except HostUnreachable as problem:
+            visit.failures[self.ssh] = problem
+            raise
+
+    def _call(
+        self, command: str, send: bytes | Iterable[bytes] | None, consume: Consumer | None, timeout_s: float
+    ) -> str:
         transport = self._transport
         script = transport.prepare(command, as_root=self.as_root)
         try:

@@ -34,13 +34,14 @@ _batch_options: list[str] = []
 
 
 @contextmanager
-def without_prompts() -> Iterator[None]:
+def without_prompts(*options: str) -> Iterator[None]:
     """During the block, ssh fails instead of asking for a password or about a host key. Applies to all threads."""
-    _batch_options.append("-oBatchMode=yes")
+    added = ["-oBatchMode=yes", *options]
+    _batch_options.extend(added)
     try:
         yield
     finally:
-        _batch_options.pop()
+        del _batch_options[-len(added) :]
 
 
 class SshTransport(Transport):
@@ -49,7 +50,8 @@ class SshTransport(Transport):
         return bool(address)
 
     def command(self) -> list[str]:
-        return [*_SSH, *_batch_options, *_tuning(self.address), "--", self.address, "sh"]
+        # ssh uses the first value that an option is given.
+        return [*_SSH[:2], *_batch_options, *_SSH[2:], *_tuning(self.address), "--", self.address, "sh"]
 
     def prepare(self, script: str, *, as_root: bool) -> str:
         return LOGIN.call("run_as_root", script) if as_root else script

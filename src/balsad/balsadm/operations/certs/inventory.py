@@ -200,6 +200,8 @@ def _member_uses(member: Installation) -> Iterator[tuple[str, Use]]:
 
 
 def _own_uses(connection: Connection) -> Iterator[tuple[str, Use]]:
+    if connection.borrowed_from:
+        return  # they are a member's files
     if connection.cert:
         urls = tuple(url if "://" in url else f"https://{url}" for url in connection.endpoints)
         use = Use(role=Role.CLIENT, key_path=os.path.abspath(connection.key), urls=_https(urls))

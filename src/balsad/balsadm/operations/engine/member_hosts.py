@@ -42,9 +42,15 @@ def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[Kn
         session.check_cluster(live.cluster_id)
     if roster.membership.members:
         return [*roster.membership.members, *(member for member, _ in roster.unexamined if member.peer_urls)]
-    configured = [member for found in on_all(endpoints, lambda url: _configured_at(session, url)) for member in found]
-    if not configured:
+    if not (configured := configured_members(session)):
         raise Problem("members-not-found", endpoints=", ".join(endpoints))
+    return configured
+
+
+def configured_members(session: ClusterSession) -> list[KnownMember]:
+    """The members in the settings on the endpoints' hosts. Only those that were found there have client URLs."""
+    endpoints = session.connection.endpoints
+    configured = [member for found in on_all(endpoints, lambda url: _configured_at(session, url)) for member in found]
     # A member's own settings come last and win: `initial-cluster` elsewhere may have an old address.
     configured.sort(key=lambda member: bool(member.client_urls))
     return sorted({member.name: member for member in configured}.values(), key=lambda member: member.name)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import struct
 import tempfile
 import zlib
 from collections.abc import Iterable, Mapping, Sequence
@@ -187,6 +188,14 @@ def read_copy(name: str, data_dir: str) -> DataPosition:
     except (OpsError, ValueError, LookupError, TypeError) as error:
         db = _DbState(reason=str(error))
     return _position(real_env().disk, name, place.wal, db)
+
+
+def read_stored_members(data_dir: str) -> tuple[KnownMember, ...]:
+    """The member list in a data dir on this machine; empty if its db file cannot be read. Its member may be running."""
+    failures = (OpsError, OSError, ValueError, LookupError, TypeError, struct.error)
+    with suppress(*failures), open_view(DataDir(data_dir).db) as view:
+        return stored_members(view).members
+    return ()
 
 
 def read_log_end(disk: Disk, name: str, wal_dir: str) -> DataPosition:

@@ -232,7 +232,7 @@ class RebuildPlanner:
                 self.session, self.output, self.journal, request.ca_keys, present, wanted, self._find_host
             )
         else:
-            hosts, relocation = on_all(present, self._find_host), Relocation()
+            hosts, relocation = self._find_hosts(present), Relocation()
         on_all(hosts, require_mounted)  # before their data is compared: the missing disk may have the newest
         for host in hosts:
             report_data_dir(self.output, host)
@@ -285,6 +285,22 @@ class RebuildPlanner:
         responding = next((member.name for member in members if reporter and member.id == reporter.told_by), "")
         survivor = addresses.get(self.request.source or responding, "")
         return ClusterNames(addresses=tuple(addresses.values()), survivor=survivor)
+
+    def _find_hosts(self, members: Sequence[KnownMember]) -> list[MemberHost]:
+        """All hosts that cannot be reached are named at once."""
+
+        def attempt(member: KnownMember) -> MemberHost | Problem:
+            try:
+                return self._find_host(member)
+            except Problem as problem:
+                if problem.id != "host-silent":
+                    raise
+                return problem
+
+        results = on_all(members, attempt)
+        if silent := [result for result in results if isinstance(result, Problem)]:
+            raise self._host_silent(silent[0], ",".join(str(problem.facts["member"]) for problem in silent))
+        return [result for result in results if isinstance(result, MemberHost)]
 
     def _find_host(self, member: KnownMember) -> MemberHost:
         settings, request = self.session.connection.host_settings(member.name), self.request

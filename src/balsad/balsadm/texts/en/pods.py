@@ -48,7 +48,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.pods-owned-by-helm": "The settings, version, certificates and number of members of {name} belong to the Helm release {release}. Nothing was changed. Change them in its values, and run `helm upgrade`.",
     "problem.pods-owned-by-operator": "The settings, version, certificates and number of members of {name} belong to the operator of {owner}. Nothing was changed. Change them there: {command}",
     "problem.pods-owned-by-manifest": "The settings, version, certificates and number of members of {name} are defined by the StatefulSet and its Secrets, which balsadm does not edit. Nothing was changed. Change the manifests that you apply, or run: {command}",
-    "cluster.found-distribution": "Found the etcd of {installer} on this machine. To add a different cluster, pass --endpoints.",
     "problem.pod-not-on-loopback": "etcd in the pod {pod} listens only at {urls}, which a port forward cannot reach. Nothing was changed. Add 127.0.0.1 to its listen-client-urls, or run balsadm in a pod.",
     "guard.member-in-pod": "{member} runs in a pod, which Kubernetes may only be moving or restarting",
     "pods.advice.certificates": "# Renew it with the tool that issued it, such as cert-manager or the chart, so that its Secret is updated.",

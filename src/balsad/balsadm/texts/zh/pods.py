@@ -48,7 +48,6 @@ TEXTS: Final[dict[str, str]] = {
     "problem.pods-owned-by-helm": "{name} 的设置、版本、证书和成员数量由 Helm release {release} 管理。未做任何更改。请修改它的 values，再运行 `helm upgrade`。",
     "problem.pods-owned-by-operator": "{name} 的设置、版本、证书和成员数量由 {owner} 的 Operator 管理。未做任何更改。请在该资源中修改：{command}",
     "problem.pods-owned-by-manifest": "{name} 的设置、版本、证书和成员数量由 StatefulSet 及其 Secret 定义，balsadm 不会修改它们。未做任何更改。请修改你部署用的清单，或运行：{command}",
-    "cluster.found-distribution": "在本机找到 {installer} 的 etcd。如需添加其他集群，请指定 --endpoints。",
     "problem.pod-not-on-loopback": "Pod {pod} 中的 etcd 只监听 {urls}，端口转发无法访问。未做任何更改。请把 127.0.0.1 加入它的 listen-client-urls，或在 Pod 中运行 balsadm。",
     "guard.member-in-pod": "{member} 运行在 Pod 中，Kubernetes 可能只是在迁移或重启它",
     "pods.advice.certificates": "# 请用签发它的工具（例如 cert-manager 或 chart）续期，以更新对应的 Secret。",

@@ -83,6 +83,9 @@ class SystemdSupervisor(ShellSupervisor):
     def stop_command(self) -> str:
         return self.host.command_from_here(shlex.join(["systemctl", "stop", self.host.service]))
 
+    def enable_command(self) -> str:
+        return self._typed("systemctl", "enable") if self._run("unit_enablement") == "disabled" else ""
+
     def dependents_command(self, names: Sequence[str]) -> str:
         return self.host.command_from_here(shlex.join(["systemctl", "start", *names]))
 

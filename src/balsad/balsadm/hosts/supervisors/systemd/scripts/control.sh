@@ -49,6 +49,7 @@ restart_etcd() { restart_unit; }
 unit_state() { systemctl show -p ActiveState -p SubState -p Result -p MainPID -- "$unit"; }
 unit_log() { journalctl -q --no-pager -o cat -n "$1" -u "$unit"; }
 inactive_units() { for other; do systemctl is-active -q -- "$other" || echo "$other"; done; }
+unit_enablement() { systemctl is-enabled -- "$unit" 2> /dev/null || :; }
 reload_units() { systemctl daemon-reload; }
 enable_unit() { reload_units && systemctl enable -- "$unit"; }
 disable_unit() { systemctl disable -- "$unit" && rm -f "/run/balsadm/$unit"; }

@@ -1,0 +1,36 @@
+"""An operation that the state of the cluster prevents ends with the way out of that state, from the table."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Final
+
+from balsad.balsadm.base.problem import PARTLY, Problem
+from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.invocation.context import Context
+
+_CAUSED_BY_STATE: Final = frozenset(
+    {
+        *("unreachable", "no-answer", "no-login", "members-not-found"),
+        *("quorum-would-be-lost", "has-quorum", "move-no-quorum", "membership-unhealthy", "roll-unhealthy"),
+        *("host-unreachable", "no-data-dir"),
+    }
+)
+
+
+def add_way_out(context: Context, problem: Problem) -> None:
+    """Replaces the next commands of a refusal, unless the table has none, or has the command that was refused."""
+    output = context.output
+    if not output.retry_command or problem.id not in _CAUSED_BY_STATE or problem.code == PARTLY:
+        return
+    from balsad.balsadm.doctor.situations import situation_of
+    from balsad.balsadm.doctor.survey import Depth, take_survey
+
+    with suppress(*FAILURES):  # the refusal itself must not be hidden
+        with output.muted():
+            facts = take_survey(context, Depth(uses_ssh=True)).facts
+        situation = situation_of(facts, context.args[0] if context.args else "")
+        refused = output.retry_command.removesuffix(" --dry-run")
+        if situation.command not in ("", refused):
+            problem.way_out = situation.fields
+            problem.suggest(*(command for command in (situation.command, situation.otherwise) if command))

@@ -1,0 +1,82 @@
+"""What a member's host shows about it, as plain values. `survey.py` gathers them, and `situations.py` decides."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum, StrEnum, auto
+
+
+class HostAccess(StrEnum):
+    """How far the examination of a host got. Some values are the last part of the text ID `evidence.VALUE`."""
+
+    NOT_VISITED = "not-visited"
+    EXAMINED = "examined"
+    UNREACHABLE = "unreachable"
+    DENIED = "denied"
+    """The host is up, but ssh gets no shell there."""
+    CHANGED_KEY = "changed-key"
+    BLANK = "blank"
+    """It has no unit, container, manifest or process of any etcd."""
+    UNCLEAR = "unclear"
+    """It has a shell, but the member's installation could not be confirmed."""
+    UNMANAGED = "unmanaged"
+    """k3s, RKE2 or Talos runs the member."""
+
+
+class DataState(Enum):
+    UNKNOWN = auto()
+    PRESENT = auto()
+    """Its files exist, and nothing that was read shows damage."""
+    MISSING = auto()
+    DAMAGED = auto()
+    OUTDATED = auto()
+    """The files belong to a removed member, or to another cluster."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Obstacle:
+    """An observed cause outside a member's data. `id` and `facts` select and fill the text `evidence.ID`."""
+
+    id: str
+    command: str
+    """What removes it or, if only the operator can decide that, what shows it."""
+    facts: Mapping[str, object] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HostEvidence:
+    access: HostAccess = HostAccess.NOT_VISITED
+    host: str = ""
+    """Its name in messages."""
+    reason: str = ""
+    """Why the host was not examined, why the data is not usable, or the fatal line of the log."""
+    command: str = ""
+    """What would let the examination go further."""
+    is_pod: bool = False
+    """Its files are not read, because that would start a helper, and Kubernetes starts it by itself."""
+    is_running: bool = False
+    has_failed: bool = False
+    """Whether its last run ended with a fatal error."""
+    log_command: str = ""
+    data: DataState = DataState.UNKNOWN
+    data_dir: str = ""
+    revision: int = 0
+    """Of its data; 0 if unknown."""
+    log_end: tuple[int, int] = (0, 0)
+    """The term and index of its last entry; zeros if unknown."""
+    obstacle: Obstacle | None = None
+    addresses: tuple[str, ...] = ()
+    """The host's addresses, only if it no longer has the one at which the member listens."""
+    has_bad_certificate: bool = False
+    """Whether its log says that a certificate has expired or lacks an address."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rival:
+    """A server with writes of another cluster or history, whose member list shares an address with this cluster's."""
+
+    name: str
+    endpoint: str
+    cluster_id: str
+    revision: int

@@ -1,0 +1,287 @@
+"""Examines the host of one member: how it is installed, why it does not run, and what its data is. Changes nothing.
+
+A line in a log may describe a cause that has been removed since. So an `Obstacle` is reported only if it is observed
+now; otherwise the member counts as one that has failed, and starting it again shows more.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence, Obstacle
+from balsad.balsadm.doctor.facts import MemberFacts
+from balsad.balsadm.doctor.member_log import MemberDiagnosis, diagnose_member
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files
+from balsad.balsadm.hosts.evidence import NotInstalled
+from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses, port_conflicts
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import start_command
+from balsad.balsadm.hosts.mounts import check_mounts
+from balsad.balsadm.hosts.network import assigned_addresses
+from balsad.balsadm.hosts.rejoining import require_rejoins
+from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing, machine_of
+from balsad.balsadm.operations.engine.positions import read_positions
+from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts.commands import commands_in
+
+_CHANGED_KEY: Final = re.compile(r"has changed|HAS CHANGED|Offending")
+_HOST_IS_UP: Final = re.compile(r"(?i)permission denied|host key|connection refused|authentication|password")
+_OF_DAMAGE: Final = frozenset(
+    {"log-lost", "log-broken", "log-missing", "database-broken", "database-missing", "membership-broken"}
+)
+_OF_OUTDATED_DATA: Final = frozenset({"member-removed", "data-inconsistent", "foreign-history"})
+_OF_CERTIFICATES: Final = frozenset({"certificate-expired", "certificate-names"})
+_FULL_BYTES: Final = 1 << 20
+_WAL_SEGMENT_BYTES: Final = 64_000_000
+"""etcd preallocates one, so it can fail for lack of space while less than this is free."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Visit:
+    evidence: HostEvidence
+    installation: Installation
+    diagnosis: MemberDiagnosis | None = None
+    start: str = ""
+    """The command that starts the member, or restarts one that hangs; empty if unknown."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HostExaminer:
+    texts: Texts
+    cluster_id: str
+    """Empty if unknown."""
+    reads_data: bool
+    """Whether to read the log and the database of a stopped member, which takes seconds."""
+
+    def visit(self, member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool = False) -> Visit:
+        """Raises no Problem: what could not be examined is part of the evidence."""
+        known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
+        installation = inspect_installation(known, settings)
+        if has_new_address and installation.problem is not None and installation.server is None:
+            installation = inspect_installation(known, settings, has_new_address=True)
+        elif _is_unreachable(installation) and "ssh" not in settings and not member.health.is_running:
+            # This machine may be its host, and have lost the address.
+            here = inspect_installation(known, {**settings, "ssh": ""})
+            installation = here if here.problem is None and self._lost_address(here) else installation
+        try:
+            return self._examine(member, installation)
+        except Problem as problem:
+            return Visit(evidence=self._unexamined(installation, problem), installation=installation)
+
+    def _examine(self, member: MemberFacts, installation: Installation) -> Visit:
+        host = installation.host
+        if installation.installer.owns_files:
+            evidence = HostEvidence(access=HostAccess.UNMANAGED, host=host.place, reason=installation.installer.value)
+            start = start_command(installation.installer, host)
+            return Visit(evidence=evidence, installation=installation, start=start)
+        is_serving = member.health in (Health.HEALTHY, Health.UNREACHABLE)
+        diagnosis = None
+        if not is_serving and (installation.server is not None or installation.problem is None):
+            diagnosis = diagnose_member(host, self.texts)
+        if installation.problem is not None:
+            evidence = self._unexamined(installation, installation.problem)
+            return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
+        evidence = HostEvidence(access=HostAccess.EXAMINED, host=host.place, is_pod=bool(host.pod))
+        evidence = replace(evidence, data_dir=host.data_dir, obstacle=_unmounted(installation))
+        if diagnosis is None:
+            return Visit(evidence=replace(evidence, is_running=True), installation=installation)
+        if diagnosis.error and not diagnosis.state:
+            raise Problem("host-failed", host=host.place, reason=diagnosis.error)
+        is_running = diagnosis.running and not (diagnosis.is_fatal and not member.health.is_running)
+        evidence = replace(
+            evidence,
+            is_running=is_running,
+            has_failed=diagnosis.is_fatal,
+            reason=diagnosis.log_line if diagnosis.is_fatal else "",
+            log_command=diagnosis.log_command,
+            has_bad_certificate=diagnosis.message_id in _OF_CERTIFICATES,
+        )
+        if evidence.obstacle is None:
+            evidence = self._with_causes(evidence, member, installation, diagnosis)
+        return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
+
+    def _unexamined(self, installation: Installation, problem: Problem) -> HostEvidence:
+        host = installation.host
+        if isinstance(problem, HostSkipped):
+            return HostEvidence()
+        if host.pod:
+            reason = self.texts.reason(problem.id, problem.facts)
+            return HostEvidence(access=HostAccess.UNCLEAR, host=host.place, is_pod=True, reason=reason)
+        if isinstance(problem, HostUnreachable | SshMissing):
+            return _unreached(host, str(problem.facts["reason"]), is_up=isinstance(problem, SshMissing))
+        is_remote = bool(host.ssh) or not all(is_loopback(hostname_of(url)) for url in host.peer_urls)
+        if isinstance(problem, NotInstalled) and problem.id == "no-data-dir" and is_remote:
+            return HostEvidence(access=HostAccess.BLANK, host=host.place)
+        reason = self.texts(f"problem.{problem.id}", **problem.facts)
+        commands = [command for command in commands_in(problem.id, problem.facts) if not command.subcommand]
+        return HostEvidence(access=HostAccess.UNCLEAR, host=host.place, reason=reason, command="".join(commands[:1]))
+
+    def _with_causes(
+        self, evidence: HostEvidence, member: MemberFacts, installation: Installation, diagnosis: MemberDiagnosis
+    ) -> HostEvidence:
+        host, message = installation.host, diagnosis.message_id
+        if not evidence.is_running:
+            evidence = self._with_data(evidence, member, host, message)
+        if host.pod:  # its files and its network are not reached without starting a helper
+            return evidence
+        is_repairable = evidence.data in (DataState.DAMAGED, DataState.OUTDATED)  # moving it aside may free the disk
+        obstacle = None if is_repairable else _full_disk(host, is_logged=message == "disk-full")
+        if obstacle is None and not evidence.is_running:
+            if addresses := self._lost_address(installation):
+                return replace(evidence, addresses=addresses)
+            obstacle = (
+                _taken_port(installation, message) or _foreign_owner(host, message) or self._setting(installation)
+            )
+        return replace(evidence, obstacle=obstacle)
+
+    def _with_data(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost, message: str) -> HostEvidence:
+        if not host.pod:
+            evidence = self._read_files(evidence, member, host)
+        if evidence.data in (DataState.PRESENT, DataState.UNKNOWN) and message in _OF_DAMAGE | _OF_OUTDATED_DATA:
+            data = DataState.DAMAGED if message in _OF_DAMAGE else DataState.OUTDATED
+            return replace(evidence, data=data, reason=self.texts(f"means.{message}"))
+        if evidence.data is DataState.UNKNOWN and message == "already-bootstrapped":
+            return replace(evidence, data=DataState.MISSING)
+        return evidence
+
+    def _read_files(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+        if not self.reads_data:
+            return replace(evidence, data=DataState.PRESENT if placement.fingerprint(host) else DataState.MISSING)
+        try:
+            (position,) = read_positions([host])
+        except OSError:  # this machine has no room for a copy of the log
+            return replace(self, reads_data=False)._read_files(evidence, member, host)
+        evidence = replace(evidence, revision=position.db_revision, log_end=(position.term, position.index))
+        if not position.fingerprint:
+            return replace(evidence, data=DataState.MISSING)
+        if position.reason or position.db_reason or not position.db_revision:
+            reason = position.reason or position.db_reason or self.texts("evidence.no-database")
+            return replace(evidence, data=DataState.DAMAGED, reason=reason)
+        identity = f"{position.cluster_id:x}", f"{position.member_id:x}"
+        if self.cluster_id and identity != (self.cluster_id, member.id):
+            reason = self.texts("evidence.other-identity", cluster=identity[0], member=identity[1])
+            return replace(evidence, data=DataState.OUTDATED, reason=reason)
+        return replace(evidence, data=DataState.PRESENT)
+
+    def _lost_address(self, installation: Installation) -> tuple[str, ...]:
+        """The host's addresses, if it lacks one at which the member listens."""
+        server, host = installation.server, installation.host
+        if server is None or not supervisor_of(host).runs_on_host(server):
+            return ()
+        listened = [address for address, _ in listen_addresses(server) if _is_global(address)]
+        assigned = assigned_addresses(machine_of(host)) if listened else []
+        return () if set(listened) <= set(assigned) else tuple(filter(_is_global, assigned))
+
+    def _setting(self, installation: Installation) -> Obstacle | None:
+        """What the repairs, too, require of a member that they start."""
+        try:
+            supervisor_of(installation.host).require_startable()
+            require_rejoins(installation, {}, ())
+        except HostUnreachable:
+            raise
+        except Problem as problem:
+            commands = commands_in(problem.id, problem.facts)
+            command = next(iter(commands), supervisor_of(installation.host).log_command())
+            reason = self.texts(f"problem.{problem.id}", **problem.facts)
+            return Obstacle(id="setting", command=command, facts={"reason": reason})
+        return None
+
+
+def _is_unreachable(installation: Installation) -> bool:
+    return isinstance(installation.problem, HostUnreachable) and not installation.host.pod
+
+
+def _is_global(text: str) -> bool:
+    """Whether it is an IP address at which other hosts can reach this one."""
+    with suppress(ValueError):
+        address = ipaddress.ip_address(text)
+        return not (address.is_loopback or address.is_unspecified or address.is_link_local)
+    return False
+
+
+def _unreached(host: MemberHost, reason: str, *, is_up: bool) -> HostEvidence:
+    access, command = HostAccess.UNREACHABLE, command_line("ssh", host.ssh, "true")
+    if _CHANGED_KEY.search(reason):
+        access = HostAccess.CHANGED_KEY
+        command = command_line("ssh-keygen", "-R", host.ssh.rpartition("@")[2]) + f" && {command}"
+    elif is_up or _HOST_IS_UP.search(reason):
+        access = HostAccess.DENIED
+    return HostEvidence(access=access, host=host.place, reason=reason.rstrip("."), command=command)
+
+
+def _unmounted(installation: Installation) -> Obstacle | None:
+    host = installation.host
+    check = check_mounts(host)
+    if not check.missing:
+        return None
+    first = check.missing[0]
+    facts = {"path": first.point, "source": first.source, "origin": first.origin}
+    if installation.running is None:
+        return Obstacle(id="unmounted", command=check.command, facts=facts)
+    command = " && ".join(filter(None, [supervisor_of(host).stop_command(), check.command]))
+    return Obstacle(id="unmounted-running", command=command, facts=facts)
+
+
+def _full_disk(host: MemberHost, *, is_logged: bool) -> Obstacle | None:
+    for path in filter(None, (host.data_dir, host.wal_dir)):
+        free = free_bytes(machine_of(host), path)
+        if free is not None and free < (2 * _WAL_SEGMENT_BYTES if is_logged else _FULL_BYTES):
+            command = host.command_from_here(command_line("df", "-h", path))
+            return Obstacle(id="disk-full", command=command, facts={"path": path, "free": humanize_bytes(free)})
+    return None
+
+
+def _taken_port(installation: Installation, message: str) -> Obstacle | None:
+    host, server = installation.host, installation.server
+    if server is None or not supervisor_of(host).runs_on_host(server):
+        return None
+    for conflict in port_conflicts(find_installed(host, with_containers=False)):
+        if conflict.member.server.data_dir == server.data_dir:
+            finding = conflict.finding
+            return Obstacle(id="second-etcd", command=host.command_from_here(finding.remedy), facts=finding.facts)
+    for address, number in listen_addresses(server) if message == "address-in-use" else ():
+        place = f"[{address}]:{number}" if ":" in address else f"{address}:{number}"
+        if machine_of(host).can_connect(f"//{place}"):
+            command = host.command_from_here(command_line("ss", "-ltnp", "sport", "=", str(number)))
+            return Obstacle(id="port-taken", command=command, facts={"address": place})
+    return None
+
+
+def _foreign_owner(host: MemberHost, message: str) -> Obstacle | None:
+    if message not in ("data-dir-not-accessible", "file-not-accessible") or not host.user:
+        return None
+    for path in filter(None, (host.data_dir, host.wal_dir)):
+        if has_foreign_files(machine_of(host), path, host.user):
+            owner = host.user if ":" in host.user else f"{host.user}:"
+            command = host.command_from_here(command_line("chown", "-R", owner, path))
+            return Obstacle(id="ownership", command=command, facts={"path": path, "user": host.user})
+    return None
+
+
+def closed_peer_port(member: MemberFacts, own: Visit, others: Sequence[Visit]) -> Obstacle | None:
+    """A peer port that the member's own host can connect to, and another member's host cannot."""
+    urls = [url for url in member.peer_urls if url.startswith("http")]
+    hosts = [visit.installation.host for visit in others if visit.evidence.access is HostAccess.EXAMINED]
+    host = own.installation.host
+    witness = next((other for other in hosts if other.ssh != host.ssh), None)
+    if not urls or witness is None or host.pod or own.evidence.access is not HostAccess.EXAMINED:
+        return None
+    with suppress(Problem):
+        if machine_of(host).can_connect(urls[0]) and not machine_of(witness).can_connect(urls[0]):
+            facts = {"url": urls[0], "other": witness.place}
+            return Obstacle(id="peer-port", command=host.command_from_here("iptables-save"), facts=facts)
+    return None

@@ -1,0 +1,158 @@
+"""The clusters that have a member on this machine, whether it runs or not.
+
+A member appears as a process, as a unit, manifest or container, or as both. Members belong to one cluster if the
+`initial-cluster` of one names the peer URL of the other. A package's default unit that nobody has configured or started
+is no member.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.hosts.detection import survey_host
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.servers import EtcdServer
+
+_DEFAULT_LISTEN_URLS: Final = {
+    "listen-client-urls": "http://127.0.0.1:2379",
+    "listen-peer-urls": "http://127.0.0.1:2380",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class InstalledMember:
+    server: EtcdServer
+    """Its process if the settings of that can be read, and otherwise what its supervisor would start."""
+    is_running: bool
+
+    @property
+    def source(self) -> str:
+        """What runs it, for messages."""
+        server = self.server
+        return server.unit or server.manifest or (server.container and f"container {server.container}") or server.source
+
+    @property
+    def is_configured(self) -> bool:
+        return any(name.endswith("-urls") for name in self.server.flags)
+
+    @property
+    def initial_peers(self) -> list[tuple[str, str]]:
+        """The names and peer URLs in its `initial-cluster`."""
+        pairs = (item.strip().partition("=") for item in self.server.flags.get("initial-cluster", "").split(","))
+        return [(name, url) for name, _, url in pairs if url]
+
+
+@dataclass(frozen=True, slots=True)
+class PortConflict:
+    """A member that cannot start, because another server on its host listens at one of its addresses."""
+
+    member: InstalledMember
+    holder: InstalledMember
+    address: str
+
+    @property
+    def finding(self) -> Finding:
+        unit, port = self.holder.server.unit, self.address.rpartition(":")[2]
+        words = ("systemctl", "disable", "--now", unit) if unit else ("ss", "-ltnp", "sport", "=", port)
+        facts = {"source": self.member.source, "address": self.address, "holder": self.holder.source}
+        return Finding(id="port-taken", about=self.member.server.name, remedy=command_line(*words), facts=facts)
+
+
+def find_installed(
+    host: MemberHost | None = None, *, proc: str = "/proc", with_containers: bool = True
+) -> list[InstalledMember]:
+    """The members on a host, by default this machine; running ones first. Raises Problem."""
+    host = host or MemberHost(name="-")
+    servers = survey_host(host, proc=proc).servers
+    members = installed_members(servers)
+    is_explained = any(member.is_configured and member.server.data_dir for member in members)
+    has_container = any(server.container_id and not server.manifest for server in servers)
+    if with_containers and (has_container or not is_explained):
+        members = installed_members(survey_host(host, with_containers=True, proc=proc).servers)
+    return members
+
+
+def installed_members(servers: Sequence[EtcdServer]) -> list[InstalledMember]:
+    processes = [server for server in servers if server.pid]
+    stored = [server for server in servers if not server.pid and server.endpoints]
+    members = []
+    for process in processes:
+        origin = next((server for server in stored if _describes(server, process)), None)
+        # Another user's environment cannot be read, and an invalid config file gives no settings.
+        is_readable = bool(process.endpoints) and (InstalledMember(process, True).is_configured or origin is None)
+        members.append(InstalledMember(process if is_readable or origin is None else origin, is_running=True))
+    containers = {server.unit for server in stored if server.container}
+    for server in stored:
+        member = InstalledMember(server, is_running=False)
+        is_wrapper = not server.container and server.unit in containers - {""}
+        is_dormant = not member.is_configured and (server.is_stopped or not server.unit)
+        if not is_wrapper and not is_dormant and not any(_describes(server, process) for process in processes):
+            members.append(member)
+    return [member for member in members if member.server.endpoints]
+
+
+def _describes(stored: EtcdServer, process: EtcdServer) -> bool:
+    has_same_data = bool(stored.data_dir) and stored.data_dir == process.data_dir
+    return stored.is_origin_of(process) or has_same_data
+
+
+def group_by_cluster(members: Sequence[InstalledMember]) -> list[list[InstalledMember]]:
+    clusters: list[list[InstalledMember]] = []
+    for member in members:
+        related = [cluster for cluster in clusters if any(_are_peers(member, other) for other in cluster)]
+        clusters = [cluster for cluster in clusters if cluster not in related]
+        clusters.append([*(other for cluster in related for other in cluster), member])
+    return clusters
+
+
+def _are_peers(first: InstalledMember, second: InstalledMember) -> bool:
+    def lists(member: InstalledMember, other: InstalledMember) -> bool:
+        return any(url in other.server.peer_urls for _, url in member.initial_peers)
+
+    # Two servers with one peer URL cannot both be members. An unused unit may repeat the settings of the real one.
+    if first.server.name == second.server.name:
+        return bool(first.server.peer_urls) and first.server.peer_urls == second.server.peer_urls
+    return lists(first, second) or lists(second, first)
+
+
+def port_conflicts(members: Sequence[InstalledMember]) -> Iterator[PortConflict]:
+    """A container may have a network of its own, so it is not compared."""
+    on_host = [member for member in members if not member.server.container]
+    for member in (member for member in on_host if not member.is_running):
+        for holder in (other for other in on_host if other.is_running and not _are_peers(member, other)):
+            if address := _shared_address(member.server, holder.server):
+                yield PortConflict(member, holder, address)
+                break
+
+
+def listen_addresses(server: EtcdServer) -> list[tuple[str, int]]:
+    """The hosts and ports of its client and peer listeners."""
+    urls = (url for name, default in _DEFAULT_LISTEN_URLS.items() for url in server.flags.get(name, default).split(","))
+    parts = (urlsplit(url.strip()) for url in urls if url.strip().startswith("http"))
+    return [
+        ("127.0.0.1" if part.hostname == "localhost" else part.hostname or "", int(port))
+        for part in parts
+        if (port := part.netloc.rpartition(":")[2]).isdecimal()
+    ]
+
+
+def _shared_address(wanted: EtcdServer, holder: EtcdServer) -> str:
+    for host, port in listen_addresses(wanted):
+        for other_host, other_port in listen_addresses(holder):
+            if port == other_port and (host == other_host or not {host, other_host}.isdisjoint(("0.0.0.0", "::"))):
+                return f"{host}:{port}"
+    return ""
+
+
+def loopback_endpoints(server: EtcdServer) -> list[str]:
+    """Where it serves this machine, if it uses no TLS. Its advertised URL may not lead to it from here."""
+    urls = [url.strip() for url in server.flags.get("listen-client-urls", "").split(",") if url.strip()]
+    if not all(url.startswith("http://") for url in (*urls, *server.endpoints)):
+        return []
+    local = (url.replace("//0.0.0.0:", "//127.0.0.1:") for url in urls if is_loopback(hostname_of(url)))
+    return [] if any(is_loopback(hostname_of(url)) for url in server.endpoints) else list(local)[:1]

@@ -1,0 +1,48 @@
+"""`DelegatedContext`: one command that runs as a step of another, on the same cluster and the same terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from pkgutil import resolve_name
+from typing import Any
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.invocation.context import Context, Done
+from balsad.ctl.command import Command
+
+
+class DelegatedContext(Context):
+    """It gets each of the parent's flags that it also has, except those in `own_flags`."""
+
+    def __init__(self, parent: Context, root: Command, arguments: Sequence[str], own_flags: Sequence[str]) -> None:
+        """`root` is a new command tree. `arguments` are the words after `balsadm`."""
+        command, rest = root.find(list(arguments))
+        shared = [name for name in command.merged_flags.flags if name not in own_flags]
+        command.merged_flags.parse([*rest, *parent.given(*shared)])
+        super().__init__(command, parent.output.console, parent.text, command.path.partition(" ")[2])
+        self.session.connection = parent.session.connection
+        self.session.cluster_name, self.session.runs_in_pods = parent.session.cluster_name, parent.session.runs_in_pods
+        self.line = command_line("balsadm", *arguments)
+        self._has_announced = True
+        # With --gone alone, the choice is the data of the survivors: not a backup, and not what can be salvaged.
+        is_from_survivors = self.name == "recover quorum" and "--gone" in arguments
+        self._has_chosen_loss = bool(parent.given("from") or (is_from_survivors and parent.given("gone")))
+
+    def run(self) -> None:
+        """A failure is reported, and becomes `output.code`."""
+        try:
+            with self.reporting(), suppress(Done):
+                resolve_name(self.command.run)(self)
+        finally:
+            self.session.close()
+
+    def confirm(self, steps: Sequence[str]) -> None:
+        """The parent's --yes confirms no loss of writes that its flags have not chosen."""
+        lost: Any = self.output.result.get("lost_writes", {"state": "none"})
+        is_automatic = self.flags.on("yes") and not self.flags.on("dry-run")
+        if is_automatic and lost["state"] != "none" and not self._has_chosen_loss:
+            self.output.result["plan"] = list(steps)
+            raise Problem("loss-not-chosen", code=REFUSED).suggest(self.line)
+        super().confirm(steps)

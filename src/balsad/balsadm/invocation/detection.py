@@ -1,0 +1,212 @@
+"""Completes a connection from the members' own settings, so that a command needs no flag and no cluster file.
+
+    nothing names a cluster            the one with a member on this machine; several are listed, and none is used
+    an https endpoint without files    the CA and the certificate of the member there, read over ssh if necessary
+
+Whatever flags, ETCDCTL_* or the cluster file set stays as it is. No member needs to run.
+"""
+
+from __future__ import annotations
+
+import os
+import ssl
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected
+from balsad.balsadm.hosts.detection import configured_host
+from balsad.balsadm.hosts.files import read_file
+from balsad.balsadm.hosts.local_clusters import (
+    InstalledMember,
+    find_installed,
+    group_by_cluster,
+    loopback_endpoints,
+    port_conflicts,
+)
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.installers import find_local_distribution
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of, visiting
+from balsad.balsadm.texts import Texts
+
+_HANDSHAKE_S: Final = 2.0
+_VISIT_S: Final = 10.0
+
+
+def detect_cluster(given: Connection, texts: Texts, command: str) -> Connection:
+    """For a connection without endpoints. If this machine has no member, it keeps 127.0.0.1:2379: maybe a tunnel."""
+    if distribution := find_local_distribution():
+        installer, settings = distribution
+        detected = Detected(member="etcd", source=installer.value)
+        return _with_files(replace(given, endpoints=settings.pop("endpoints"), detected=detected), settings)
+    try:
+        members = find_installed()
+    except Problem:  # balsad's image has no shell
+        return given
+    clusters = group_by_cluster(members)
+    if len(clusters) > 1 and given.has_credentials:  # As for etcdctl, credentials alone mean the default port.
+        clusters = [cluster for cluster in clusters if any(map(_has_default_port, cluster))] or clusters
+    if len(clusters) > 1:
+        return replace(given, detected=Detected(refusal=_several_clusters(clusters, members, texts, command)))
+    return _connection_to(clusters[0], given) if clusters else given
+
+
+def _has_default_port(member: InstalledMember) -> bool:
+    return any(url.endswith(":2379") for url in member.server.endpoints)
+
+
+def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Connection:
+    first = members[0]
+    own = [url for member in members for url in member.server.endpoints] if first.is_configured else [LOCAL]
+    if first.is_running:
+        own += loopback_endpoints(first.server)
+    initial = list(_initial_endpoints(first))
+    peers = _stored_endpoints(first.server)
+    if not first.is_running:
+        peers = peers or initial
+    # Another member's loopback address is not valid here, unless all members share this machine.
+    is_one_machine = all(is_loopback(hostname_of(url)) for url in first.server.peer_urls)
+    peers = [url for url in peers if first.is_configured and (is_one_machine or not is_loopback(hostname_of(url)))]
+    endpoints = tuple(dict.fromkeys([*own, *peers]))
+    detected = Detected(
+        member=first.server.name,
+        source=first.source,
+        peer_urls=first.server.peer_urls,
+        has_data=os.path.isdir(f"{first.server.data_dir}/member"),
+        initial_endpoints=tuple(url for url in initial if url not in endpoints),
+    )
+    # Behind address translation, a peer URL does not show that its member is here.
+    here = {member.server.name: "" for member in members if member.is_running}
+    connection = replace(given, endpoints=endpoints, detected=detected, ssh_by_member=here)
+    return _with_files(connection, client_files(first.server, machine_of(MemberHost(name=first.server.name))))
+
+
+def _stored_endpoints(server: EtcdServer) -> list[str]:
+    """The client URLs in the member list of its database; none if that cannot be read."""
+    from balsad.balsadm.operations.engine.positions import read_stored_members
+
+    return [url for member in read_stored_members(server.data_dir) for url in member.client_urls[:1]]
+
+
+def _initial_endpoints(member: InstalledMember) -> Iterator[str]:
+    """Places to ask: the hosts of its `initial-cluster`, at its own client port. That setting has only peer URLs."""
+    own = urlsplit(member.server.endpoints[0])
+    hosts = {hostname_of(url) for url in member.server.peer_urls}
+    for _, url in member.initial_peers:
+        if (host := hostname_of(url)) not in hosts and not is_loopback(host):
+            yield f"{own.scheme}://{f'[{host}]' if ':' in host else host}:{own.netloc.rpartition(':')[2]}"
+
+
+def _several_clusters(
+    clusters: Sequence[Sequence[InstalledMember]], members: Sequence[InstalledMember], texts: Texts, command: str
+) -> Problem:
+    lines, listed = [], []
+    for first, *_ in clusters:
+        name, endpoints = first.server.name, ",".join(first.server.endpoints)
+        state = "running" if first.is_running else "stopped"
+        selecting = command_line("balsadm", *command.removeprefix("balsadm").split(), f"--endpoints={endpoints}")
+        lines.append(texts(f"detected.{state}", member=name, source=first.source, command=selecting))
+        listed.append({"member": name, "source": first.source, "endpoints": endpoints, "running": first.is_running})
+    for finding in (conflict.finding for conflict in port_conflicts(members)):
+        lines += [texts.finding(finding.id, finding.about, finding.facts), f"    {finding.remedy}"]
+    return Problem("several-local-clusters", code=REFUSED, listing="\n".join(lines), clusters=listed)
+
+
+# ---- certificates
+
+
+def borrow_certificates(given: Connection) -> Connection:
+    """For https endpoints without any TLS file. It stays as it is if no member's settings can be read."""
+    with visiting(_VISIT_S):
+        for url in given.endpoints:
+            if _is_publicly_trusted(url):
+                break
+            with suppress(Problem, OSError):
+                host = configured_host("-", [url], given.host_settings(""))
+                if files := _files_of_member_at(url, host):
+                    return replace(_with_files(given, files), borrowed_from=host.ssh)
+    return given
+
+
+def _is_publicly_trusted(url: str) -> bool:
+    parts = urlsplit(url)
+    with (
+        suppress(OSError, ValueError),
+        routes.connect(parts.hostname or "", parts.port or 443, _HANDSHAKE_S) as plain,
+        ssl.create_default_context().wrap_socket(plain, server_hostname=parts.hostname),
+    ):
+        return True
+    return False
+
+
+def _files_of_member_at(url: str, host: MemberHost) -> dict[str, str]:
+    """Another host's files are held in the memory of this process, and its key only if the member requires one."""
+    machine = machine_of(host).without_data()
+    servers = [member.server for member in find_installed(host)]
+    server = next((server for server in servers if server.has_address([url]) or _listens_at(server, url)), None)
+    if server is None or not (files := client_files(server, machine)) or not host.ssh:
+        return {} if server is None else files
+    if not server.flags.get("trusted-ca-file"):
+        files |= {"cert": "", "key": ""}
+    texts = {name: read_file(machine, path) for name, path in files.items() if path}
+    if not texts.get("cacert") or None in texts.values() or not hasattr(os, "memfd_create"):
+        return {}
+    return files | {name: _in_memory(name, text or "") for name, text in texts.items()}
+
+
+def _in_memory(name: str, text: str) -> str:
+    """A path that only this user can read, and that ends with this process."""
+    descriptor = os.memfd_create(name)
+    os.write(descriptor, text.encode())
+    return f"/proc/{os.getpid()}/fd/{descriptor}"
+
+
+def _listens_at(server: EtcdServer, url: str) -> bool:
+    return url.rstrip("/") in server.flags.get("listen-client-urls", "").split(",")
+
+
+def client_files(server: EtcdServer, machine: Machine) -> dict[str, str]:
+    """Its CA, and the first of its certificates that a client may present."""
+    if not any(url.startswith("https") for url in server.endpoints):
+        return {}
+    ca = server.path("trusted-ca-file") or server.path("peer-trusted-ca-file")
+    kubeadm = f"{os.path.dirname(ca)}/healthcheck-client"
+    pairs = [
+        (f"{kubeadm}.crt", f"{kubeadm}.key"),
+        *((server.path(f"{kind}cert-file"), server.path(f"{kind}key-file")) for kind in ("", "client-", "peer-")),
+    ]
+    if server.path("peer-trusted-ca-file") not in ("", ca):
+        pairs.pop()  # the client port does not trust the peers' CA
+    usable = (pair for pair in pairs if all(pair) and _is_for_clients(machine, pair[0]))
+    cert, key = next(usable, pairs[1])
+    return {"cacert": ca, "cert": cert, "key": key}
+
+
+def _is_for_clients(machine: Machine, path: str) -> bool:
+    try:
+        text = read_file(machine.without_data(), path)
+        from balsad.balsadm.operations.certs import pem
+    except Problem:
+        return False
+    except ImportError:  # without the extra `ops`
+        return text is not None
+    with suppress(ValueError, IndexError):
+        leaf = pem.parse(text or "")[0]
+        return pem.CLIENT_AUTH in pem.usages(leaf) and pem.expiry(leaf) > datetime.now(UTC)
+    return False
+
+
+def _with_files(connection: Connection, files: dict[str, str]) -> Connection:
+    """A certificate and its key are taken only together."""
+    if not files:
+        return connection
+    has_pair = bool(connection.cert or connection.key)
+    cert, key = (connection.cert, connection.key) if has_pair else (files["cert"], files["key"])
+    return replace(connection, cacert=connection.cacert or files["cacert"], cert=cert, key=key)

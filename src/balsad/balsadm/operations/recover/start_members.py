@@ -1,0 +1,46 @@
+"""Starts members that are stopped, and restarts those that hang. It changes no data, so it has no journal."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.operations.engine.member_hosts import has_data
+from balsad.balsadm.operations.engine.runner import run_action
+from balsad.balsadm.operations.engine.steps import Action
+from balsad.balsadm.operations.engine.timing import TIMING
+
+
+def start_members(session: ClusterSession, hosts: Sequence[MemberHost], hung: Collection[str]) -> None:
+    """Under the cluster's lock: an operation may have stopped them. The caller observes the result. Raises Problem."""
+
+    def start(host: MemberHost) -> None:
+        if host.name in hung:
+            supervisor_of(host).restart(TIMING.settle_s)  # a frozen process does not react to the request to stop
+        else:
+            supervisor_of(host).start()
+
+    def start_all(cluster: ClusterClient) -> None:
+        # Without its data, a member would found an empty cluster. One that has recovered may be needed for the quorum.
+        serving = [member.name for member in cluster.probe_if_up() if member.is_healthy] if hung else []
+        if not all(on_all(hosts, has_data)) or any(name in hung for name in serving):
+            raise Problem("plan-changed", code=REFUSED)
+        on_all(hosts, start)
+
+    run_action(session, Action(do=start_all, verify=lambda _: None, hosts=hosts))
+
+
+def disabled_at_boot(hosts: Sequence[MemberHost]) -> list[Finding]:
+    """The members that the next boot would leave stopped again. Raises Problem."""
+    commands = on_all(hosts, lambda host: supervisor_of(host).enable_command())
+    return [
+        Finding(id="not-enabled", about=host.name, remedy=command, facts={"host": host.place})
+        for host, command in zip(hosts, commands, strict=True)
+        if command
+    ]
