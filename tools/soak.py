@@ -160,6 +160,7 @@ PARTS: Final = (
     ), workers=1),
     Part("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 40, (
         "tests/operator/test_operator_installations.py",
+        "tests/operator/test_operator_first_use.py",
         "tests/operator/test_operator_host_model.py",
         "tests/operator/test_operator_supervisors.py",
     ), workers=1),

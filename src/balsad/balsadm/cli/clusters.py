@@ -14,6 +14,8 @@ from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import new_dir, state_dir
+from balsad.balsadm.cluster import routes
+from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client
 from balsad.balsadm.cluster.member_records import Membership, forget, listed_members, note, notes_path
 from balsad.balsadm.cluster.members import reach
@@ -160,6 +162,8 @@ def _with_password(connection: Connection) -> Connection:
 def _all_endpoints(context: Context, connection: Connection, listed: MemberListResponse) -> list[str]:
     """The client URLs of all members if they are reachable from this host; otherwise the given endpoints."""
     urls = [url for member in listed.members for url in member.clientURLs]
+    if any(is_loopback(host) and routes.is_local_container(host) for host in map(hostname_of, urls)):
+        return list(connection.endpoints)  # that address is valid only inside the container
     own = listed.header.member_id
     own_urls = next((list(member.clientURLs) for member in listed.members if own == member.ID), [])
 

@@ -38,6 +38,9 @@ def run(context: Context) -> None:
     unread = {source.source for source in report.facts.unread} | (set() if inspects_hosts else {HOSTS})
     not_checked = [id for id in ids or CHECKS if not report.members or unread.intersection(CHECKS[id].needs)]
     output.result.update(checks=list(ids or CHECKS), not_checked=not_checked)
+    output.result["members"] = names = [member.name for member in report.facts.members]
+    if names and connection.detected is not None:
+        output.say("doctor.members", members=", ".join(names))
     output.result["unread"] = [
         {"source": unread.source, "about": unread.about, "reason": unread.reason} for unread in report.facts.unread
     ]

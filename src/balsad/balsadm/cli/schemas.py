@@ -235,6 +235,7 @@ RESULTS: Final[dict[str, Any]] = {
     "doctor": {
         "checks": [str],
         "not_checked": [str],
+        "members": [str],
         "unread": [{"source": str, "about": str, "reason": str}],
         "diagnoses": [
             dict.fromkeys(("member", "host", "state", "log_line", "message_id", "log_command", "error"), str)

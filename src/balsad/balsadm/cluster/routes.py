@@ -1,4 +1,4 @@
-"""Every connection to a member is opened here, because members in pods are not reached at their own addresses.
+"""Every connection to a member is opened here, because members in pods and containers are not reached at their own addresses.
 
 Their URLs stay as they are everywhere else, so certificates are verified against the members' real names. A process
 works on one cluster, which `select` names.
@@ -10,7 +10,7 @@ import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -28,8 +28,19 @@ _POLL_S: Final = 0.005
 _OPEN_S: Final = 15.0
 
 
+class Containers(Protocol):
+    """The members that run in containers of this machine."""
+
+    @property
+    def hosts(self) -> frozenset[str]:
+        """Their names and addresses."""
+
+    def route(self, host: str, port: int) -> tuple[str, int]: ...
+
+
 class _Selection:
     def __init__(self) -> None:
+        self.containers: Containers | None = None
         self.statefulset: StatefulSet | None = None
         self.direct: set[tuple[str, int]] = set()
         """Endpoints from the operator that are no pods, such as a load balancer."""
@@ -56,13 +67,21 @@ def select(statefulset: StatefulSet | None) -> None:
     _selection.statefulset = statefulset
 
 
+def select_containers(containers: Containers) -> None:
+    _selection.containers = containers
+
+
+def is_local_container(host: str) -> bool:
+    return _selection.containers is not None and host.lower() in _selection.containers.hosts
+
+
 def selected() -> StatefulSet | None:
     return _selection.statefulset
 
 
 def close() -> None:
     """End the port forwards and remove the helper pods. The end of the process does that too, but does not wait."""
-    _selection.statefulset = None
+    _selection.statefulset = _selection.containers = None
     _selection.direct.clear()
     while _selection.opened:
         _selection.opened.pop().cleanups.close()
@@ -121,7 +140,7 @@ def routed_loop(loop: Loop, endpoints: Sequence[str]) -> Loop:
     from concurrent.futures import wait
 
     if (statefulset := selected()) is None:
-        return loop
+        return loop if _selection.containers is None else cast("Loop", _RoutedLoop(loop))
     statefulset.pods()
     opening = [_route_in_thread(*_split(endpoint)) for endpoint in endpoints]
     has_failed = any(future.exception() for future in wait(opening, _OPEN_S).done)
@@ -142,7 +161,9 @@ def _split(url: str) -> tuple[str, int]:
 def _route(host: str, port: int) -> tuple[str, int]:
     """Raises OSError. No other address that a pod advertises is contacted: here, it would be another server's."""
     statefulset = selected()
-    if statefulset is None or (host, port) in _selection.direct:
+    if statefulset is None:
+        return (host, port) if _selection.containers is None else _selection.containers.route(host, port)
+    if (host, port) in _selection.direct:
         return host, port
     try:
         return statefulset.address(host, port)
@@ -167,7 +188,7 @@ def _route_in_thread(host: str, port: int) -> Future[tuple[str, int]]:
 
 
 class _RoutedLoop:
-    """An event loop whose TCP connections lead to pods."""
+    """An event loop whose TCP connections lead to pods or containers."""
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop

@@ -409,18 +409,20 @@ class _Table:
 
     def new_cluster(self) -> Situation:
         lost, answers = self.having(Condition.ABSENT, Condition.BLANK), self.answers
+        readdress = _recover("--address", ",".join(f"{member.name}={_ADDRESS}" for member in lost))
         if len(lost) == len(self.facts.members):
-            command = command_line("balsadm", "restore", "BACKUP", "--members", "NAME=URL")
-            return Situation(id="out-of-reach", members=_names(lost), command=command)
+            restore = command_line("balsadm", "restore", "BACKUP", "--members", "NAME=URL")
+            return Situation(
+                id="out-of-reach", members=_names(lost), command=readdress, otherwise=restore, question=Question.ADDRESS
+            )
         survivors = self.having(*_RUNNING, *_STARTABLE)
         if not answers.gone.issuperset(_names(lost)):
             is_rebuild = bool(survivors) and not self.having(Condition.BLANK)
-            addresses = ",".join(f"{member.name}={_ADDRESS}" for member in lost)
             return Situation(
                 id="majority-absent",
                 members=_names(lost),
                 command=_recover(*(("quorum",) if is_rebuild else ()), *_gone(lost)),
-                otherwise=_recover("--address", addresses),
+                otherwise=readdress,
                 question=Question.LOST,
             )
         if answers.source and answers.source not in _names(self.facts.members):

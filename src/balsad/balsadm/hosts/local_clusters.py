@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.containers import shares_namespace
 from balsad.balsadm.hosts.detection import survey_host
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.servers import EtcdServer
@@ -74,7 +75,17 @@ def find_installed(
     has_container = any(server.container_id and not server.manifest for server in servers)
     if with_containers and (has_container or not is_explained):
         members = installed_members(survey_host(host, with_containers=True, proc=proc).servers)
-    return members
+    if host.ssh or proc != "/proc":
+        return members
+    # /proc also shows the processes of pods and of system containers, which are machines of their own.
+    own = [member for member in members if not _is_guest(member.server)]
+    return own or [member for member in members if member.server.container_id]
+
+
+def _is_guest(server: EtcdServer) -> bool:
+    if not server.pid or server.container or server.manifest:
+        return False
+    return not shares_namespace(server.pid, "net") and not shares_namespace(server.pid, "mnt")
 
 
 def installed_members(servers: Sequence[EtcdServer]) -> list[InstalledMember]:

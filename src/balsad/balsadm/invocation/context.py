@@ -44,15 +44,23 @@ class Context:
         self._has_announced = False
 
     def _complete(self, connection: Connection) -> Connection:
-        if connection.has_endpoints and not connection.lacks_tls_files:
-            return connection
-        from balsad.balsadm.invocation.detection import borrow_certificates, detect_cluster
+        """Hosts are inspected only if something is missing, so that a saved cluster costs nothing."""
+        from balsad.balsadm.cluster.containers import may_be_in_containers
 
-        if connection.has_endpoints:
+        if not connection.has_endpoints:
+            from balsad.balsadm.invocation.detection import detect_cluster
+
+            return detect_cluster(connection, self.text, " ".join([self.name, *self.args]))
+        if connection.statefulset is None and may_be_in_containers(connection.endpoints):
+            from balsad.balsadm.invocation.detection import route_to_containers
+
+            route_to_containers(connection.endpoints)
+        if connection.lacks_tls_files:
+            from balsad.balsadm.invocation.detection import borrow_certificates
+
             if (connection := borrow_certificates(connection)).borrowed_from:
                 self.output.note("detected.certificates", host=connection.borrowed_from)
-            return connection
-        return detect_cluster(connection, self.text, " ".join([self.name, *self.args]))
+        return connection
 
     def announce_cluster(self) -> None:
         """Say which cluster was found, if nothing has named one. Raises Problem if this machine has several."""

@@ -21,6 +21,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected
+from balsad.balsadm.hosts.container_routes import ContainerRoutes, endpoints_from_here, is_isolated, listens_only_inside
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.files import read_file
 from balsad.balsadm.hosts.local_clusters import (
@@ -58,14 +59,28 @@ def detect_cluster(given: Connection, texts: Texts, command: str) -> Connection:
     return _connection_to(clusters[0], given) if clusters else given
 
 
+def route_to_containers(endpoints: Sequence[str]) -> None:
+    """If one of these endpoints names a container of this machine, its whole cluster is reached here."""
+    hosts = {host for host in map(hostname_of, endpoints) if not is_loopback(host)}
+    with suppress(Problem):
+        for cluster in group_by_cluster([member for member in find_installed() if member.server.container]):
+            if hosts & (containers := ContainerRoutes(cluster)).hosts:
+                routes.select_containers(containers)
+
+
 def _has_default_port(member: InstalledMember) -> bool:
     return any(url.endswith(":2379") for url in member.server.endpoints)
 
 
 def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Connection:
     first = members[0]
-    own = [url for member in members for url in member.server.endpoints] if first.is_configured else [LOCAL]
-    if first.is_running:
+    if listens_only_inside(first):
+        refusal = Problem("container-loopback", code=REFUSED, member=first.server.name, source=first.source)
+        return replace(given, detected=Detected(refusal=refusal))
+    if isolated := [member for member in members if is_isolated(member)]:
+        routes.select_containers(ContainerRoutes(isolated))
+    own = [url for member in members for url in endpoints_from_here(member)] if first.is_configured else [LOCAL]
+    if first.is_running and not isolated:
         own += loopback_endpoints(first.server)
     initial = list(_initial_endpoints(first))
     peers = _stored_endpoints(first.server)
@@ -74,6 +89,8 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
     # Another member's loopback address is not valid here, unless all members share this machine.
     is_one_machine = all(is_loopback(hostname_of(url)) for url in first.server.peer_urls)
     peers = [url for url in peers if first.is_configured and (is_one_machine or not is_loopback(hostname_of(url)))]
+    if isolated:  # its own entry in the list is among them
+        peers = [url for url in peers if not is_loopback(hostname_of(url))]
     endpoints = tuple(dict.fromkeys([*own, *peers]))
     detected = Detected(
         member=first.server.name,
@@ -109,7 +126,7 @@ def _several_clusters(
 ) -> Problem:
     lines, listed = [], []
     for first, *_ in clusters:
-        name, endpoints = first.server.name, ",".join(first.server.endpoints)
+        name, endpoints = first.server.name, ",".join(endpoints_from_here(first))
         state = "running" if first.is_running else "stopped"
         selecting = command_line("balsadm", *command.removeprefix("balsadm").split(), f"--endpoints={endpoints}")
         lines.append(texts(f"detected.{state}", member=name, source=first.source, command=selecting))

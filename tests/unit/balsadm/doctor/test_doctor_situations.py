@@ -152,7 +152,7 @@ EXPIRED = (CertificateFacts(about="m1", expires_at=1.0),)
         (survey("up", "up", "rekeyed"), "changed-key", "ssh-keygen -R host"),
         (survey("up", "up", "k3s"), "unmanaged", "start it"),
         (survey("up", "up", "cut-off"), "partitioned", "curl -v --max-time 5 https://10.0.0.3:2380/version"),
-        (survey("off", "off", "off"), "out-of-reach", "restore BACKUP --members NAME=URL"),
+        (survey("off", "off"), "out-of-reach", "recover --address m1=ADDRESS,m2=ADDRESS"),
         (survey("up", "off", "off"), "majority-absent", "recover quorum --gone m2,m3"),
         (survey("up", "off", "blank"), "majority-absent", "recover --gone m2,m3"),
         (survey("stopped", "empty", "damaged"), "majority-without-data", "recover quorum"),

@@ -18,6 +18,7 @@ from functools import cache
 from typing import Final
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.transport.connection import Interrupted
 from balsad.balsadm.hosts.transport.interface import LOGIN, LoginFailed, Transport, describe_failure
 
@@ -94,8 +95,8 @@ def _sockets() -> str:
 
 
 def ssh_to(address: str) -> str:
-    """The name for ssh of the machine at an address; empty if it is this one."""
-    return "" if _is_here(address) else address
+    """The name for ssh of the machine at an address; empty if it is this one, or one of its containers."""
+    return "" if routes.is_local_container(address) or _is_here(address) else address
 
 
 def _is_here(address: str) -> bool:

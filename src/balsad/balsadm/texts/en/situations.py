@@ -90,7 +90,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.access-denied": "Its data needs no repair. Check the user and the certificate that balsadm connects with:",
     "situation.rejected": "{members} is running, and its data needs no repair. Check the certificates:",
     "situation.partitioned": "Unless an election is in progress, the members cannot reach each other's peer URLs. No repair of data would help. Test the URL of {members} from the other hosts, and theirs from it:",
-    "situation.out-of-reach": "No host of {members} can be reached from here, so they may still be serving others. Check from another machine first. Only if all of them are lost for good, restore a backup onto new hosts:",
+    "situation.out-of-reach": "No host of {members} can be reached from here, so they may still be serving others. Check from another machine first. If they have new addresses:",
     "situation.majority-absent": "If the hosts of {members} can come back, start them: nothing is lost. If they are lost for good, rebuild the cluster without them, which loses any write that only they had:",
     "otherwise.majority-absent": "If they only have new addresses: {command}",
     "situation.majority-without-data": "A majority has no usable data: {members}. Rebuild the cluster from {survivors}, which loses any write that only the others had:",
@@ -127,4 +127,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.recover.address": "New address of a member's host or, with --gone, the host that replaces it",
     "flag.recover.from": "Member whose history is kept, or the backup or snapshot file to restore if no quorum is left",
     "survey.rejected": "Cannot connect to {endpoints}: {reason}. Check --cacert, --cert and --key.",
+    "problem.container-loopback": "{member} ({source}) runs in a container with a network of its own, and listens only on that container's loopback address, which cannot be reached from here. Run balsadm inside the container, or set --listen-client-urls to 0.0.0.0.",
+    "otherwise.out-of-reach": "If all of them are lost for good, restore a backup onto new hosts: {command}",
+    "doctor.members": "Members of its cluster: {members}.",
 }

@@ -90,7 +90,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.access-denied": "其数据无需修复。请检查 balsadm 连接时使用的用户和证书：",
     "situation.rejected": "{members} 正在运行，其数据无需修复。请检查证书：",
     "situation.partitioned": "如果不是正在选举，则说明成员之间无法访问对方的 peer URL。修复数据无济于事。请在其他主机上测试 {members} 的 URL，并反向测试：",
-    "situation.out-of-reach": "从本机无法访问 {members} 的任何主机，它们可能仍在为其他客户端提供服务。请先在另一台机器上检查。仅当它们全部永久丢失时，才将备份恢复到新主机上：",
+    "situation.out-of-reach": "从本机无法访问 {members} 的任何主机，它们可能仍在为其他客户端提供服务。请先在另一台机器上检查。如果它们更换了地址：",
     "situation.majority-absent": "如果 {members} 的主机能够恢复，请启动它们，不会丢失任何数据。如果它们已永久丢失，请在没有它们的情况下重建集群，仅存在于它们之上的写入将会丢失：",
     "otherwise.majority-absent": "如果它们只是更换了地址：{command}",
     "situation.majority-without-data": "多数成员没有可用的数据：{members}。请用 {survivors} 重建集群，仅存在于其他成员上的写入将会丢失：",
@@ -127,4 +127,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.recover.address": "成员主机的新地址；与 --gone 一起使用时，表示接替它的主机",
     "flag.recover.from": "要保留其历史的成员；或在失去多数派时要恢复的备份或快照文件",
     "survey.rejected": "无法连接 {endpoints}：{reason}。请检查 --cacert、--cert 和 --key。",
+    "problem.container-loopback": "{member}（{source}）运行在拥有独立网络的容器中，且只监听该容器的回环地址，从本机无法访问。请在容器内运行 balsadm，或将 --listen-client-urls 设为 0.0.0.0。",
+    "otherwise.out-of-reach": "如果它们全部永久丢失，请将备份恢复到新主机上：{command}",
+    "doctor.members": "其集群的成员：{members}。",
 }

@@ -1,0 +1,108 @@
+"""Reaches members in containers of this machine that publish no port, as on a bridge network of Docker Compose.
+
+Such a member advertises a name that only the other containers resolve, or its own loopback address. Its URLs stay as
+they are, so that certificates are verified against them; only the connection goes to the container's address. That
+address is looked up again when the container has restarted.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.containers import own_addresses, shares_namespace
+from balsad.balsadm.hosts.local_clusters import InstalledMember, find_installed, listen_addresses
+from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.servers import EtcdServer
+
+_CONNECT_S: Final = 0.5
+_RESCAN_S: Final = 0.5
+
+
+class ContainerRoutes:
+    """For the members of one cluster. It may be used from several threads."""
+
+    def __init__(self, members: Sequence[InstalledMember]) -> None:
+        self._containers = {place: member.server.container for member in members for place in _places(member.server)}
+        """By host and port; empty for a process that no runtime lists."""
+        self._processes = {member.server.container: member.server for member in members if member.server.pid}
+        self._scanned_at = time.monotonic()
+        self._mutex = threading.Lock()
+
+    @property
+    def hosts(self) -> frozenset[str]:
+        return frozenset(host for host, _ in self._containers)
+
+    def route(self, host: str, port: int) -> tuple[str, int]:
+        """Unchanged if the member has no network of its own, or if only a published port leads to it."""
+        container = self._containers.get((host, port))
+        if container is None or (process := self._process_in(container)) is None:
+            return host, port
+        # A published port may have another number than the one inside.
+        ports = [number for _, number in listen_addresses(process)]
+        for address in own_addresses(process.pid) if port in ports else ():
+            try:
+                socket.create_connection((address, port), _CONNECT_S).close()
+            except ConnectionRefusedError:
+                pass  # the container is reachable, and the member does not listen yet
+            except OSError:
+                continue  # as with rootless podman
+            return address, port
+        return host, port
+
+    def _process_in(self, container: str) -> EtcdServer | None:
+        with self._mutex:
+            process = self._processes.get(container)
+            if process is not None and os.path.exists(f"/proc/{process.pid}"):
+                return process
+            if container and time.monotonic() - self._scanned_at > _RESCAN_S:
+                with suppress(Problem):
+                    running = (member.server for member in find_installed() if member.server.pid)
+                    self._processes = {server.container: server for server in running if server.container}
+                self._scanned_at = time.monotonic()
+                return self._processes.get(container)
+            return None
+
+
+def is_isolated(member: InstalledMember) -> bool:
+    """Whether it has, or may have once it runs, a network of its own."""
+    server = member.server
+    return not shares_namespace(server.pid, "net") if server.pid else bool(server.container)
+
+
+def listens_only_inside(member: InstalledMember) -> bool:
+    urls = member.server.flags.get("listen-client-urls", "http://localhost:2379").split(",")
+    is_inside = all(is_loopback(host) and host not in ("0.0.0.0", "::") for host in map(hostname_of, urls))
+    return is_inside and bool(member.server.pid) and is_isolated(member)
+
+
+def endpoints_from_here(member: InstalledMember) -> list[str]:
+    """Its client URLs. A container's loopback address is replaced by its name or address, unless TLS checks it."""
+    server = member.server
+    addresses = own_addresses(server.pid)
+    if not addresses:
+        return list(server.endpoints)
+    return [
+        f"http://{server.container or addresses[0]}:{urlsplit(url).port}"
+        if url.startswith("http://") and is_loopback(hostname_of(url))
+        else url
+        for url in server.endpoints
+    ]
+
+
+def _places(server: EtcdServer) -> Iterator[tuple[str, int]]:
+    """Every host and port by which it may be named."""
+    aliases = [server.container.lower(), *own_addresses(server.pid)]
+    for url in (*server.endpoints, *(server.peer_urls or ("http://localhost:2380",))):
+        with suppress(ValueError):
+            if port := urlsplit(url).port:
+                hosts = [hostname_of(url), *aliases]
+                hosts += ["127.0.0.1", "localhost", "0.0.0.0"] if is_loopback(hosts[0]) else []
+                yield from ((host, port) for host in hosts if host)

@@ -1,0 +1,193 @@
+"""balsadm meets a cluster for the first time during its outage: no cluster file, no state, no flag for TLS.
+
+    found       bare `doctor` on a member's host, while the members run and after all have stopped
+    bridge      members on a bridge network of Docker Compose, without a published port
+    the others  one disaster each, repaired by `balsadm recover` from another machine with one endpoint and ssh
+"""
+
+import json
+import os
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+import yaml
+
+from tests.kit.hosts.systemd_hosts import systemd_hosts
+from tests.kit.installations.cluster import client_url, installed_cluster
+from tests.kit.installations.containers import Compose, etcd_image
+from tests.kit.installations.machine import Machine
+from tests.kit.waiting import wait_until
+from tests.operator.scenario_installations import Operator
+
+BALSADM = (sys.executable, "-c", "from balsad.balsadm.cli import main; main()")
+QUOTA_BYTES = 4 << 20
+
+
+def on_host(host, *arguments):
+    printed = host.run(f"HOME=/root {shlex.join([*BALSADM, '-w', 'json', *arguments])}", check=False, timeout_s=600)
+    print(f"{host.name}$ balsadm {' '.join(arguments)}\n{printed[:2500]}", flush=True)
+    return json.loads(printed)
+
+
+def found(operator):
+    cluster, installation = operator.cluster, operator.installation
+    first, login = cluster.members[0], [f"--user=root:{installation.password}"] * bool(installation.password)
+    running = on_host(first, "doctor", *login)
+    assert running["result"]["members"] == ["m1", "m2", "m3"]
+    assert [finding for finding in running["findings"] if finding["severity"] == "error"] == []
+    for host in cluster.members:
+        host.run("systemctl stop kubelet", check=False)
+        installation.stop(host)
+    stopped = on_host(first, "doctor", *login)
+    assert stopped["result"]["members"] == ["m1", "m2", "m3"]
+    assert stopped["findings"][0]["id"] == "no-leader"
+
+
+def recover(operator, *arguments, code=0, typed=""):
+    """`typed` are the operator's answers on a terminal."""
+    endpoint = client_url(operator.cluster.members[0])
+    command = [*BALSADM, f"--endpoints={endpoint}", "recover", *arguments]
+    print(f"$ balsadm recover {' '.join(arguments)}", flush=True)
+    if not typed:
+        done = subprocess.run([*command, "--yes", "-w", "json"], stdout=subprocess.PIPE, stdin=subprocess.DEVNULL)
+        assert done.returncode == code, done.stdout
+        return json.loads(done.stdout)
+    controller, terminal = os.openpty()
+    os.write(controller, typed.format(name=endpoint).encode())
+    done = subprocess.run(command, stdin=terminal, timeout=600)
+    os.close(controller)
+    os.close(terminal)
+    assert done.returncode == code
+    return None
+
+
+def subcommands(output):
+    return [" ".join(step["command"].split()[1:3]) for step in output["result"]["steps"]]
+
+
+def healthy(operator):
+    before = [operator.cluster.fingerprint(host) for host in operator.cluster.hosts]
+    assert recover(operator)["result"] == {"situation": "healthy", "steps": []}
+    assert recover(operator, "--gone=m2", code=3)["findings"][0]["id"] == "gone-responds"
+    assert [operator.cluster.fingerprint(host) for host in operator.cluster.hosts] == before
+
+
+def power_cut(operator):
+    """One member has not survived it."""
+    *intact, broken = operator.cluster.members
+    operator.damage(broken)
+    for host in intact:
+        operator.installation.stop(host)
+    assert subcommands(recover(operator)) == ["", "recover member"]
+
+
+def full_database(operator):
+    cluster, value = operator.cluster, "x" * 100_000
+    for _ in range(2 * QUOTA_BYTES // len(value)):
+        if not cluster.etcdctl(cluster.members[0], "put", "large", value, check=False):
+            break
+    wait_until(lambda: "NOSPACE" in cluster.etcdctl(cluster.members[0], "alarm", "list"), "the alarm is raised")
+    assert subcommands(recover(operator)) == ["recover space"]
+
+
+def lost_majority(operator):
+    cluster = operator.cluster
+    cluster.etcdctl(cluster.members[0], "get", "ready")  # the survivor has every write
+    for host in cluster.members[1:]:
+        operator.damage(host)
+    assert recover(operator, code=3)["next"][0].endswith(" recover quorum"), "--yes accepts no loss"
+    recover(operator, typed="{name}\n")
+
+
+def no_data(operator):
+    cluster, snapshot = operator.cluster, str(operator.cluster.directory / "snapshot.db")
+    cluster.etcdctl(cluster.members[-1], "snapshot", "save", snapshot)
+    for host in cluster.members:
+        operator.installation.stop(host)
+        host.run(f"rm -r {operator.installation.data_dir}/member")
+    assert recover(operator, code=3)["result"]["situation"] == "no-data"
+    recover(operator, typed=f"{snapshot}\n{{name}}\n")
+
+
+def new_addresses(operator):
+    cluster = operator.cluster
+    for number, host in enumerate(cluster.members, 41):
+        operator.installation.stop(host)
+        old = host.address
+        host.add_address(f"10.0.0.{number}")
+        host.drop_address(old)
+    assert "--address" in " ".join(recover(operator, code=3)["next"])
+    addresses = ",".join(f"{host.name}={host.address}" for host in cluster.members)
+    assert subcommands(recover(operator, f"--address={addresses}")) == ["recover quorum"]
+
+
+def lost_host(operator):
+    """The replacement takes the lost member's name."""
+    cluster = operator.cluster
+    lost, spare = cluster.members.pop(), cluster.hosts[3]
+    lost.disconnect()
+    wait_until(lambda: cluster.etcdctl(cluster.members[0], "put", "ready", "", check=False), "a leader")
+    assert recover(operator, code=3)["next"][0].endswith(" recover --gone m3")
+    output = recover(operator, "--gone=m3", f"--address=m3={spare.address}")
+    assert subcommands(output) == ["member remove", "member add"]
+    spare.name = lost.name
+    cluster.members.append(spare)
+
+
+def bridge(directory):
+    """Three members that know each other by service names, and later one as in Milvus's Compose file."""
+    installation, names = Compose(), ("etcd1", "etcd2", "etcd3")
+
+    def service(name, *flags):
+        command = [installation.program, "--data-dir=/data", "--listen-client-urls=http://0.0.0.0:2379", *flags]
+        return {"image": etcd_image(installation.series), "command": command, "volumes": [f"./{name}:/data"]}
+
+    def member(name):
+        urls = [f"--advertise-client-urls=http://{name}:2379", f"--initial-advertise-peer-urls=http://{name}:2380"]
+        initial = ",".join(f"{other}=http://{other}:2380" for other in names)
+        flags = [f"--name={name}", "--listen-peer-urls=http://0.0.0.0:2380", f"--initial-cluster={initial}"]
+        return service(name, *urls, *flags, "--election-timeout=3000", "--heartbeat-interval=300")
+
+    def bring_up(host, services):
+        host.run("cd /srv/etcd && docker-compose down", check=False, timeout_s=300)
+        host.write("/srv/etcd/docker-compose.yml", yaml.safe_dump({"services": services}))
+        host.run("cd /srv/etcd && docker-compose up --detach", timeout_s=300)
+        wait_until(lambda: on_host(host, "status")["code"] == 0, "the cluster is healthy", interval_s=2)
+
+    with systemd_hosts(directory, count=1, kind=Machine) as (host,):
+        installation.prepare(host)
+        installation.install_program(host)
+        bring_up(host, {name: member(name) for name in names})
+        host.run("cd /srv/etcd && docker-compose stop && rm -r etcd3/member", timeout_s=300)
+        assert on_host(host, "doctor")["result"]["members"] == list(names)
+        output = on_host(host, "recover", "--yes")
+        assert (output["code"], subcommands(output)) == (0, ["", "recover member"])
+
+        bring_up(host, {"milvus": service("milvus", "--advertise-client-urls=http://127.0.0.1:2379")})
+        assert on_host(host, "cluster", "add", "milvus")["code"] == 0
+        host.run("cd /srv/etcd && docker-compose stop", timeout_s=300)
+        assert on_host(host, "-C", "milvus", "recover", "--yes")["code"] == 0
+        assert on_host(host, "-C", "milvus", "du")["code"] == 0
+
+
+def main():
+    name, scenarios = sys.argv[1].split(",")
+    directory = Path(sys.argv[2])
+    if scenarios == "bridge":
+        bridge(directory)
+        return
+    with installed_cluster(name, directory, {"quota-backend-bytes": str(QUOTA_BYTES)}) as cluster:
+        os.remove(directory / "clusters.toml")
+        operator = Operator(cluster)
+        for scenario in scenarios.split("+"):
+            operator.check_cluster()
+            print(f"--- {scenario}", flush=True)
+            globals()[scenario](operator)
+        if scenario != "found":
+            operator.check_cluster()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,30 @@
+"""balsadm finds and repairs a cluster that it has never seen. The checks are in scenario_first_use.py."""
+
+import os
+
+import pytest
+
+from tests.kit.installations.catalog import INSTALLATIONS
+from tests.kit.installations.cluster import run_in_sandbox
+
+SCENARIOS = "tests.operator.scenario_first_use"
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(2500)]
+soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+
+
+@pytest.mark.parametrize("name", [pytest.param(name, marks=() if name == "guide" else soak) for name in INSTALLATIONS])
+def test_doctor_names_the_members_while_they_run_and_while_all_are_stopped(name, tmp_path):
+    run_in_sandbox(SCENARIOS, name, "found", tmp_path)
+
+
+@pytest.mark.parametrize(
+    "disasters",
+    ["healthy+power_cut+lost_host", pytest.param("full_database+lost_majority+no_data+new_addresses", marks=soak)],
+)
+def test_recover_alone_repairs_each_disaster(disasters, tmp_path):
+    run_in_sandbox(SCENARIOS, "guide", disasters, tmp_path)
+
+
+@soak
+def test_containers_without_a_published_port_are_found_and_repaired(tmp_path):
+    run_in_sandbox(SCENARIOS, "compose", "bridge", tmp_path)
