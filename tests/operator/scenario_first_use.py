@@ -1,8 +1,8 @@
 """balsadm meets a cluster for the first time during its outage: no cluster file, no state, no flag for TLS.
 
-    found       bare `doctor` on a member's host, while the members run and after all have stopped
-    bridge      members on a bridge network of Docker Compose, without a published port
-    the others  one disaster each, repaired by `balsadm recover` from another machine with one endpoint and ssh
+found       bare `doctor` on a member's host, while the members run and after all have stopped
+bridge      members on a bridge network of Docker Compose, without a published port
+the others  one disaster each, repaired by `balsadm recover` from another machine with one endpoint and ssh
 """
 
 import json

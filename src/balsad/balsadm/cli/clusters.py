@@ -15,13 +15,13 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import new_dir, state_dir
 from balsad.balsadm.cluster import routes
-from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client
 from balsad.balsadm.cluster.member_records import Membership, forget, listed_members, note, notes_path
 from balsad.balsadm.cluster.members import reach
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.doctor.survey import Depth, find_members, visiting_hosts
+from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.invocation.context import Context
 from balsad.client.client import Client
 from balsad.client.messages import MemberListResponse

@@ -1,4 +1,4 @@
-"""Every connection to a member is opened here, because members in pods and containers are not reached at their own addresses.
+"""Every connection to a member is opened here: members in pods and containers are not reached at their own addresses.
 
 Their URLs stay as they are everywhere else, so certificates are verified against the members' real names. A process
 works on one cluster, which `select` names.

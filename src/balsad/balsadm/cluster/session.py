@@ -44,6 +44,7 @@ class ClusterSession:
         """Operations set this: even without a recorded ID, their requests must not alternate between two clusters."""
         self.complete: Callable[[Connection], Connection] = lambda connection: connection
         """Adds what the members' own settings say. Hosts are known only to higher layers, which set it."""
+        self.before_connecting: Callable[[], None] = lambda: None
         self._flags = flags
         self.console = console
         self._command = command
@@ -81,6 +82,7 @@ class ClusterSession:
         from balsad.balsadm.cluster.connection import make_client
         from balsad.balsadm.cluster.members import log_in, without_foreign_endpoints
 
+        self.before_connecting()
         client = make_client(self.connection, self.loop, self.console)
         client = self.call(
             without_foreign_endpoints(
@@ -115,7 +117,11 @@ class ClusterSession:
         name, user = self.connection.label, self.connection.user_name
         if Read.SERVED in reads and problem.id == "no-answer":
             return Problem("login-slow", seconds=f"{self.timeout_s:g}", name=name, user=user)
-        return Problem("no-login", name=name, user=user) if Read.NO_LEADER in reads and Read.SERVED not in reads else problem
+        return (
+            Problem("no-login", name=name, user=user)
+            if Read.NO_LEADER in reads and Read.SERVED not in reads
+            else problem
+        )
 
     def ask_for_login(self) -> bool:
         """On a terminal, ask for the user that etcd requires. Returns whether the next request will log in."""

@@ -45,6 +45,7 @@ _OF_DAMAGE: Final = frozenset(
 )
 _OF_OUTDATED_DATA: Final = frozenset({"member-removed", "data-inconsistent", "foreign-history"})
 _OF_CERTIFICATES: Final = frozenset({"certificate-expired", "certificate-names"})
+_REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
 _FULL_BYTES: Final = 1 << 20
 _WAL_SEGMENT_BYTES: Final = 64_000_000
 """etcd preallocates one, so it can fail for lack of space while less than this is free."""
@@ -64,6 +65,7 @@ class HostExaminer:
     texts: Texts
     cluster_id: str
     """Empty if unknown."""
+    peer_hosts: frozenset[str]
     reads_data: bool
     """Whether to read the log and the database of a stopped member, which takes seconds."""
 
@@ -92,6 +94,8 @@ class HostExaminer:
         diagnosis = None
         if not is_serving and (installation.server is not None or installation.problem is None):
             diagnosis = diagnose_member(host, self.texts)
+            if is_about_other_certificate(diagnosis, self.peer_hosts):
+                diagnosis = replace(diagnosis, log_line="", message_id="")
         if installation.problem is not None:
             evidence = self._unexamined(installation, installation.problem)
             return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
@@ -199,6 +203,15 @@ class HostExaminer:
             reason = self.texts(f"problem.{problem.id}", **problem.facts)
             return Obstacle(id="setting", command=command, facts={"reason": reason})
         return None
+
+
+def is_about_other_certificate(diagnosis: MemberDiagnosis, peer_hosts: frozenset[str]) -> bool:
+    """Anyone can connect to a member, also balsadm itself. A rejection of that says nothing about the members."""
+    if diagnosis.message_id not in _OF_CERTIFICATES or diagnosis.is_fatal:
+        return False
+    if name := _REQUIRED_NAME.search(diagnosis.log_line):
+        return name[1] not in peer_hosts
+    return "on client endpoint" in diagnosis.log_line
 
 
 def _is_unreachable(installation: Installation) -> bool:

@@ -327,9 +327,9 @@ class _Table:
         facts, failing = self.facts, self.having(Condition.WAITING, Condition.REJECTING)
         failing = [member for member in failing if member.health is not Health.ACCESS_DENIED]
         is_invalid = any(item.expires_at <= facts.now or not item.is_for_host for item in facts.certificates)
-        if failing and (
-            is_invalid or facts.has_expired_ca or any(member.host.has_bad_certificate for member in failing)
-        ):
+        # A log may be out of date. Without a running majority, the members fail whatever their certificates are.
+        is_logged = self.have_quorum(*_RUNNING) and any(member.host.has_bad_certificate for member in failing)
+        if failing and (is_invalid or facts.has_expired_ca or is_logged):
             action = ("certs", "renew", *(("--ca",) if facts.has_expired_ca else ()))
             command = command_line("balsadm", *action)
             yield Situation(id="certificates", members=_names(failing), command=command, action=action)

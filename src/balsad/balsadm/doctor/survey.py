@@ -282,12 +282,16 @@ def _with_replicas(sources: Sources, facts: Facts) -> Facts:
 def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus], depth: Depth) -> dict[str, Visit]:
     from balsad.balsadm.doctor.host_evidence import HostExaminer, closed_peer_port
     from balsad.balsadm.hosts.inspection import start_of, surveying_once
+    from balsad.balsadm.hosts.model.host import hostname_of
     from balsad.balsadm.hosts.transport.machine import on_all
     from balsad.balsadm.hosts.transport.ssh import ssh_to
 
     session = sources.session
     cluster_id = next((f"{status.cluster_id:x}" for status in statuses if status.cluster_id), "")
-    examiner = HostExaminer(texts=sources.output.text, cluster_id=cluster_id, reads_data=depth.is_thorough)
+    peer_hosts = frozenset(hostname_of(url) for member in facts.members for url in member.peer_urls)
+    examiner = HostExaminer(
+        texts=sources.output.text, cluster_id=cluster_id, peer_hosts=peer_hosts, reads_data=depth.is_thorough
+    )
     # A member that has never started has no name in the member list.
     recorded = {known.peer_urls: known.name for record in session.recorded for known in record.members}
 

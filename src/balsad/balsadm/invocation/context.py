@@ -41,7 +41,9 @@ class Context:
         self.selects_copy = False
         """Whether `backups` are those of the second target."""
         self.session.complete = self._complete
+        self.session.before_connecting = self.announce_cluster
         self._has_announced = False
+        self._has_borrowed = False
 
     def _complete(self, connection: Connection) -> Connection:
         """Hosts are inspected only if something is missing, so that a saved cluster costs nothing."""
@@ -58,7 +60,8 @@ class Context:
         if connection.lacks_tls_files:
             from balsad.balsadm.invocation.detection import borrow_certificates
 
-            if (connection := borrow_certificates(connection)).borrowed_from:
+            if (connection := borrow_certificates(connection)).borrowed_from and not self._has_borrowed:
+                self._has_borrowed = True
                 self.output.note("detected.certificates", host=connection.borrowed_from)
         return connection
 
@@ -101,6 +104,7 @@ class Context:
         """The same command with a session of its own, for another thread. The caller closes that session."""
         context = Context(self.command, self.output.console, self.text, self.name)
         context.session.connection, context.selects_copy = self.session.connection, self.selects_copy
+        context._has_announced = True
         return context
 
     @property
@@ -178,6 +182,7 @@ class SilentContext(Context):
         super().__init__(command or parent.command, console, parent.text, parent.name)
         self.session.connection, self.selects_copy = parent.session.connection, parent.selects_copy
         self.output = RecordingOutput(console, self.text, command=parent.name, session=self.session)
+        self._has_announced = True
 
     def close(self) -> None:
         self.session.close()

@@ -6,6 +6,8 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.doctor.checks import diagnose
+from balsad.balsadm.doctor.evidence import HostAccess, HostEvidence
+from balsad.balsadm.doctor.host_evidence import is_about_other_certificate
 from balsad.balsadm.doctor.member_log import MemberDiagnosis, with_log
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.unit.balsadm.doctor.test_doctor_checks import SILENT, with_member
@@ -77,6 +79,24 @@ def test_control_characters_are_escaped():
 
 @pytest.mark.parametrize(("found", "variant"), [(diagnosis(IN_USE), "exited"), (diagnosis(running=True), "running")])
 def test_a_member_that_fails_or_runs_is_not_called_stopped(found, variant):
-    (finding,) = diagnose(replace(with_member(3, **SILENT), diagnoses=(found,)), ["member-down"])
+    host = HostEvidence(access=HostAccess.EXAMINED, is_running=found.running, has_failed=found.is_fatal)
+
+    (finding,) = diagnose(replace(with_member(3, **SILENT, host=host), diagnoses=(found,)), ["member-down"])
 
     assert finding.facts["variant"] == variant
+
+
+@pytest.mark.parametrize(
+    ("message", "error", "is_other"),
+    [
+        ("rejected connection on peer endpoint", "x509: certificate is valid for 10.0.0.31, not 10.0.0.254", True),
+        ("rejected connection on peer endpoint", "x509: certificate is valid for 10.0.0.31, not 10.0.0.32", False),
+        ("rejected connection on client endpoint", "x509: certificate has expired or is not yet valid", True),
+        ("prober detected unhealthy status", "x509: certificate has expired or is not yet valid", False),
+    ],
+)
+def test_the_rejection_of_a_client_does_not_blame_the_certificates_of_members(message, error, is_other):
+    found = diagnosis(entry("warn", message, error=error), running=True)
+
+    assert found.message_id.startswith("certificate-")
+    assert is_about_other_certificate(found, frozenset({"10.0.0.31", "10.0.0.32"})) == is_other
