@@ -61,7 +61,9 @@ OTHERS: Final = "others"
 
 @dataclass(frozen=True, slots=True)
 class Threshold:
-    """A target for a row. `of` is "ratio" (balsad's value divided by etcd's) or "ours" (balsad's absolute value)."""
+    """A target for a row. `of` is "ratio" (balsad's value divided by etcd's), "excess" (balsad's minus etcd's) or
+    "ours" (balsad's absolute value).
+    """
 
     figure: str
     at_least: float | None = None
@@ -71,6 +73,8 @@ class Threshold:
     def __str__(self) -> str:
         title, unit, _ = FIGURES[self.figure]
         sign, bound = (">=", self.at_least) if self.at_least is not None else ("<=", self.at_most)
+        if self.of == "excess":
+            return f"{title} {sign} etcd's + {bound:g} {unit}".rstrip()
         return f"{title} {sign} {bound:g}" + ("x etcd's" if self.of == "ratio" else f" {unit}".rstrip())
 
 
@@ -125,6 +129,8 @@ class Row:
                 checks.append(ThresholdResult(threshold, float("nan"), is_met=False))
                 continue
             value = self.ratio(threshold.figure) if threshold.of == "ratio" else self.our_median(threshold.figure)
+            if threshold.of == "excess":
+                value -= self.their_median(threshold.figure)
             # NaN meets no threshold.
             is_met = (threshold.at_least is None or value >= threshold.at_least) and (
                 threshold.at_most is None or value <= threshold.at_most

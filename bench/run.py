@@ -36,6 +36,7 @@ from bench import (
     scale,
     secure,
     single,
+    small_writes,
     stress,
     watch_load,
 )
@@ -47,7 +48,19 @@ from bench.settings import Cell, Settings
 
 GROUPS = {
     module.GROUP: module.cells
-    for module in (single, secure, scale, watch_load, listing_load, cluster, large, kubernetes, restart, stress)
+    for module in (
+        single,
+        secure,
+        scale,
+        watch_load,
+        listing_load,
+        cluster,
+        large,
+        kubernetes,
+        restart,
+        stress,
+        small_writes,
+    )
 }
 
 

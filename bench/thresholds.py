@@ -74,6 +74,7 @@ KUBERNETES = both_builds(
     Threshold("peak_anon_mib", at_most=0.5),
     Threshold("failed", at_most=0, of="ours"),
 )
+SMALL_WRITES = both_builds(Threshold("peak_anon_mib", at_most=20, of="excess"))
 RESTART = both_builds(Threshold("restart_s", at_most=0.5), Threshold("cold_restart_s", at_most=0.6))
 
 STRESS = both_builds(

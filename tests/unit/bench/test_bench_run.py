@@ -47,6 +47,7 @@ def test_bench_measures_both_servers(tmp_path: Path, capsys: pytest.CaptureFixtu
     ("group", "figures"),
     [
         ("kubernetes", {figure for _, figure in KUBERNETES_FIGURES}),
+        ("memory", {"peak_anon_mib"}),
         ("restart", {"restart_s", "cold_restart_s"}),
         ("stress", {"p99_before_ms", "peak_anon_mib", "restart_s"}),
     ],
