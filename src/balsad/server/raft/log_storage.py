@@ -188,6 +188,8 @@ class MemoryLog:
         self._base = index
         if index == self._offset:
             self._evicted_terms = []
+        while len(self._evicted_terms) > 1 and self._evicted_terms[1][0] <= index:
+            del self._evicted_terms[0]
 
     def evict(self, index: int) -> None:
         """Remove the entries up to and including `index`, which must be applied, from memory only."""

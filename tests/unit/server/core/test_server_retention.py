@@ -6,6 +6,7 @@ from pathlib import Path
 
 from balsad.server.core.log.propose import Pending
 from balsad.server.core.peer_links import NoPeers
+from balsad.server.core.snapshots import retention
 from balsad.server.membership import Member, encode_member
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.raft import ConfChange, ConfChangeType, Message, MessageType
@@ -81,5 +82,64 @@ def test_a_follower_gets_one_snapshot_and_then_entries_from_the_wal(tmp_path: Pa
                     if message.index == match:
                         match += len(message.entries)
                 links.appends.clear()
+
+    in_loop(scenario())
+
+
+def test_entries_leave_memory_before_a_snapshot_and_still_reach_a_new_follower(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(retention, "KEPT_ENTRIES", 5)
+    monkeypatch.setattr(retention, "EVICTED_MIN", 1)
+
+    async def put(life: Running, count: int) -> None:
+        for _ in range(count):
+            call = new_call()
+            server_kit.put(life.member, call, rpc.PutRequest(key=b"k", value=b"v"))
+            await life.answer(call)
+
+    async def scenario() -> None:
+        async with running(tmp_path, snapshot_count=100, snapshot_catchup_entries=2) as life:
+            driver, storage, links = life.member.driver, life.member.booted.log_storage, SlowLearner()
+            driver.links = links
+            await put(life, 40)
+            assert storage.first_index() == 1
+            assert storage.last_index() - storage.first_in_memory() < 10
+
+            added: list[object] = []
+            learner = encode_member(Member(id=LEARNER, peer_urls=("http://127.0.0.1:2",), is_learner=True))
+            change = ConfChange(ConfChangeType.ADD_LEARNER_NODE, LEARNER, learner, 99)
+            driver.propose_conf_change(change, Pending(99, None, added.append))
+            await life.until(lambda: added)
+            kept_from = storage.first_in_memory()
+            await put(life, 20)
+            assert storage.first_in_memory() == kept_from, "the learner lacks these entries"
+
+            match = 0
+            while match < storage.last_index():
+                respond(life, MessageType.HEARTBEAT_RESP)
+                await life.until(lambda: links.appends or links.snapshots)
+                assert not links.snapshots
+                message, links.appends = links.appends[0], []
+                if message.index <= match:
+                    match = max(match, message.index + len(message.entries))
+                    respond(life, MessageType.APP_RESP, match)
+                else:
+                    refusal = Message(MessageType.APP_RESP, driver.member_id, from_=LEARNER, term=driver.node.term)
+                    refusal.index, refusal.reject, refusal.reject_hint = message.index, True, match
+                    driver.step([refusal])
+
+    in_loop(scenario())
+
+
+def test_a_snapshot_compacts_the_log_although_its_entry_has_left_memory(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(retention, "KEPT_ENTRIES", 0)
+    monkeypatch.setattr(retention, "EVICTED_MIN", 1)
+
+    async def scenario() -> None:
+        async with running(tmp_path, snapshot_count=20, snapshot_catchup_entries=1) as life:
+            for _ in range(30):
+                call = new_call()
+                server_kit.put(life.member, call, rpc.PutRequest(key=b"k", value=b"v"))
+                await life.answer(call)
+            await life.until(lambda: life.member.booted.log_storage.first_index() > 10, "the compaction")
 
     in_loop(scenario())

@@ -12,6 +12,9 @@ serves older entries from its WAL files to a follower that
 
 Entries on disk are limited to twice the size of the db, or eight raft log budgets if that is more. Beyond that a
 snapshot is cheaper.
+
+Between snapshots, memory keeps the last KEPT_ENTRIES applied entries, and on a leader those that a follower lacks. The
+older ones stay part of the log, on disk.
 """
 
 from __future__ import annotations
@@ -33,6 +36,11 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 DISK_BUDGETS: Final = 8
+KEPT_ENTRIES: Final = 10_000
+"""A follower does not know what the others lack, and may have to serve them as the next leader."""
+EVICTED_MIN: Final = 1000
+EVICTED_MAX: Final = 5000
+"""In one event-loop iteration."""
 
 
 class LogRetention:
@@ -51,9 +59,20 @@ class LogRetention:
         self._recovering: dict[int, int] = {}  # by follower: index of the snapshot that raft sent it
         self._marks = deque([(booted.snapshot_index, 0)])  # snapshots: index, and bytes written to the WAL by then
         self._unreadable_to = 0
+        self._evict_at = 0
 
     def on_snapshot_sent(self, member_id: int, index: int) -> None:
         self._recovering[member_id] = index
+
+    def evict_unneeded(self, applied_index: int) -> None:
+        """Drop the entries from memory that no follower is expected to ask for."""
+        if applied_index < self._evict_at:
+            return
+        self._evict_at = applied_index + EVICTED_MIN
+        status = self._driver.node.status()
+        index = min(applied_index, status.applied) - max(KEPT_ENTRIES, self._config.snapshot_catchup_entries)
+        index = min([index, *(progress.match for progress in status.progress.values())])
+        self._log.evict(min(index, self._log.first_in_memory() - 1 + EVICTED_MAX))
 
     def memory_from(self, snapshot_index: int) -> int:
         by_count = max(1, snapshot_index - self._config.snapshot_catchup_entries)

@@ -84,6 +84,7 @@ class Snapshots:
         """Begin a snapshot if enough entries were applied since the last one."""
         applier = self._applier
         index = applier.applied_index
+        self._retention.evict_unneeded(index)
         count = index - self._last_index
         is_due = count > self._config.snapshot_count or self._is_forced
         size = self._wal.written_bytes - self._last_bytes + count * ENTRY_OVERHEAD
@@ -157,7 +158,7 @@ class Snapshots:
         self._wal.save_snapshot(record, lambda: self._recorded(snapshot))
 
     def _recorded(self, snapshot: Snapshot) -> None:
-        if self._stopped or snapshot.index < self._log_storage.first_in_memory():
+        if self._stopped or snapshot.index < self._log_storage.first_index():
             return  # a snapshot of the leader has replaced all older entries
         memory_from = self._retention.memory_from(snapshot.index)
         disk_from = self._retention.disk_from(snapshot.index, memory_from, is_early=self._is_early)
@@ -176,12 +177,13 @@ class Snapshots:
             return
         before = storage.first_in_memory() - 1
         index = min(memory_from, before + ENTRIES_AT_ONCE)
-        if min(index, keep_from) >= storage.first_index():
+        is_compacted = min(index, keep_from) >= storage.first_index()
+        if is_compacted:
             storage.compact(min(index, keep_from))
         storage.evict(index)
         if index < memory_from:
             self._loop.call_soon(self._compact_log, memory_from, keep_from)
-        elif index > before:
+        elif index > before or is_compacted:
             log.info("compacted Raft logs", extra={"compact-index": keep_from})
 
     def stop(self) -> None:
