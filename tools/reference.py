@@ -10,8 +10,9 @@ from typing import Any, Final
 
 from balsad.balsadm.backup import metrics
 from balsad.balsadm.base import problem
-from balsad.balsadm.cli.help import flag_row, own_flags, path_of, usage_of
-from balsad.balsadm.cli.tree import GROUPS, common_flags, make_root
+from balsad.balsadm.cli.help import flag_row, grouped, own_flags, path_of, usage_of, usual_command
+from balsad.balsadm.commands import make_root
+from balsad.balsadm.commands.flags import common_flags
 from balsad.balsadm.config import keys as config_keys
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
@@ -49,18 +50,17 @@ def _commands() -> Iterator[str]:
     yield _TEXTS("help.value-time") + " See [times and durations](times.md)."
     yield "## Global flags"
     yield _table(("Flag", "Description"), (flag_row(flag, root, _TEXTS) for flag in common_flags()))
-    by_name = {command.name: command for command in root.commands}
-    for group, names in GROUPS:
+    for group, commands in grouped(root).items():
         yield f"## {_TEXTS(f'group.{group}')}"
-        for name in names:
-            yield from _command(by_name[name])
+        for command in commands:
+            yield from _command(command)
 
 
 def _command(command: Command) -> Iterator[str]:
     if command.run:
         path = path_of(command)
         yield f"### {path}"
-        yield f"`balsadm {usage_of(command)}`: {_TEXTS(f'help.{path}')}."
+        yield f"`balsadm {usage_of(command)}`: {_TEXTS(f'help.{path}')}. {usual_command(command, _TEXTS)}".rstrip()
         if flags := own_flags(command):
             yield _table(("Flag", "Description"), (flag_row(flag, command, _TEXTS) for flag in flags))
         if example := _TEXTS.first(f"example.{path}"):

@@ -126,6 +126,28 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.operations.recover.hosts": "balsad.balsadm.hosts.data_transfer",
     "balsad.balsadm.operations.restart.engine": "balsad.balsadm.operations.engine.rolling",
     "balsad.balsadm.operations.restart.members": "balsad.balsadm.operations.engine.member_hosts",
+    # balsadm: command line
+    "balsad.balsadm.cli.tree": "balsad.balsadm.commands",
+    **_moved_into(
+        "balsad.balsadm.cli",
+        "balsad.balsadm.cli.diagnosis",
+        "status doctor top top_screen top_view explain du check_disk space",
+    ),
+    **_moved_into(
+        "balsad.balsadm.cli",
+        "balsad.balsadm.cli.backup",
+        "protect installation backups backup_place changes follow schedule snapshots",
+    ),
+    **_moved_into(
+        "balsad.balsadm.cli", "balsad.balsadm.cli.repair", "recover recover_dispatch rebuild damaged_data restore"
+    ),
+    **_moved_into("balsad.balsadm.cli", "balsad.balsadm.cli.maintenance", "certs membership restart upgrade"),
+    **_moved_into("balsad.balsadm.cli", "balsad.balsadm.cli.keys", "history rollback"),
+    **_moved_into("balsad.balsadm.cli", "balsad.balsadm.cli.kubernetes", "k8s k8s_delete k8s_undo"),
+    **_moved_into("balsad.balsadm.cli", "balsad.balsadm.cli.monitoring", "guard audit ui"),
+    **_moved_into(
+        "balsad.balsadm.cli", "balsad.balsadm.cli.setup", "demo clusters pods completion suggestions version"
+    ),
     # balsadm: hosts
     **_moved_into("balsad.balsadm.hosts", "balsad.balsadm.hosts.model", "host installation installers release servers"),
     **_moved_into("balsad.balsadm.hosts", "balsad.balsadm.hosts.model", "settings config_file unit"),
@@ -242,8 +264,8 @@ NAMES: dict[str, str] = {
     "balsad.balsadm.doctor.facts:AsideDir": "OldDataDir",
     # balsadm: guard
     "balsad.balsadm.guard.history:Pace": "Timings",
-    "balsad.balsadm.cli.guard:stay": "balsad.balsadm.guard.daemon:serve",
-    "balsad.balsadm.cli.guard:ways_of": "balsad.balsadm.guard.settings:load_channels",
+    "balsad.balsadm.cli.monitoring.guard:stay": "balsad.balsadm.guard.daemon:serve",
+    "balsad.balsadm.cli.monitoring.guard:ways_of": "balsad.balsadm.guard.settings:load_channels",
     "balsad.balsadm.guard.alerts:Look": "CheckResult",
     "balsad.balsadm.guard.alerts:Notice": "Notification",
     "balsad.balsadm.guard.alerts:Notices": "AlertTracker",
@@ -272,7 +294,9 @@ NAMES: dict[str, str] = {
 NAMES_IN_PLACE: dict[str, dict[str, str]] = {
     f"balsad.balsadm.{module}": {old: f"balsad.balsadm.{new}" for old, new in names.items()}
     for module, names in {
-        "cli.k8s_delete": {"without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"},
+        "cli.kubernetes.k8s_delete": {
+            "without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"
+        },
         "hosts.files": {"Hunk": "hosts.model.file_change:Hunk"},
         "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.settings:FULL_BACKUP_INTERVAL"},
         "operations.engine.lost_writes": {

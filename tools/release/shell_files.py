@@ -8,7 +8,8 @@ from typing import Final
 
 from balsad.balsadm.base.problem import EXIT_CODES
 from balsad.balsadm.cli.help import flag_row, own_flags, path_of, usage_of
-from balsad.balsadm.cli.tree import common_flags, make_root
+from balsad.balsadm.commands import make_root
+from balsad.balsadm.commands.flags import common_flags
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
 from balsad.ctl.completion_scripts import script

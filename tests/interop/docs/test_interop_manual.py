@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.commands import make_root
 from balsad.base.ports import HeldPort
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm

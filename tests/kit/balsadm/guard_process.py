@@ -5,7 +5,7 @@ import subprocess
 import sys
 from contextlib import contextmanager
 
-from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.guard import state
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.texts import Texts

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.guard.daemon import serve
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.invocation.context import Context

@@ -6,34 +6,8 @@ import shlex
 from collections.abc import Callable
 from typing import Final
 
-READING: Final = frozenset(
-    {
-        *("status", "doctor", "top", "explain", "du", "certs", "audit", "completion", "version"),
-        *("get", "ls", "diff", "history", "k8s ls", "k8s get"),
-        *("backup list", "backup show", "guard status", "cluster list", "cluster show"),
-    }
-)
-"""The subcommands that change nothing."""
-CHANGING: Final = frozenset(
-    {
-        *("protect", "restore", "restart", "upgrade", "rollback", "check-disk", "ui", "demo", "demo break"),
-        *("backup run", "backup follow", "backup check", "backup verify", "backup schedule", "backup prune"),
-        *(
-            "recover",
-            "recover member",
-            "recover quorum",
-            "recover reset",
-            "recover data",
-            "recover space",
-            "recover leader",
-        ),
-        *("recover resume", "recover abandon", "recover clean", "certs renew", "certs install"),
-        *("member add", "member remove", "member move", "k8s delete", "k8s undo"),
-        *("guard", "guard pause", "guard resume", "guard test", "guard install"),
-        *("cluster add", "cluster create", "cluster use", "cluster remove"),
-    }
-)
-"""The subcommands that may change a cluster, its hosts, its backups or the cluster file."""
+from balsad.balsadm.commands import declared
+
 _WITHOUT_CLUSTER: Final = ("cluster", "demo", "explain", "completion", "version")
 
 
@@ -50,7 +24,7 @@ class NextCommand(str):
             return ""
         words = words[3:] if words[1:2] == ["-C"] else words[1:]
         words = [word for word in words if not word.startswith("-")]
-        return next((name for count in (2, 1) if (name := " ".join(words[:count])) in READING | CHANGING), "")
+        return next((name for count in (2, 1) if (name := " ".join(words[:count])) in declared()), "")
 
     @property
     def description_id(self) -> str:
@@ -62,7 +36,7 @@ class NextCommand(str):
         """False only if it is known to change nothing."""
         if not self.subcommand:
             return True
-        return self.subcommand in CHANGING and {"--dry-run", "--check", "--help"}.isdisjoint(self._words)
+        return declared()[self.subcommand].changes and {"--dry-run", "--check", "--help"}.isdisjoint(self._words)
 
     def render(self, select_cluster: Callable[[str], str]) -> str:
         """The command as it must be typed. `select_cluster` adds -C or the connection flags."""

@@ -1,18 +1,8 @@
 """The command line of `balsadm`. A command reads its flags, calls a package below, and prints the result.
 
-    tree.py      all commands with their flags; help imports nothing else
     app.py       command line -> command -> exit code
-    schemas.py   what each command prints with `-w json`
-    NAME.py      the functions of one command or group of commands
-
-To add a command:
-
-1. `tree.py`: a `_subcommand` with "MODULE:FUNCTION" and its flags, and its place in `GROUPS`.
-2. `FUNCTION(context: Context) -> None`. Its module is imported only when the command runs.
-3. `texts/en/` and `texts/zh/`, in the file of its group: `help.COMMAND` (a one-line summary), `example.COMMAND`,
-   `flag.NAME` for each new flag (`flag.COMMAND.NAME` where a flag has another meaning there), and its messages.
-4. `schemas.py`: the fields of `output.result`.
-5. `base/next_command.py`: whether it changes anything.
+    help.py      the help, and schemas.py the JSON Schemas, from the declarations in `balsadm.commands`
+    GROUP/       the functions of one group of commands: `FUNCTION(context: Context) -> None`
 
 A command reaches the cluster through `context.session` and reports through `context.output`:
 

@@ -13,8 +13,9 @@ from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cli.etcdctl_names import redirect
 from balsad.balsadm.cli.help import print_help
-from balsad.balsadm.cli.tree import make_root
 from balsad.balsadm.cli.way_out import add_way_out
+from balsad.balsadm.commands import make_root
+from balsad.balsadm.commands.declaration import name_of
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.output.progress import showing_stages
 from balsad.balsadm.output.terminal import printable
@@ -31,8 +32,9 @@ _CHILD_OF_OLD_GUARD: Final = ["-P", "-c", "from balsad.ctl.balsadm import main; 
 def run(console: Console, args: list[str]) -> int:
     texts = Texts(language_of(_peek_flag(args, "lang"), os.environ))
     root = make_root()
+    root.add_help_flag()  # otherwise the word after it would be taken for its value
     if args[:1] and args[0].startswith("__complete"):
-        from balsad.balsadm.cli.completion import complete
+        from balsad.balsadm.cli.setup.completion import complete
 
         return complete(root, console, args, texts)
     try:
@@ -40,22 +42,23 @@ def run(console: Console, args: list[str]) -> int:
         command.add_help_flag()
         flags = command.merged_flags
         _parse(command, rest)
-        if wants_help or flags.on("help") or (not command.run and not flags.args):
-            print_help(command, console, texts)
+        wants_all = command is root and flags.on("all")
+        if wants_help or wants_all or flags.on("help") or (not command.run and not flags.args):
+            print_help(command, console, texts, lists_all=wants_all)
             return EXIT_OK
         if not command.run or (command.commands and flags.args and command.use == command.name):
             raise _unknown(command, flags.args[0], args)
         if flags.on("schema"):
             from balsad.balsadm.cli.schemas import print_schema
 
-            print_schema(console, _name(command))
+            print_schema(console, name_of(command))
             return EXIT_OK
         if flags.text("write-out") not in FORMS:
             raise Problem("write-out", code=USAGE, form=flags.text("write-out"))
     except Problem as problem:
         console.error(printable(redact(texts(f"problem.{problem.id}", **problem.facts))))
         return problem.code
-    return _run_subcommand(Context(command, console, texts, _name(command)))
+    return _run_subcommand(Context(command, console, texts, name_of(command)))
 
 
 def _run_subcommand(context: Context) -> int:
@@ -134,11 +137,6 @@ def _parse(command: Command, args: list[str]) -> None:
             if near:
                 raise Problem("flag-near", code=USAGE, reason=message, near=near[0]) from None
         raise Problem("flag", code=USAGE, reason=message, path=command.path) from None
-
-
-def _name(command: Command) -> str:
-    """The command as its JSON output and its texts name it: "backup run"."""
-    return command.path.removeprefix(command.root.name).strip() or "balsadm"
 
 
 def _peek_flag(args: list[str], name: str) -> str:

@@ -19,7 +19,6 @@ EQUIVALENTS: Final = {
     "health": "status",
     "member list": "status",
     "member update": "member move NAME --to ADDRESS",
-    "move-leader": "recover leader NAME",
     "snapshot": "backup run",
     "snapshot restore": "restore FILE",
     "snapshot save": "backup run",
@@ -27,7 +26,21 @@ EQUIVALENTS: Final = {
 }
 """The longest match applies. These are suggested, never run: they do more than the command that was typed."""
 ETCDCTL_ONLY: Final = frozenset(
-    ("auth", "del", "elect", "lease", "lock", "make-mirror", "member promote", "put", "role", "txn", "user", "watch")
+    (
+        "auth",
+        "del",
+        "elect",
+        "lease",
+        "lock",
+        "make-mirror",
+        "member promote",
+        "move-leader",
+        "put",
+        "role",
+        "txn",
+        "user",
+        "watch",
+    )
 )
 
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from balsad.balsadm.cli.tree import GROUPS, common_flags
+from balsad.balsadm.commands import FIRST, GROUPS
+from balsad.balsadm.commands.declaration import Subcommand
+from balsad.balsadm.commands.flags import common_flags
 from balsad.balsadm.output.columns import terminal_width, width, wrap
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
@@ -37,7 +39,6 @@ _VALUE_NAMES: Final = {
         "SOURCE": "recover.from",
         "NAME=VALUE": "set target-option copy-option",
         "ID": "timeline",
-        "BACKUP": "backup",
         "DURATION|all": "keep",
         "PREFIX": "prefix etcd-prefix",
         "USER": "user",
@@ -56,30 +57,54 @@ _VALUE_NAMES: Final = {
 """What a flag's value is called, by `FLAG` or by `COMMAND.FLAG` with the command's last word."""
 
 
-def print_help(command: Command, console: Console, texts: Texts) -> None:
-    cells = terminal_width()
-    for line in _overview(command, texts, cells) if command.parent is None else _command_help(command, texts, cells):
+def print_help(command: Command, console: Console, texts: Texts, *, lists_all: bool = False) -> None:
+    describe = _command_help if command.parent is not None else _all_commands if lists_all else _overview
+    for line in describe(command, texts, terminal_width()):
         console.print(line)
 
 
+def grouped(root: Command) -> dict[str, list[Command]]:
+    """The commands of the tree, by the group that declares them."""
+    by_name = {command.name: command for command in root.commands}
+    return {group: [by_name[command.name] for command in declare()] for group, declare in GROUPS.items()}
+
+
 def _overview(root: Command, texts: Texts, cells: int) -> Iterator[str]:
+    """One screen of 24 lines and 80 columns."""
+    yield f"{texts('help.usage')}: balsadm COMMAND [FLAGS]\n"
+    yield from _two_columns([(name, texts(f"help.{name}")) for name in FIRST], cells)
+    yield ""
+    others = {
+        texts(f"group.{group}"): ", ".join(command.name for command in commands if command.name not in FIRST)
+        for group, commands in grouped(root).items()
+    }
+    yield from _two_columns([(title, names) for title, names in others.items() if names], cells)
+    yield ""
+    yield from wrap(texts("help.finds-cluster"), cells)
+    yield ""
+    yield from wrap(texts("help.more"), cells)
+
+
+def _all_commands(root: Command, texts: Texts, cells: int) -> Iterator[str]:
     yield from wrap(texts("help.balsadm"), cells)
     yield f"\n{texts('help.usage')}\n  balsadm COMMAND [FLAGS]"
-    by_name = {command.name: command for command in root.commands}
-    groups = {group: [row for name in names for row in _command_rows(by_name[name], texts)] for group, names in GROUPS}
+    groups = {
+        group: [row for command in commands for row in _command_rows(command, texts)]
+        for group, commands in grouped(root).items()
+    }
     indent = _indent([row for rows in groups.values() for row in rows])
     for group, rows in groups.items():
         yield "\n" + texts(f"group.{group}")
         yield from _two_columns(rows, cells, indent)
     yield "\n" + texts("help.common-flags")
     yield from _two_columns([flag_row(flag, root, texts) for flag in common_flags()], cells, indent)
-    yield ""
-    yield from wrap(texts("help.more"), cells)
 
 
 def _command_help(command: Command, texts: Texts, cells: int) -> Iterator[str]:
     path = path_of(command)
     yield from wrap(texts(f"help.{path}"), cells)
+    if hint := usual_command(command, texts):
+        yield from wrap(hint, cells)
     yield "\n" + texts("help.usage")
     if command.run:
         yield f"  balsadm {usage_of(command)} [FLAGS]"
@@ -97,6 +122,12 @@ def _command_help(command: Command, texts: Texts, cells: int) -> Iterator[str]:
         yield f"\n{texts('help.example')}\n  {example}"
     yield ""
     yield from wrap(texts("help.see-common-flags"), cells)
+
+
+def usual_command(command: Command, texts: Texts) -> str:
+    """The sentence that names the command which includes this one; empty if there is none."""
+    part_of = command.part_of if isinstance(command, Subcommand) else ""
+    return texts(f"help.part-of-{part_of}") if part_of else ""
 
 
 def path_of(command: Command) -> str:

@@ -48,7 +48,7 @@ def file_access(context: Context) -> FileAccess:
 def refuse_for_pods(context: Context) -> None:
     """Raises Problem if the members run in pods, and the command or one of its flags does not apply to those."""
     if statefulset := context.session.connection.statefulset:
-        from balsad.balsadm.cli.pods import refuse_unsupported
+        from balsad.balsadm.cli.setup.pods import refuse_unsupported
 
         refuse_unsupported(context, statefulset)
 

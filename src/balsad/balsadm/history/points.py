@@ -6,6 +6,8 @@
 backup:latest         everything that the backup target has; backup:NAME is one full backup
 file:PATH             a db file, a snapshot, or a stopped member's data dir
 backup:NAME@48211907  a revision of that backup's timeline; also file:PATH@REVISION
+
+The command line adds a missing prefix (`commands/flags.py`). The web UI does not, because it must see which are files.
 """
 
 from __future__ import annotations
@@ -31,7 +33,14 @@ from balsad.balsadm.history.moments import is_unchanged, revisions_at
 from balsad.balsadm.history.reporting import record_delivery, record_request, report_choice, time_text
 from balsad.balsadm.history.segments import History
 from balsad.balsadm.history.snapshot_file import check_hash
-from balsad.balsadm.history.sources import BackupSource, Sources, advising, report_log_beside
+from balsad.balsadm.history.sources import (
+    BackupSource,
+    Sources,
+    advising,
+    names_source,
+    report_log_beside,
+    snapshot_file,
+)
 
 BACKUP: Final = "backup:"
 FILE: Final = "file:"
@@ -44,6 +53,8 @@ _NO_LIVE_READ: Final = ("not-permitted", "user-wanted", "unreachable", "no-answe
 def open_state(sources: Sources, when: str, about: bytes) -> Iterator[State]:
     """The selected state; `about` is a key that will be read. Raises Problem."""
     with ExitStack() as files:
+        if when.startswith(BACKUP) and "://" in when:  # a snapshot of another tool
+            when = FILE + files.enter_context(snapshot_file(sources, when))
         yield state_in(files, sources, when, about)
 
 
@@ -54,7 +65,7 @@ def state_in(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
     if not when or when == "now":
         return sources.session.call(LiveState.at(sources.session.client, about))
     with advising(sources, when):
-        if when.startswith(BACKUP):
+        if names_source(sources, when):
             name, revision = _split(when.removeprefix(BACKUP))
             source, request = BackupSource.open(sources, name)
             return _stored_state(files, source, replace(request, revision=revision))

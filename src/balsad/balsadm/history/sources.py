@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -31,7 +32,7 @@ from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import find_backup, load_history
 from balsad.balsadm.backup.timelines.store import newest_anchor
 from balsad.balsadm.backup.timelines.timeline import DIVERGED
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Problem, ignored
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.cluster.connection import page_tls
@@ -46,6 +47,7 @@ from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import open_db
 
 _DAMAGED_BACKUP: Final = ("part-missing", "part-altered", "backup-altered")
+_BACKUP_NAME: Final = re.compile(r"\d{8}T\d{6}Z(-\d+)?")
 _RELOADS_MAX: Final = 3
 ARCHIVER_WAIT_S: Final = 20.0
 """How long a request for a time waits for an active archiver to store the changes around it."""
@@ -326,6 +328,16 @@ def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: b
 def stored_snapshot(backups: BackupSettings, given: str) -> StoredSnapshot | None:
     """The snapshot of another tool that a source names by its URL, or within the target. Raises Problem."""
     return None if given.startswith("file:") else find_snapshot(backups, given.removeprefix("backup:"))
+
+
+def names_source(sources: Sources, point: str) -> bool:
+    """Whether a point is a backup or a file. A backup's name is also a time, and is that unless the backup exists."""
+    if point.startswith(("backup:", "file:")):
+        return True
+    if _BACKUP_NAME.fullmatch(name := point.partition("@")[0]):
+        with ignored("no-such-backup", "no-folder"):
+            return Archive(sources.backups.target(), _LAST_DAY).find(name).name == name
+    return False
 
 
 def is_file(given: str) -> bool:

@@ -414,7 +414,7 @@ def test_a_restart_that_leaves_the_process_running_fails(single, monkeypatch):
 
 
 def test_a_plan_without_steps_is_no_success(single, monkeypatch):
-    monkeypatch.setattr("balsad.balsadm.cli.recover.plan_leader_move", lambda *_: None)
+    monkeypatch.setattr("balsad.balsadm.cli.repair.recover.plan_leader_move", lambda *_: None)
 
     run("recover leader m1 --yes", 1, "goal-still-leader")
 

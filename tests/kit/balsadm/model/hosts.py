@@ -27,7 +27,8 @@ from balsad.balsadm.backup.changes import merging, outbox, verification
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.targets import Target, open_target
 from balsad.balsadm.backup.timelines import store
-from balsad.balsadm.cli import backups, restore
+from balsad.balsadm.cli.backup import backups
+from balsad.balsadm.cli.repair import restore
 from balsad.balsadm.history import sources
 from balsad.server.api import mount
 from balsad.server.env.real import RealDisk

@@ -29,7 +29,7 @@ from balsad.balsadm.backup.timelines.outcomes import (
 from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cli import restore
+from balsad.balsadm.cli.repair import restore
 from balsad.balsadm.history import sources, verifier
 from balsad.balsadm.history.snapshot_file import check_hash
 from balsad.server.offline.db_file import last_revision, open_view

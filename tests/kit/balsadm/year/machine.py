@@ -28,8 +28,8 @@ from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets import objects
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.cli import installation, protect
-from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.cli.backup import installation, protect
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import BACKUPS, CHECKS
 from balsad.balsadm.guard import daemon, history
 from balsad.balsadm.invocation import archiving, continuous, subcommand
@@ -56,7 +56,9 @@ ARCHIVER_TIMINGS = {
 BACKUP_CHECKS = [id for id, check in CHECKS.items() if check.needs == (BACKUPS,)]
 
 _processes = multiprocessing.get_context("forkserver")
-_processes.set_forkserver_preload([__name__, "balsad.balsadm.cli.restore", "balsad.balsadm.cli.backups", "pyrage"])
+_processes.set_forkserver_preload(
+    [__name__, "balsad.balsadm.cli.repair.restore", "balsad.balsadm.cli.backup.backups", "pyrage"]
+)
 
 
 class Bucket(DirectoryTarget):

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from balsad import balsadm as package
-from balsad.balsadm.base.next_command import CHANGING, READING, NextCommand
-from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.base.next_command import NextCommand
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import NEXT_COMMANDS
 from balsad.balsadm.texts.en import TEXTS as ENGLISH
@@ -146,10 +146,6 @@ def test_commands_in_the_source_parse():
 )
 def test_a_wrong_command_is_found(line):
     assert fault_of(line)
-
-
-def test_every_subcommand_is_known_to_read_or_to_change():
-    assert sorted([*READING, *CHANGING]) == sorted(subcommands())
 
 
 @pytest.mark.parametrize(

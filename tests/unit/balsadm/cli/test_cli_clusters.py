@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cli.tree import common_flags
 from balsad.balsadm.cluster.connection import Connection, connection_of, login_of
+from balsad.balsadm.commands.flags import common_flags
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.hosts.detection import find_running
 from balsad.balsadm.hosts.model.servers import describe_server

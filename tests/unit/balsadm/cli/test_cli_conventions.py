@@ -14,8 +14,8 @@ import pytest
 
 import balsad
 from balsad.balsadm.cli.help import flag_row, own_flags, path_of
-from balsad.balsadm.cli.schemas import RESULTS
-from balsad.balsadm.cli.tree import GROUPS, common_flags, make_root
+from balsad.balsadm.commands import make_root
+from balsad.balsadm.commands.flags import common_flags
 from balsad.balsadm.output.columns import width
 from balsad.balsadm.texts import Texts, en, language_of
 from balsad.balsadm.texts.en import TEXTS as ENGLISH
@@ -62,7 +62,7 @@ def test_no_message_is_defined_twice() -> None:
     assert len(ENGLISH) == sum(len(group.TEXTS) for group in groups)
 
 
-def test_each_command_and_flag_is_explained_and_each_result_has_a_schema() -> None:
+def test_each_command_and_flag_is_explained() -> None:
     root = make_root()
     texts = Texts("en")
     paths = {command.path.partition(" ")[2] for command in commands(root)} - {""}
@@ -74,9 +74,27 @@ def test_each_command_and_flag_is_explained_and_each_result_has_a_schema() -> No
         if not texts.first(f"flag.{command.path.partition(' ')[2]}.{name}", f"flag.{name}")
     ]
     assert unexplained == []
-    runnable = {command.path.partition(" ")[2] or "balsadm" for command in commands(root) if command.run}
-    assert runnable == RESULTS.keys()
-    assert {name for _, names in GROUPS for name in names} == {command.name for command in root.commands}
+
+
+def test_every_declared_function_exists() -> None:
+    assert [
+        command.path for command in commands(make_root()) if command.run and not pkgutil.resolve_name(command.run)
+    ] == []
+
+
+@pytest.mark.parametrize("language", ["en", "zh"])
+def test_the_short_help_fits_one_screen_and_names_every_command(language: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    text = balsadm("--help", "--lang", language).out
+
+    assert len(text.splitlines()) < 24, "the prompt needs a line"
+    assert re.findall(r"^  (\S+)", text, re.MULTILINE)[:4] == ["doctor", "recover", "protect", "restore"]
+    assert {command.name for command in make_root().commands} <= set(re.findall(r"[a-z0-9-]+", text))
+
+
+def test_a_command_names_the_one_that_includes_it() -> None:
+    assert "`balsadm protect`" in balsadm("backup", "schedule", "--help").out
+    assert "`balsadm recover`" in balsadm("recover", "quorum", "--help").out
 
 
 @pytest.mark.parametrize(
@@ -113,7 +131,7 @@ def test_a_wrong_command_line_gets_one_sentence_and_exit_code_2(args: list[str],
 
 
 def test_help_names_every_command_in_either_language() -> None:
-    english, chinese = balsadm("help"), balsadm("help", "--lang=zh")
+    english, chinese = balsadm("help", "--all"), balsadm("help", "--all", "--lang=zh")
 
     assert (english.code, chinese.code) == (0, 0)
     for answer in (english, chinese):
@@ -130,7 +148,7 @@ def test_help_is_accepted_after_flags(args: list[str]) -> None:
     answer = balsadm(*args)
 
     assert (answer.code, answer.error) == (0, "")
-    assert "健康检查\n" in answer.out
+    assert "健康检查" in answer.out
 
 
 def test_command_help_is_accepted_after_flags() -> None:

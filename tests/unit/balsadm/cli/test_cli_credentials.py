@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_balsadm
 from balsad.balsadm.texts import Texts

@@ -44,6 +44,22 @@ def test_the_cluster_and_its_backup_give_the_same_sizes_and_writes() -> None:
         assert (result["keys"], result["recent_revisions"], result["complete"]) == (42, 53, True)
 
 
+@pytest.mark.usefixtures("member")
+def test_every_command_accepts_the_same_spellings_of_a_backup(tmp_path) -> None:
+    name = balsadm("backup", "run", "--no-restore-test", "-w", "json").json["result"]["name"]
+    assert balsadm("restore", name, "--to-dir", str(tmp_path / "data")).code == 0
+    backups = ["latest", "backup:latest", name, f"backup:{name}"]
+    files = [str(tmp_path / "data"), f"file:{tmp_path / 'data'}"]
+
+    for source in backups:
+        assert balsadm("backup", "show", source, "-w", "json").json["result"]["name"] == name
+        assert balsadm("backup", "verify", source, "-w", "json").json["result"]["name"] == name
+    for number, source in enumerate([*backups, *files]):
+        assert balsadm("du", "--at", source, "-w", "json").json["result"]["keys"] == 42, source
+        assert balsadm("ls", "--at", source, "-w", "json").json["result"]["count"] == 42, source
+        assert balsadm("restore", "--at", source, "--to-dir", str(tmp_path / f"copy{number}")).code == 0, source
+
+
 def test_compacted_revisions_are_not_counted_as_recent(member: Member) -> None:
     with Client([member.url]) as client:
         client.kv.compact(52)

@@ -40,7 +40,7 @@ def after_first_round(monkeypatch: pytest.MonkeyPatch, mend: Callable[[], object
     real, steps = time.sleep, [mend]
 
     def sleep(seconds: float) -> None:
-        if sys._getframe(1).f_globals["__name__"] != "balsad.balsadm.cli.backups":
+        if sys._getframe(1).f_globals["__name__"] != "balsad.balsadm.cli.backup.backups":
             real(seconds)
         elif steps:
             steps.pop()()

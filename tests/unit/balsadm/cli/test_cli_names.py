@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.cli.etcdctl_names import EQUIVALENTS
-from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.operations.engine.journal import Journal
 from tests.kit.balsadm.balsadm_kit import balsadm
 
@@ -40,6 +40,10 @@ def test_an_etcdctl_command_leads_to_a_command_that_parses(typed):
     assert result.code == 2
     parse(result.error.partition("Use: balsadm ")[2])
     assert result.error.endswith(f"balsadm {EQUIVALENTS[typed]}\n")
+
+
+def test_move_leader_is_not_sent_to_the_command_that_moves_it_away():
+    assert balsadm("move-leader", "m2").error.endswith("It is a command of etcdctl.\n")
 
 
 def test_a_command_that_only_etcdctl_has_is_named():

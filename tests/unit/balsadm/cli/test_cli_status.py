@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.cli.status import WATCH_S
+from balsad.balsadm.cli.diagnosis.status import WATCH_S
 from balsad.base.ports import HeldPort
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -71,5 +71,5 @@ def test_watch_continues_while_no_member_responds(monkeypatch: pytest.MonkeyPatc
 
 def test_status_does_not_import_the_host_inspection_modules() -> None:
     """It would take a third longer to start; only a member that does not answer needs it."""
-    code = "import sys, balsad.balsadm.cli.status; sys.exit('balsad.balsadm.hosts.detection' in sys.modules)"
+    code = "import sys, balsad.balsadm.cli.diagnosis.status; sys.exit('balsad.balsadm.hosts.detection' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

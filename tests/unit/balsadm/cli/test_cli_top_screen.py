@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from balsad.balsadm.cli.top_screen import Screen
-from balsad.balsadm.cli.top_view import View
+from balsad.balsadm.cli.diagnosis.top_screen import Screen
+from balsad.balsadm.cli.diagnosis.top_view import View
 from balsad.balsadm.output.columns import width, wrap
 from balsad.balsadm.performance.calls import MethodCalls
 from balsad.balsadm.texts import Texts

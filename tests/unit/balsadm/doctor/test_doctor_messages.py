@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.cli.tree import make_root
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.log_ranking import rank_messages
 from balsad.balsadm.doctor.messages import catalogue, found, id_of, nearest, table
 from balsad.balsadm.texts.en.messages import TEXTS as ENGLISH
@@ -188,7 +188,7 @@ def test_a_message_may_start_with_a_flag_and_span_arguments() -> None:
 
 
 def test_the_tail_of_a_log_file_is_searched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("balsad.balsadm.cli.explain._LOG_BYTES_MAX", 1000)
+    monkeypatch.setattr("balsad.balsadm.cli.diagnosis.explain._LOG_BYTES_MAX", 1000)
     usual = '{"level":"info","msg":"kvstore restored","current-rev":1}\n'
     log = tmp_path / "etcd.log"
     log.write_text("etcdserver: no leader\n" + usual * 100 + "etcdserver: mvcc: database space exceeded\n")

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsad.balsadm.cli.tree import make_root
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import ClusterState, Contact, Health, Probe, Progress, Read, quorum_of
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
 from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence, Obstacle, Rival
 from balsad.balsadm.doctor.facts import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair

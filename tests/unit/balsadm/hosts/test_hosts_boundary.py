@@ -70,7 +70,7 @@ def test_the_checked_fields_exist():
 
 def test_no_script_runs_above_hosts():
     # `cluster add --kubernetes` reads the pods that it is asked to register.
-    assert places(item for item in nodes(*ABOVE) if runs_script(item[1]) and item[0] != Path("cli/pods.py")) == []
+    assert places(item for item in nodes(*ABOVE) if runs_script(item[1]) and item[0] != Path("cli/setup/pods.py")) == []
 
 
 def test_operations_ask_for_abilities_and_not_for_kinds():

@@ -54,7 +54,7 @@ def find_backup(settings: BackupSettings, archive: Archive, name: str) -> tuple[
 
     The backup may have failed verification. Raises Problem.
     """
-    catalog = load_catalog(archive)
+    catalog, name = load_catalog(archive), name.removeprefix("backup:")
     if name not in ("", LATEST):
         backup = archive.find(name)
         for history in catalog.clusters():

@@ -7,7 +7,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "help.backup": "Take, list and verify backups",
     "help.backup run": "Take a full backup, test that it restores, and remove expired backups",
-    "help.backup check": "Test that the backup target can be written, read and cleaned up",
+    "help.backup check": "Test write access to the backup target; `backup verify` tests the backups",
     "help.backup list": "List backups, what each timeline can restore, and snapshots of other tools",
     "help.backup show": "Show a backup's manifest, and how to read the backup without balsadm",
     "help.backup verify": "Check a backup and its change segments, or test that a snapshot file restores",

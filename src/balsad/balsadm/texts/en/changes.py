@@ -10,7 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.backup follow.every": "Interval of full backups (default: from the cluster file, or 24h)",
     "flag.max-lag": "How far the target may be behind the cluster; if not set, 1s (object stores: 5s)",
     "flag.keep-changes": "How long point-in-time recovery is possible; 7d if not set",
-    "flag.restore.at": "Restore to a time (15:04:05, 2026-12-18T15:04:05, 2h) or a revision",
+    "flag.restore.at": "Restore this point; a time or a revision is looked up in the history of BACKUP",
     "flag.timeline": "Timeline to read, if not the current one; `balsadm backup list` shows the IDs",
     "flag.changes": "Check that the previous backup and the changes after it reproduce this backup",
     "column.timeline": "timeline",

@@ -12,7 +12,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.rollback": "Restore a key or prefix to an earlier state, including deleted keys",
     "flag.rollback.to": "Point to return to: a revision, a time, backup:NAME or file:PATH",
     "flag.prefix": "Treat the argument as a prefix, even without a trailing /",
-    "flag.diff.from": "Earlier point: a revision, a time, backup:NAME or file:PATH",
+    "flag.diff.from": "Earlier point",
     "flag.diff.to": "Later point, in the same format; otherwise now",
     "rollback.parts": " (transactions in total: {count}, so not atomic)",
     "rollback.done-but-leased": "Restored {prefix}, except keys whose lease has expired ({count}).",

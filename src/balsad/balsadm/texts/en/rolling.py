@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "group.maintain": "Maintenance",
+    "group.maintenance": "Maintenance",
     "help.restart": "Restart members one at a time, leader last, with health checks in between",
     "example.restart": "balsadm restart --set quota-backend-bytes=8589934592 --dry-run",
     "flag.restart.set": "Change a setting where it is stored, as NAME=VALUE (repeatable)",

@@ -14,11 +14,11 @@ TEXTS: Final[dict[str, str]] = {
     "space.history.unknown": "The settings of {member} could not be read: set --auto-compaction-retention, or lower it if it is already set.",
     "space.history.too-long": "{member} compacts automatically (--auto-compaction-mode={mode}, --auto-compaction-retention={retention}). If the quota fills within that retention, raise the quota or lower the retention: {command}",
     "space.history.unlimited": "{member} does not compact automatically, so its history grows until the quota is reached. To keep one hour: {command}",
-    "space.if-stopped": "If a member is stopped and its database is full, start it with a larger --quota-backend-bytes, then run `balsadm recover space`. To see what fills it while it is stopped: balsadm du --backup DATA_DIR",
+    "space.if-stopped": "If a member is stopped and its database is full, start it with a larger --quota-backend-bytes, then run `balsadm recover space`. To see what fills it while it is stopped: balsadm du --at DATA_DIR",
     "problem.defrag-space": "The defragmentation of {member} writes a copy of its data, which needs about {needed} in {path} on {host}. Only {free} is free. Enlarge that disk, or remove other files from it, or delete keys. `balsadm recover clean` removes the data that earlier repairs have moved aside.",
     "space.copy-may-remain": "The failed defragmentation may have left member/snap/db.tmp* in the data directory of {member}. Delete that file, or restart the member.",
     "space.copy-removed": "Removed {path} on {host}, which a failed defragmentation had left.",
     "space.disk-unchecked": "The disk space of {members} could not be checked. The defragmentation needs about {needed} beside each database file.",
-    "space.stopped": "{member}, the only member, is stopped. Its database has {size}. To see what fills it, run this on {host}: balsadm du --backup {quoted}\nTo free space, start the member first: {command}",
+    "space.stopped": "{member}, the only member, is stopped. Its database has {size}. To see what fills it, run this on {host}: balsadm du --at {quoted}\nTo free space, start the member first: {command}",
     "finding.watchers-behind": "Watchers of {about} were still behind after {seconds} s. The compaction cancels them, and their clients have to read all keys again.",
 }

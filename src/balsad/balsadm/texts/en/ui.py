@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "group.watch": "Monitoring",
+    "group.monitoring": "Monitoring",
     "help.ui": "Serve a web UI for health, keys, changes and backups",
     "flag.listen": "Address to listen on; a non-loopback address requires --ui-cert, --ui-key and etcd authentication",
     "flag.allow-changes": "Allow editing and rolling back keys, after a preview and confirmation",

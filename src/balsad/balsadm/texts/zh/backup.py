@@ -7,7 +7,7 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "help.backup": "创建、列出和验证备份",
     "help.backup run": "创建全量备份，验证其可恢复，并删除过期备份",
-    "help.backup check": "测试备份目标能否写入、读取和删除",
+    "help.backup check": "测试备份目标的写入权限；备份本身用 `backup verify` 测试",
     "help.backup list": "列出备份、各时间线可恢复的范围，以及其他工具的快照",
     "help.backup show": "显示备份的清单，以及不用 balsadm 读取它的方法",
     "help.backup verify": "检查备份及其变更段，或测试快照文件能否恢复",

@@ -10,7 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.backup follow.every": "完整备份的间隔（默认取自集群文件，否则为 24h）",
     "flag.max-lag": "目标最多可落后集群多久；未设置时为 1s（对象存储为 5s）",
     "flag.keep-changes": "可进行时间点恢复的时长；未设置时为 7d",
-    "flag.restore.at": "恢复到某个时间（15:04:05、2026-12-18T15:04:05、2h）或修订版本",
+    "flag.restore.at": "恢复到该时间点；时间或修订版本在 BACKUP 所属的历史中查找",
     "flag.timeline": "要读取的时间线（默认为当前时间线）；ID 见 `balsadm backup list`",
     "flag.changes": "检查上一个备份加上其后的变更能否重现此备份",
     "column.timeline": "时间线",

@@ -12,7 +12,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.rollback": "把键或前缀回滚到较早的状态，包括已删除的键",
     "flag.rollback.to": "回滚到的时刻：修订版本、时间、backup:NAME 或 file:PATH",
     "flag.prefix": "把参数视为前缀，即使不以 / 结尾",
-    "flag.diff.from": "较早的时刻：修订版本、时间、backup:NAME 或 file:PATH",
+    "flag.diff.from": "较早的时间点",
     "flag.diff.to": "较晚的时刻，格式相同；不指定则为当前",
     "rollback.parts": "（总共 {count} 个事务，不是原子操作）",
     "rollback.done-but-leased": "已恢复 {prefix}，但租约已过期的键（{count} 个）除外。",

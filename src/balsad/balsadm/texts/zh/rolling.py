@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "group.maintain": "维护",
+    "group.maintenance": "维护",
     "help.restart": "滚动重启成员：逐个重启，leader 最后，每一步都做健康检查",
     "example.restart": "balsadm restart --set quota-backend-bytes=8589934592 --dry-run",
     "flag.restart.set": "在配置所在的位置修改配置项，格式为 NAME=VALUE（可重复）",

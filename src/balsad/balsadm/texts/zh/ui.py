@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "group.watch": "监控",
+    "group.monitoring": "监控",
     "help.ui": "提供 Web 界面，查看健康状态、键、变更和备份",
     "flag.listen": "监听地址；非回环地址需要 --ui-cert、--ui-key 并启用 etcd 认证",
     "flag.allow-changes": "允许编辑和回滚键；修改前需要预览并确认",

@@ -6,9 +6,9 @@ import shutil
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cli.tree import common_flags
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import connection_of
+from balsad.balsadm.commands.flags import common_flags
 from balsad.balsadm.config.cluster_file import ClusterFile
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.supervisors.statefulset.claim_marks import ClaimMarks

@@ -37,10 +37,10 @@ from balsad.balsadm.base.problem import USAGE, Problem, ignored
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import format_local_time, parse_duration
-from balsad.balsadm.cli import backup_place
-from balsad.balsadm.cli.changes import print_timelines, verify_changes, verify_latest, verify_segments
+from balsad.balsadm.cli.backup import backup_place
+from balsad.balsadm.cli.backup.changes import print_timelines, verify_changes, verify_latest, verify_segments
+from balsad.balsadm.cli.backup.snapshots import print_snapshots, selected_snapshot, verify_snapshot
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.snapshots import print_snapshots, selected_snapshot, verify_snapshot
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, list_snapshots, newest_snapshot
@@ -436,7 +436,9 @@ def by_hand(packed: Sequence[str]) -> str:
 def verify(context: Context) -> None:
     """Check a backup's parts and its timeline's segments; with --restore-test or --read-all, also restore it."""
     name = context.args[0] if context.args else "latest"
-    if not name:
+    if name == "backup:latest":
+        name = "latest"
+    if name in ("", "backup:", "file:"):
         raise Problem("empty-value", code=USAGE, name="BACKUP")
     try:
         snapshot = "" if name == "latest" else selected_snapshot(context, name)

@@ -43,10 +43,10 @@ from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.cli import guard
-from balsad.balsadm.cli.clusters import ask_cluster, credentials_of, require_valid_name
-from balsad.balsadm.cli.installation import Installation, Observed
+from balsad.balsadm.cli.backup.installation import Installation, Observed
+from balsad.balsadm.cli.monitoring import guard
 from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cli.setup.clusters import ask_cluster, credentials_of, require_valid_name
 from balsad.balsadm.cluster.connection import connection_of_cluster, login_of
 from balsad.balsadm.cluster.member_records import Membership, listed_members
 from balsad.balsadm.config import cluster_file

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
-from balsad.balsadm.cli.k8s import (
+from balsad.balsadm.cli.kubernetes.k8s import (
     common_directory,
     everything,
     explain_empty_result,

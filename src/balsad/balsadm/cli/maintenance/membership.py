@@ -7,8 +7,8 @@ from functools import partial
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.cli.clusters import require_new_name, require_valid_name
 from balsad.balsadm.cli.operation import start
+from balsad.balsadm.cli.setup.clusters import require_new_name, require_valid_name
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.keys import KeyFile, parse_key_file

@@ -11,7 +11,7 @@ from typing import Final
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import state_dir
-from balsad.balsadm.cli.doctor import report_failure, say_state
+from balsad.balsadm.cli.diagnosis.doctor import report_failure, say_state
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.facts import MemberFacts

@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.cli import suggestions
 from balsad.balsadm.cli.help import path_of, value_name
+from balsad.balsadm.cli.setup import suggestions
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.texts import Texts

@@ -13,9 +13,9 @@ from typing import Final
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
+from balsad.balsadm.cli.diagnosis.space import advise_on_compaction, advising_if_stopped, report_contents
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, start
-from balsad.balsadm.cli.space import advise_on_compaction, advising_if_stopped, report_contents
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden, report_removed_pods

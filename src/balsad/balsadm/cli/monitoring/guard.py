@@ -105,7 +105,7 @@ def test(context: Context) -> None:
 
 def install(context: Context) -> None:
     from balsad.balsadm.backup.schedule.job import Job, JobKind
-    from balsad.balsadm.cli.schedule import named_cluster, set_up
+    from balsad.balsadm.cli.backup.schedule import named_cluster, set_up
 
     cluster = named_cluster(context)
     if not context.flags.on("remove"):

@@ -3,33 +3,30 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.cli.k8s import (
+from balsad.balsadm.cli.kubernetes.k8s import (
     common_directory,
     needs,
     opened,
 )
-from balsad.balsadm.cli.k8s_delete import (
+from balsad.balsadm.cli.kubernetes.k8s_delete import (
     choose,
     report_conflicts,
     split_contents,
 )
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.history import FileState, LiveState, State, differences
+from balsad.balsadm.history import FileState, State
 from balsad.balsadm.history.copies import read_copy
 from balsad.balsadm.history.objects import (
     is_being_deleted,
 )
-from balsad.balsadm.history.rollback import KeyWrite, Plan, live_leases, plan_rollback, write_singly
+from balsad.balsadm.history.rollback import write_singly
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.k8s import (
-    UnreadableValueError,
-)
-from balsad.balsadm.operations.k8s_objects import kind_to_read, load_pages, read_metadata, without_foreign_finalizers
-from balsad.client.messages import KeyValue, PutRequest
+from balsad.balsadm.operations.k8s_objects import kind_to_read
+from balsad.balsadm.operations.k8s_undo import plan_pages, restored_object
 
 
 def undo(context: Context) -> None:
@@ -56,17 +53,17 @@ def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about:
     if not keys:
         context.output.say("restore.nothing")
         return
-    prefix = common_directory(keys)
+    prefix, without_lease = common_directory(keys), context.flags.on("without-lease")
     restorable, skipped = [], []
     missing_count = leased_count = terminating_count = 0
     with needs(prefix):
-        for plan, steps in _plan_pages(context, old, sorted(keys)):
+        for plan, steps in plan_pages(context.session, old, sorted(keys), without_lease=without_lease):
             written = {step.key for step in steps}
             restorable += sorted(written)
             skipped += [step.key for step in plan.changed if step.key not in written]
             missing_count += len(plan.missing)
             leased_count += len(plan.leased)
-            terminating_count += sum(is_being_deleted(_object(step).value) for step in steps)
+            terminating_count += sum(is_being_deleted(restored_object(step).value) for step in steps)
     context.output.result.update(missing=missing_count, leased=leased_count)
     report_conflicts(context, "there-again", skipped)
     if leased_count:
@@ -80,43 +77,10 @@ def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about:
     left = set(restorable)
     with needs(prefix, writes=True):
         # A namespace comes before what is in it.
-        for _, steps in _plan_pages(context, old, *split_contents(restorable, about)):
+        for _, steps in plan_pages(
+            context.session, old, *split_contents(restorable, about), without_lease=without_lease
+        ):
             conflicts = context.session.call(write_singly(context.session.client, steps))
             left -= {step.key for step in steps}.difference(conflicts)
     report_conflicts(context, "there-again", sorted(left))
     context.output.say("k8s.undone", count=len(restorable) - len(left))
-
-
-def _plan_pages(context: Context, old: State, *groups: Sequence[bytes]) -> Iterator[tuple[Plan, list[KeyWrite]]]:
-    """For each page of old objects: how it differs from the cluster, and the writes that may restore it."""
-    session = context.session
-    leases = session.call(live_leases(session.client))
-    for page in load_pages(context.session, old, *groups):
-        now = session.call(LiveState.at(session.client, page[0].key))
-        changes = differences(old, now, [kv.key for kv in page])
-        plan = session.call(plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases))
-        yield plan, [*plan.missing, *_only_terminating(context, now, plan.changed)]
-
-
-def _only_terminating(context: Context, now: LiveState, changed: Sequence[KeyWrite]) -> list[KeyWrite]:
-    """The changed objects that only lost their finalizers, or are being deleted and were not then."""
-    kvs = context.session.call(now.load([step.key for step in changed]))
-    steps = []
-    for step in changed:
-        old, new = _object(step), kvs[step.key]
-        is_terminating = "deletionTimestamp" in read_metadata(new) and "deletionTimestamp" not in read_metadata(old)
-        if is_terminating or _is_freed(old.value, new.value):
-            steps.append(step)
-    return steps
-
-
-def _is_freed(old: bytes, new: bytes) -> bool:
-    try:
-        return new == without_foreign_finalizers(old)
-    except UnreadableValueError:
-        return False
-
-
-def _object(step: KeyWrite) -> KeyValue:
-    assert isinstance(step.request, PutRequest), "undo deletes nothing"
-    return KeyValue(key=step.key, value=step.request.value)

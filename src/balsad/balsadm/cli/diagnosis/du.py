@@ -6,7 +6,7 @@ from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.cli.space import advising_if_stopped, report_responsible
+from balsad.balsadm.cli.diagnosis.space import advising_if_stopped, report_responsible
 from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.history.usage import (
     FileUsage,
@@ -85,8 +85,10 @@ def _report_history(context: Context, usage: Usage) -> None:
 
 
 def _measure(context: Context, root: bytes, depth: int) -> Usage:
-    backup = context.flags.text("backup")
-    if not backup:
+    point, backup = context.flags.text("at"), context.flags.text("backup")
+    if point:
+        context.reject_flags("backup", because="--at")
+    if not point and not backup:
         with advising_if_stopped(context.session, context.output):
             context.session.call(reach(context.session.client, context.session.timeout_s))
             usage = context.session.call(measure_cluster(context.session.client, root, depth))
@@ -98,7 +100,9 @@ def _measure(context: Context, root: bytes, depth: int) -> Usage:
             context.output.note("du.no-file-size", reason=str(error))
         return usage
     from balsad.balsadm.history.file import reading
-    from balsad.balsadm.history.sources import snapshot_file
+    from balsad.balsadm.history.sources import names_source, snapshot_file
 
-    with snapshot_file(context.sources, backup, needs_users=False) as path, reading(backup):
+    is_source = bool(backup) or names_source(context.sources, point)
+    backup, when = (backup or point, "") if is_source else ("backup:latest", point)
+    with snapshot_file(context.sources, backup, when, needs_users=False) as path, reading(backup):
         return measure_file(path, root, depth)

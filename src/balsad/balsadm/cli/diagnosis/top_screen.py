@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Final
 
-from balsad.balsadm.cli.top_view import Line, Table, View
+from balsad.balsadm.cli.diagnosis.top_view import Line, Table, View
 from balsad.balsadm.output.columns import width
 from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.texts import Texts

@@ -13,7 +13,7 @@ from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history import State
 from balsad.balsadm.history.kinds import DEFINITIONS, custom_kinds, is_own, nearest
 from balsad.balsadm.history.objects import Object, below, in_directory, likely_directory, objects
-from balsad.balsadm.history.points import state_in
+from balsad.balsadm.history.points import open_state
 from balsad.balsadm.history.state import common_start
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import How, UnreadableValueError, decode, find_stored, to_yaml
@@ -142,7 +142,7 @@ def opened(context: Context, when: str, kind: str) -> Iterator[State]:
     """The state that `when` means, to look for a kind in it."""
     with ExitStack() as files:
         with needs_kind(context, kind) as about:
-            state = state_in(files, context.sources, when, about)
+            state = files.enter_context(open_state(context.sources, when, about))
         yield state
 
 

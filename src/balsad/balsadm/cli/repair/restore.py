@@ -8,13 +8,13 @@ from contextlib import closing
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cli.backup.snapshots import ignore_backup_flags
+from balsad.balsadm.cli.keys.rollback import put_back
 from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import start
-from balsad.balsadm.cli.rebuild import members_flag, print_hosts, rebuild
-from balsad.balsadm.cli.rollback import put_back
-from balsad.balsadm.cli.snapshots import ignore_backup_flags
+from balsad.balsadm.cli.repair.rebuild import members_flag, print_hosts, rebuild
 from balsad.balsadm.history import FileState
-from balsad.balsadm.history.sources import snapshot_file
+from balsad.balsadm.history.sources import names_source, snapshot_file
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options
@@ -63,6 +63,8 @@ def _restore(context: Context) -> None:
     if not context.args and not when and not context.flags.text("timeline"):
         raise Problem("arguments", code=USAGE, use="balsadm restore BACKUP | --at TIME")
     source = context.args[0] if context.args else "backup:latest"
+    if not context.args and names_source(context.sources, when):
+        source, when = when, ""
     ignore_backup_flags(context, source, uses_target=chosen in ([], ["print"]))
     if not chosen:
         rebuild(context, source, when)

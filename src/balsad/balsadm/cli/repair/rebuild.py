@@ -11,9 +11,9 @@ from typing import Any
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.cli.damaged_data import salvage_member
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, refuse_for_pods, start
+from balsad.balsadm.cli.repair.damaged_data import salvage_member
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.reporting import describe_source

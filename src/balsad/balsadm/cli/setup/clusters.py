@@ -46,7 +46,7 @@ def add(context: Context) -> None:
     require_valid_name(name)
     require_new_name(context, name)
     if context.given("kubernetes"):
-        from balsad.balsadm.cli.pods import discover
+        from balsad.balsadm.cli.setup.pods import discover
 
         settings, membership = discover(context)
     else:

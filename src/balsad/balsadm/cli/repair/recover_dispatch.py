@@ -18,10 +18,10 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.cli.doctor import say_redundancy, say_state
+from balsad.balsadm.cli.diagnosis.doctor import say_redundancy, say_state
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.tree import make_root
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.evidence import HostAccess
 from balsad.balsadm.doctor.health import Report, examine

@@ -7,7 +7,7 @@ import sys
 from typing import IO, Final
 
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
-from balsad.balsadm.cli.top_view import LOGGED_COLUMNS, logged_cells
+from balsad.balsadm.cli.diagnosis.top_view import LOGGED_COLUMNS, logged_cells
 from balsad.balsadm.doctor import messages
 from balsad.balsadm.doctor.log_ranking import LoggedMessage, rank_messages
 from balsad.balsadm.invocation.context import Context

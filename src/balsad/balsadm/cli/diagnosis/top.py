@@ -11,8 +11,8 @@ from typing import Final
 
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.times import format_local_time, parse_duration, parse_past_time
-from balsad.balsadm.cli import top_view
-from balsad.balsadm.cli.top_screen import Screen
+from balsad.balsadm.cli.diagnosis import top_view
+from balsad.balsadm.cli.diagnosis.top_screen import Screen
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.full_screen import FullScreen, full_screen
 from balsad.balsadm.output.terminal import paint, wants_color

@@ -1,0 +1,1 @@
+"""The functions of `status`, `doctor`, `top`, `explain`, `du` and `check-disk`."""

@@ -1,0 +1,1 @@
+"""The functions of `get`, `ls`, `diff`, `history` and `rollback`."""

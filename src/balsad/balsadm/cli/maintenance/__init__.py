@@ -1,0 +1,1 @@
+"""The functions of `certs`, `member`, `restart`, `upgrade` and `cluster create`."""

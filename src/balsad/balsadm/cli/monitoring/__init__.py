@@ -1,0 +1,1 @@
+"""The functions of `guard`, `audit` and `ui`."""

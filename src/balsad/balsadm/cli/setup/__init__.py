@@ -1,0 +1,1 @@
+"""The functions of `demo`, `cluster`, `completion` and `version`."""

@@ -1,0 +1,83 @@
+"""The commands that inspect keys and roll them back."""
+
+from __future__ import annotations
+
+from balsad.balsadm.commands.declaration import Subcommand
+from balsad.balsadm.commands.flags import (
+    backup_flags,
+    change_flags,
+    number,
+    point,
+    restore_point_flags,
+    switch,
+)
+from balsad.balsadm.commands.shapes import DIFFERENCES, KEY_VERSION, POINT, PUT_BACK, TEXT, Maybe
+from balsad.ctl.command import Command
+
+
+def commands() -> list[Command]:
+    back = [point("to"), switch("prefix"), switch("without-lease"), number("max-txn-ops", 128)]
+    return [
+        Subcommand(
+            "get KEY",
+            "keys.history:get",
+            point("at"),
+            switch("hex"),
+            *restore_point_flags(),
+            changes=False,
+            result={**POINT, "key": TEXT, "revision": int, "backup": str, **KEY_VERSION},
+        ),
+        Subcommand(
+            "ls [KEY|PREFIX]",
+            "keys.history:ls",
+            point("at"),
+            switch("prefix"),
+            number("limit"),
+            *restore_point_flags(),
+            changes=False,
+            result={
+                **POINT,
+                "prefix": TEXT,
+                "revision": int,
+                "backup": str,
+                "count": int,
+                "keys": [{"key": TEXT, "mod_revision": int}],
+            },
+        ),
+        Subcommand(
+            "diff [KEY|PREFIX]",
+            "keys.history:diff",
+            point("from"),
+            point("to"),
+            switch("prefix"),
+            number("limit"),
+            *restore_point_flags(),
+            changes=False,
+            result={**POINT, "prefix": TEXT, "from": int, "to": int, "backup": str, **DIFFERENCES},
+        ),
+        Subcommand(
+            "history KEY",
+            "keys.history:history",
+            point("at"),
+            number("limit", 20),
+            *backup_flags(),
+            changes=False,
+            result={
+                **POINT,
+                "key": TEXT,
+                "revision": int,
+                "backup": str,
+                "more": bool,
+                "versions": [{"revision": int, "deleted": bool, "time": Maybe(str), **KEY_VERSION}],
+            },
+        ),
+        Subcommand(
+            "rollback KEY|PREFIX",
+            "keys.rollback:rollback",
+            *back,
+            *restore_point_flags(),
+            *change_flags(),
+            changes=True,
+            result={**POINT, "path": TEXT, "backup": str, **PUT_BACK},
+        ),
+    ]

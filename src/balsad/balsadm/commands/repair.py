@@ -1,0 +1,131 @@
+"""The commands that repair and restore a cluster."""
+
+from __future__ import annotations
+
+from balsad.balsadm.commands.declaration import Subcommand
+from balsad.balsadm.commands.flags import (
+    change_flags,
+    lists,
+    point,
+    repeated,
+    restore_point_flags,
+    switch,
+    text,
+    texts,
+)
+from balsad.balsadm.commands.shapes import LOST_WRITES, PUT_BACK, REBUILT, REPAIR, REPLACED, RESPONSIBLE
+from balsad.ctl.command import Command
+from balsad.ctl.flags import Flag
+
+
+def commands() -> list[Command]:
+    restore = [point("at"), *texts("to-dir", "name", "prefix", "print"), switch("delete-new"), switch("without-lease")]
+    return [
+        Subcommand(
+            "recover",
+            "repair.recover_dispatch:run",
+            *lists("gone", "address"),
+            text("from"),
+            *repeated("ca-key"),
+            *change_flags(),
+            changes=True,
+            result={"situation": str, "plan": [str], "steps": [{"command": str, "code": int, "result": {}}]},
+            commands=_recover(),
+        ),
+        Subcommand(
+            "restore [BACKUP]",
+            "repair.restore:run",
+            *restore,
+            *restore_point_flags(),
+            *_new_cluster_flags(),
+            changes=True,
+            result={**REPAIR, **REBUILT, "name": str, **PUT_BACK},
+        ),
+    ]
+
+
+def _recover() -> list[Command]:
+    return [
+        Subcommand(
+            "member NAME",
+            "repair.recover:member",
+            *texts("peer-url", "print"),
+            *change_flags(),
+            changes=True,
+            result={**REPAIR, **REPLACED, "lost_writes": LOST_WRITES},
+            part_of="recover",
+        ),
+        Subcommand(
+            "quorum",
+            "repair.rebuild:quorum",
+            *texts("from", "print"),
+            *_new_cluster_flags(),
+            changes=True,
+            result={**REPAIR, **REBUILT},
+            part_of="recover",
+        ),
+        Subcommand(
+            "reset",
+            "repair.rebuild:reset",
+            *texts("from", "print"),
+            *_new_cluster_flags(),
+            changes=True,
+            result={**REPAIR, **REBUILT},
+            part_of="recover",
+        ),
+        Subcommand(
+            "data",
+            "repair.rebuild:data",
+            text("from"),
+            switch("accept-loss"),
+            *_new_cluster_flags(),
+            changes=True,
+            result={**REPAIR, **REBUILT},
+            part_of="recover",
+        ),
+        Subcommand(
+            "space",
+            "repair.recover:space",
+            text("keep"),
+            *change_flags(),
+            changes=True,
+            result={
+                **REPAIR,
+                "shares": [{"prefix": str, "bytes": int, "revisions": int, "keys": int}],
+                "responsible": RESPONSIBLE,
+                "auto_compaction_retention": str,
+                "size_before": int,
+                "size_after": int,
+            },
+            part_of="recover",
+        ),
+        Subcommand(
+            "leader NAME", "repair.recover:leader", *change_flags(), changes=True, result={**REPAIR, "member": str}
+        ),
+        Subcommand(
+            "resume",
+            "repair.recover:resume",
+            text("timeout"),
+            text("observe"),
+            *change_flags(),
+            changes=True,
+            result={**REPAIR, **REPLACED, **REBUILT, "size_before": int, "size_after": int},
+            part_of="recover",
+        ),
+        Subcommand(
+            "abandon", "repair.recover:abandon", *change_flags(), changes=True, result={**REPAIR, "steps": {str: str}}
+        ),
+        Subcommand(
+            "clean",
+            "repair.recover:clean",
+            text("older-than", default="7d"),
+            *change_flags(),
+            changes=True,
+            result={"plan": [str], "leftovers": [{"host": str, "path": str, "bytes": int, "is_old": bool}]},
+        ),
+    ]
+
+
+def _new_cluster_flags() -> list[Flag]:
+    """Flags of commands that make a new cluster: its members, and those that cannot come back."""
+    return lists("members", "only", "gone") + repeated("ca-key") + change_flags()
