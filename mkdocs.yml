@@ -20,7 +20,6 @@ nav:
       - guides/install.md
       - guides/run-cluster.md
       - guides/secure-server.md
-      - guides/memory.md
       - guides/audit-log.md
   - Back up and monitor:
       - guides/backup.md
@@ -28,17 +27,14 @@ nav:
       - guides/maintain-backups.md
       - guides/existing-snapshots.md
       - guides/scheduling.md
-      - guides/health.md
       - guides/guard.md
       - guides/alerts.md
       - guides/monitoring.md
       - guides/web-ui.md
   - Maintain:
       - guides/certificates.md
-      - guides/operations.md
       - guides/membership.md
       - guides/change-addresses.md
-      - guides/hosts.md
       - guides/rolling-restart.md
       - guides/upgrade.md
       - guides/upgrade-balsad.md
@@ -65,6 +61,10 @@ nav:
       - reference/balsadm.md
       - reference/cluster-file.md
       - reference/situations.md
+      - reference/health.md
+      - reference/operations.md
+      - reference/hosts.md
+      - reference/jobs.md
       - reference/backups.md
       - reference/restore.md
       - reference/guard-actions.md
@@ -76,6 +76,7 @@ nav:
       - reference/server-flags.md
       - reference/metrics.md
       - reference/limits.md
+      - reference/memory.md
       - reference/websockets.md
       - reference/differences.md
       - PERFORMANCE.md

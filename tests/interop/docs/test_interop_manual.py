@@ -120,7 +120,7 @@ def test_the_commands_of_the_guides_work(tmp_path, monkeypatch):
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
     pages = (
         "backup",
-        "health",
+        "../reference/health",
         "error-messages",
         "deleted-keys",
         "kubernetes-objects",

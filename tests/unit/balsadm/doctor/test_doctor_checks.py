@@ -424,7 +424,7 @@ def test_the_advice_for_an_open_cluster_locks_no_client_out() -> None:
 
 @pytest.mark.parametrize("name", ["health.md", "health.zh.md"])
 def test_the_guide_lists_every_check_and_verdict(name: str) -> None:
-    text = (Path(__file__).parents[4] / "docs/guides" / name).read_text()
+    text = (Path(__file__).parents[4] / "docs/reference" / name).read_text()
 
     assert [word for word in (*CHECKS, *Health) if f"`{word}`" not in text] == []
 
