@@ -83,6 +83,21 @@ def power_cut(operator):
     assert subcommands(recover(operator)) == ["", "recover member"]
 
 
+def rolled_back(operator):
+    """A majority is back at an older copy of its data, as after the restore of virtual machines."""
+    cluster, installation = operator.cluster, operator.installation
+    data = f"{installation.data_dir}/member"
+    for host in cluster.members[:2]:
+        pid = host.member_pid()
+        host.run(f"kill -STOP {pid} && cp -a {data} {data}.copy; kill -CONT {pid}")
+    operator.check_cluster()
+    for host in cluster.members:
+        installation.stop(host)
+    for host in cluster.members[:2]:
+        host.run(f"rm -r {data} && mv {data}.copy {data}")
+    assert subcommands(recover(operator)) == ["", ""], "two starts, and no new cluster"
+
+
 def full_database(operator):
     cluster, value = operator.cluster, "x" * 100_000
     for _ in range(2 * QUOTA_BYTES // len(value)):

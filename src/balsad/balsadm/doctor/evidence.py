@@ -58,6 +58,8 @@ class HostEvidence:
     is_running: bool = False
     has_failed: bool = False
     """Whether its last run ended with a fatal error."""
+    has_failed_on_settings: bool = False
+    """Whether that error is known to have nothing to do with its data."""
     log_command: str = ""
     data: DataState = DataState.UNKNOWN
     data_dir: str = ""
@@ -68,6 +70,8 @@ class HostEvidence:
     obstacle: Obstacle | None = None
     addresses: tuple[str, ...] = ()
     """The host's addresses, only if it no longer has the one at which the member listens."""
+    forces_new_cluster: bool = False
+    """Whether its next start would remove all other members."""
     has_bad_certificate: bool = False
     """Whether its log says that a certificate has expired or lacks an address."""
 

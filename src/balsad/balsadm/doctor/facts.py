@@ -56,6 +56,7 @@ class MemberFacts:
     """0 if it is unknown or disabled. The status has it from etcd 3.6 on; the metrics always have it."""
     revision: int = 0
     applied: int = 0
+    term: int = 0
     metrics: Metrics | None = None
     clock: tuple[float, float] | None = None
     """Bounds of its clock minus this machine's monotonic clock; only comparable between members."""

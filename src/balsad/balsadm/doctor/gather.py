@@ -61,6 +61,7 @@ def _member(probed: MemberStatus) -> MemberFacts:
         quota=max(0, status.dbSizeQuota),
         revision=status.header.revision,
         applied=status.raftAppliedIndex,
+        term=status.raftTerm,
     )
 
 

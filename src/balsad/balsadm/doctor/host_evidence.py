@@ -32,8 +32,9 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.mounts import check_mounts
 from balsad.balsadm.hosts.network import assigned_addresses
-from balsad.balsadm.hosts.rejoining import require_rejoins
+from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_rejoins
 from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing, machine_of
+from balsad.balsadm.operations.engine.installed_program import require_program
 from balsad.balsadm.operations.engine.positions import read_positions
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_in
@@ -44,6 +45,7 @@ _OF_DAMAGE: Final = frozenset(
     {"log-lost", "log-broken", "log-missing", "database-broken", "database-missing", "membership-broken"}
 )
 _OF_OUTDATED_DATA: Final = frozenset({"member-removed", "data-inconsistent", "foreign-history"})
+_OF_SETTINGS: Final = frozenset({"flag-invalid", "file-not-accessible", "address-in-use", "unit-not-started"})
 _OF_CERTIFICATES: Final = frozenset({"certificate-expired", "certificate-names"})
 _REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
 _FULL_BYTES: Final = 1 << 20
@@ -101,6 +103,7 @@ class HostExaminer:
             return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
         evidence = HostEvidence(access=HostAccess.EXAMINED, host=host.place, is_pod=bool(host.pod))
         evidence = replace(evidence, data_dir=host.data_dir, obstacle=_unmounted(installation))
+        evidence = replace(evidence, forces_new_cluster=forces_new_cluster(installation))
         if diagnosis is None:
             return Visit(evidence=replace(evidence, is_running=True), installation=installation)
         if diagnosis.error and not diagnosis.state:
@@ -110,6 +113,7 @@ class HostExaminer:
             evidence,
             is_running=is_running,
             has_failed=diagnosis.is_fatal,
+            has_failed_on_settings=diagnosis.is_fatal and diagnosis.message_id in _OF_SETTINGS,
             reason=diagnosis.log_line if diagnosis.is_fatal else "",
             log_command=diagnosis.log_command,
             has_bad_certificate=diagnosis.message_id in _OF_CERTIFICATES,
@@ -140,6 +144,11 @@ class HostExaminer:
         host, message = installation.host, diagnosis.message_id
         if not evidence.is_running:
             evidence = self._with_data(evidence, member, host, message)
+        elif member.health is Health.LAGGING and not member.responds and self.reads_data and not host.pod:
+            # It never catches up if it has committed entries that the leader lacks.
+            with suppress(Problem):
+                found = self._read_files(evidence, member, host)
+                evidence = replace(evidence, revision=found.revision, log_end=found.log_end)
         if host.pod:  # its files and its network are not reached without starting a helper
             return evidence
         is_repairable = evidence.data in (DataState.DAMAGED, DataState.OUTDATED)  # moving it aside may free the disk
@@ -195,6 +204,7 @@ class HostExaminer:
         try:
             supervisor_of(installation.host).require_startable()
             require_rejoins(installation, {}, ())
+            require_program(installation)
         except HostUnreachable:
             raise
         except Problem as problem:
@@ -296,5 +306,6 @@ def closed_peer_port(member: MemberFacts, own: Visit, others: Sequence[Visit]) -
     with suppress(Problem):
         if machine_of(host).can_connect(urls[0]) and not machine_of(witness).can_connect(urls[0]):
             facts = {"url": urls[0], "other": witness.place}
-            return Obstacle(id="peer-port", command=host.command_from_here("iptables-save"), facts=facts)
+            command = "; ".join(end.command_from_here("iptables-save") for end in (host, witness))
+            return Obstacle(id="peer-port", command=command, facts=facts)
     return None

@@ -21,6 +21,7 @@ Each member first gets one `Condition`. The rows that match are returned in this
     only-damaged-data    no member has intact data                                  recover data, or a newer backup
     no-data                                                                         --from BACKUP
     with a quorum:
+    forced               force-new-cluster is still set                             restart --unset
     full                 the NOSPACE alarm                                          recover space
     without-data         data is missing, damaged, outdated or divergent            recover member
     absent, blank        the host is unreachable, or has no etcd                    --gone MEMBER
@@ -212,6 +213,11 @@ def _revision(member: MemberFacts) -> int:
     return member.revision or member.host.revision
 
 
+def _last_index(member: MemberFacts) -> int:
+    """0 if it is unknown. The log of a running member may be longer."""
+    return member.applied or member.host.log_end[1]
+
+
 class _Table:
     def __init__(self, facts: Facts, answers: Answers) -> None:
         self.facts = facts
@@ -263,12 +269,16 @@ class _Table:
     def two_histories(self) -> Iterator[Situation]:
         """Also members that have restarted empty and elected a leader, while one that is down has the data."""
         facts, serving = self.facts, self.having(Condition.SERVING, Condition.WAITING, Condition.LAGGING)
+        serving = [member for member in serving if member.responds]
         ours = max((*serving, *self.having(Condition.STOPPED)), key=_revision, default=None)
         others = {rival.name: rival.revision for rival in facts.rivals}
         if facts.has_quorum:
             ours = max(serving, key=_revision, default=None)
             reached = max(map(_revision, serving), default=0)
             down = [member for member in facts.members if not member.responds and not member.is_zombie]
+            # One that follows the leader may have received writes since the others were asked.
+            term = max((member.term for member in serving), default=0)
+            down = [member for member in down if not (member.host.is_running and member.host.log_end[0] >= term)]
             others |= {member.name: member.host.revision for member in down if member.host.revision > reached > 0}
         if not others or ours is None:
             return
@@ -335,13 +345,26 @@ class _Table:
             yield Situation(id="certificates", members=_names(failing), command=command, action=action)
 
     def stopped(self) -> Iterator[Situation]:
-        if members := self.having(*_STARTABLE):
+        if members := self.first_to_start():
             failed = [member for member in members if member.host.has_failed]
-            otherwise = self.data_repair(failed[0]) if failed else ""
+            suspect = [member for member in failed if not member.host.has_failed_on_settings]
+            otherwise = self.data_repair(suspect[0]) if suspect else ""
             situation_id = "failed" if failed else "stopped"
             yield Situation(
                 id=situation_id, members=_names(members), command=RECOVER, otherwise=otherwise, action=START
             )
+
+    def first_to_start(self) -> list[MemberFacts]:
+        """Members that were rolled back to an older copy must not elect a leader without the one that has more.
+
+        So until there is a leader, fewer than a quorum of the members with shorter logs may run.
+        """
+        startable, running = self.having(*_STARTABLE), self.having(*_RUNNING)
+        longest = max(map(_last_index, (*startable, *running, *self.having(Condition.BLOCKED))), default=0)
+        behind = [member for member in (*running, *startable) if 0 < _last_index(member) < longest]
+        behind = [member for member in behind if not member.is_learner]
+        later = [] if self.facts.has_quorum else behind[self.quorum - 1 :]
+        return [member for member in startable if member not in later]
 
     def data_repair(self, member: MemberFacts) -> str:
         """For a member whose data may be damaged, although nothing has shown that."""
@@ -462,6 +485,11 @@ class _Table:
 
     def with_quorum(self) -> Iterator[Situation]:
         action: tuple[str, ...]
+        for member in (member for member in self.having(Condition.SERVING) if member.host.forces_new_cluster):
+            action = ("restart", member.name, "--unset", "force-new-cluster")
+            yield Situation(
+                id="forced", members=(member.name,), command=command_line("balsadm", *action), action=action
+            )
         if "NOSPACE" in self.facts.alarms.values():
             yield Situation(id="full", command=_recover("space"), action=("recover", "space"))
         if "CORRUPT" in self.facts.alarms.values() and not self.having(Condition.WITHOUT_DATA):

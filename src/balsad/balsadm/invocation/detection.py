@@ -167,7 +167,10 @@ def _files_of_member_at(url: str, host: MemberHost) -> dict[str, str]:
     """Another host's files are held in the memory of this process, and its key only if the member requires one."""
     machine = machine_of(host).without_data()
     servers = [member.server for member in find_installed(host)]
-    server = next((server for server in servers if server.has_address([url]) or _listens_at(server, url)), None)
+    named = [server for server in servers if server.has_address([url]) or _listens_at(server, url)]
+    # After a change of its host's address, a member's settings still have the old one.
+    at_port = [server for server in servers if urlsplit(url).port in {urlsplit(own).port for own in server.endpoints}]
+    server = named[0] if named else at_port[0] if len(at_port) == 1 else None
     if server is None or not (files := client_files(server, machine)) or not host.ssh:
         return {} if server is None else files
     if not server.flags.get("trusted-ca-file"):

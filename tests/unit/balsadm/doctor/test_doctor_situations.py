@@ -35,6 +35,13 @@ STATES = {
 OTHER_STATES = {
     "unvisited": (Health.STOPPED, HostEvidence()),
     "failed": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, has_failed=True)),
+    "misconfigured": (
+        Health.STOPPED,
+        replace(EXAMINED, data=DataState.PRESENT, has_failed=True, has_failed_on_settings=True),
+    ),
+    "short": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, log_end=(2, 20))),
+    "long": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, log_end=(2, 30))),
+    "forced": (Health.HEALTHY, replace(EXAMINED, is_running=True, forces_new_cluster=True)),
     "rekeyed": (Health.STOPPED, HostEvidence(access=HostAccess.CHANGED_KEY, command="ssh-keygen -R host")),
     "k3s": (Health.STOPPED, HostEvidence(access=HostAccess.UNMANAGED, reason="k3s")),
     "cut-off": (Health.PARTITIONED, replace(EXAMINED, is_running=True)),
@@ -43,11 +50,11 @@ OTHER_STATES = {
 
 
 def survey(*states, **fields):
-    has_quorum = states.count("up") >= quorum_of(len(states))
+    has_quorum = states.count("up") + states.count("forced") >= quorum_of(len(states))
     members = []
     for number, state in enumerate(states, 1):
         health, host = (STATES | OTHER_STATES)[state]
-        responds = state in ("up", "cut-off")
+        responds = state in ("up", "cut-off", "forced")
         members.append(
             MemberFacts(
                 name=f"m{number}",
@@ -64,6 +71,39 @@ def survey(*states, **fields):
         )
     state = ClusterState.DEGRADED if has_quorum else ClusterState.NO_QUORUM
     return Facts(now=1000.0, state=state, members=tuple(members), **fields)
+
+
+def test_a_wrong_setting_is_no_reason_to_replace_data():
+    assert situations(survey("up", "up", "failed"))[0].otherwise == "balsadm recover member m3"
+    assert situations(survey("up", "up", "misconfigured"))[0].otherwise == ""
+
+
+@pytest.mark.parametrize(
+    ("states", "first"),
+    [
+        (("short", "short", "long"), ("m1", "m3")),
+        (("short", "long", "long"), ("m1", "m2", "m3")),
+        (("short", "short", "short", "short", "long"), ("m1", "m2", "m5")),
+        (("up", "up", "short"), ("m3",)),
+    ],
+)
+def test_members_with_shorter_logs_get_no_quorum_of_their_own(states, first):
+    assert situations(survey(*states))[0].members == first
+
+
+def test_a_running_member_with_writes_that_the_leader_lacks_is_another_history():
+    facts = survey("up", "up", "ahead")
+    *serving, stuck = (replace(member, term=3) for member in facts.members)
+
+    def way_out(last_term):
+        host = replace(stuck.host, is_running=True, log_end=(last_term, 600))
+        return situations(replace(facts, members=(*serving, replace(stuck, health=Health.LAGGING, host=host))))[0].id
+
+    assert (way_out(2), way_out(3)) == ("two-histories", "lagging")
+
+
+def test_a_cluster_that_would_lose_its_members_at_the_next_start_is_not_healthy():
+    assert situations(survey("forced"))[0].action == ("restart", "m1", "--unset", "force-new-cluster")
 
 
 def all_surveys():

@@ -233,6 +233,8 @@ class _Recovery:
             self._start(report, situation)
             return
         self._follow_hosts(report)
+        if situation.id == "forced":  # a running member has no finding that says it
+            self._say_way_out(replace(situation, command=""))
         step = DelegatedContext(self.context, make_root(), situation.action, _OWN_FLAGS)
         self.output.say("recover.runs", command=self.output.advice(step.line))
         step.run()
@@ -270,7 +272,7 @@ class _Recovery:
         hosts, hung = [report.visits[name].installation.host for name in situation.members], _hung(report, situation)
         texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
         plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
-        self.output.say("recover.starts")
+        self.output.say("recover.starts-again" if situation.id == "failed" else "recover.starts")
         self.context.confirm(plan)
         start_members(self.session, hosts, hung)
         self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})

@@ -56,6 +56,8 @@ def member_down(facts: Facts) -> Iterator[Finding]:
             fields["variant"] = "starting"
         elif member.health is Health.UNSTARTED and member.host.is_running:
             fields["variant"] = "running"
+        elif member.health is Health.DOWN and not member.client_urls:
+            fields["variant"] = "no-url"
         elif member.health is Health.STOPPED:
             fields |= _stopped_variant(member.host)
         yield Finding(id="member-down", about=member.name, remedy="", facts=fields)

@@ -33,7 +33,7 @@ def check_installed_program(output: Output, host: MemberHost, running: str = "")
     Raises Problem if the program is missing or belongs to another release series.
     """
     installation = reinspect(host)
-    installed = _installed_release(installation)
+    installed = require_program(installation)
     if installed is None or installed.balsad:
         return None
     if not running and (release := running_release(installation)):
@@ -51,7 +51,7 @@ def check_installed_program(output: Output, host: MemberHost, running: str = "")
 
 def require_can_open(member: Installation, data_version: str) -> None:
     """Raises Problem if the member's program is missing, or too old for the data that it is about to get."""
-    host, installed = member.host, _installed_release(member)
+    host, installed = member.host, require_program(member)
     if installed is not None and not installed.balsad and installed.series < series_of(data_version):
         facts = {"member": host.name, "host": host.place, "found": installed.version}
         raise ProgramTooOld("program-too-old", code=REFUSED, version=series_name(series_of(data_version)), **facts)
@@ -59,7 +59,7 @@ def require_can_open(member: Installation, data_version: str) -> None:
 
 def require_not_newer(member: Installation, versions: Sequence[str]) -> None:
     """Raises Problem if the member's program is of a later series than all these. An image is the operator's choice."""
-    host, installed, newest = member.host, _installed_release(member), max(map(series_of, versions), default=())
+    host, installed, newest = member.host, require_program(member), max(map(series_of, versions), default=())
     if installed is not None and not (installed.balsad or installed.image) and () < newest < installed.series:
         facts = {"member": host.name, "host": host.place, "found": installed.version}
         raise Problem("program-too-new", code=REFUSED, version=series_name(newest), **facts)
@@ -70,7 +70,7 @@ def check_same_series(member: Installation, data_version: str, former_version: s
 
     A member that is down only gets a warning: its host may have been upgraded or reinstalled on purpose.
     """
-    host, installed = member.host, _installed_release(member)
+    host, installed = member.host, require_program(member)
     if installed is None or installed.balsad or installed.series <= series_of(data_version):
         return None
     if running := running_release(member):
@@ -83,7 +83,7 @@ def check_same_series(member: Installation, data_version: str, former_version: s
     return None
 
 
-def _installed_release(installation: Installation) -> Release | None:
+def require_program(installation: Installation) -> Release | None:
     """Raises Problem if the member's program is missing."""
     release, stored, host = installed_release(installation), installation.stored, installation.host
     if stored is None or stored.image or supervisor_of(host).runs_image:

@@ -77,7 +77,7 @@ TEXTS: Final[dict[str, str]] = {
     "member.startable": "Its process is not running, and it still has data. If it was stopped rather than failed, no repair is needed. To start it: {command}",
     "member.exited": "It has exited with an error. If that is not about its data, correct the cause instead: this repair keeps its settings.",
     "member.answers": "{name} is running. Its data will be replaced with the leader's.",
-    "member.others": "{alive} have a quorum. Another failure during the repair may cost the quorum.",
+    "member.others": "The quorum is held by {alive}. Another failure during the repair may cost the quorum.",
     "member.done": "{name} is back and has the same keys as the leader. Any data that it had was moved to {aside} on {host}.",
     "problem.only-member": "{name} is the only member, so there is no other member to copy from. To salvage its damaged files, run `balsadm recover data`. To restore a backup: balsadm restore latest",
     "problem.quorum-would-be-lost": "Without {name} the other members have no quorum; nothing was changed. Other members that are not healthy: {silent}. Only if the cluster has lost its quorum for good: balsadm recover quorum",
