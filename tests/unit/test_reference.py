@@ -3,6 +3,7 @@
 import re
 from datetime import UTC, datetime
 
+from balsad import __version__
 from balsad.balsadm.base.times import parse_past_time
 from tools import reference
 
@@ -25,3 +26,11 @@ def test_every_example_of_a_time_is_accepted():
     now = datetime(2026, 12, 24, tzinfo=UTC)
     assert len(examples) > 20
     assert all(parse_past_time(text, now) < now for text in examples)
+
+
+def test_the_changelog_and_the_examples_have_the_current_version():
+    changelog = (reference.ROOT / "CHANGELOG.md").read_text()
+    assert re.findall(r"^## (\S+)", changelog, re.MULTILINE)[0] == __version__
+    files = [reference.ROOT / "packaging/compose/compose.yaml", *reference.ROOT.glob("docs/guides/*.md")]
+    examples = re.findall(r"(?:balsad[-:]|imageTag: )(\d+\.\d+\.\d+)", "".join(path.read_text() for path in files))
+    assert set(examples) == {__version__}
