@@ -43,15 +43,13 @@ nav:
       - guides/recover.md
       - guides/error-messages.md
       - guides/server-problems.md
-      - guides/replace-member.md
-      - guides/lost-majority.md
       - guides/pods.md
-      - guides/damaged-data.md
       - guides/slow-cluster.md
       - guides/database-space.md
       - guides/deleted-keys.md
       - guides/restore.md
       - guides/kubernetes-objects.md
+      - guides/repair-by-hand.md
   - Python:
       - guides/python-client.md
       - guides/python-locks.md
@@ -61,6 +59,7 @@ nav:
       - reference/balsadm.md
       - reference/cluster-file.md
       - reference/situations.md
+      - reference/repairs.md
       - reference/health.md
       - reference/operations.md
       - reference/hosts.md

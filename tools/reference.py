@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+import tomllib
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -22,6 +23,7 @@ ROOT: Final = Path(__file__).resolve().parent.parent
 SOURCE: Final = ROOT / "src" / "balsad"
 DIRECTORY: Final = ROOT / "docs" / "reference"
 _NOTICE: Final = "<!-- Generated from the code by `make reference`. Do not edit. -->"
+_CHINESE: Final = ROOT / "tools" / "reference.zh.toml"
 _TEXTS: Final = Texts("en")
 
 
@@ -33,7 +35,28 @@ def pages() -> dict[Path, str]:
         "metrics": _metrics,
         "exit-codes": _exit_codes,
     }
-    return {DIRECTORY / f"{name}.md": "\n\n".join([_NOTICE, *blocks()]) + "\n" for name, blocks in generators.items()}
+    english = {name: "\n\n".join(blocks()) for name, blocks in generators.items()}
+    chinese = {f"{name}.zh": _in_chinese(english[name]) for name in ("cluster-file", "exit-codes")}
+    return {DIRECTORY / f"{name}.md": f"{_NOTICE}\n\n{text}\n" for name, text in (english | chinese).items()}
+
+
+def _in_chinese(page: str) -> str:
+    """Translate each heading, paragraph and table cell that is not just code."""
+    translations = tomllib.loads(_CHINESE.read_text())
+
+    def translate(text: str) -> str:
+        if re.fullmatch(r"|---|(#+ )?`[^`]+`", text):
+            return text
+        if text not in translations:
+            raise LookupError(f"{_CHINESE} has no translation of: {text}")
+        return str(translations[text])
+
+    def translate_line(line: str) -> str:
+        if line.startswith("| "):
+            return "| " + " | ".join(map(translate, line[2:-2].split(" | "))) + " |"
+        return translate(line)
+
+    return "\n".join(map(translate_line, page.splitlines()))
 
 
 def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:

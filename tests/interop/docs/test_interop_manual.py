@@ -154,8 +154,8 @@ def test_the_commands_of_the_guides_work(tmp_path, monkeypatch):
 @pytest.mark.long
 def test_the_repairs_of_the_guides_work(tmp_path, monkeypatch):
     """Each after its disaster. The guides' etcd03 is m3 here."""
-    pages = ("replace-member", "lost-majority", "database-space")
-    lines = [line.replace("etcd0", "m") for page in pages for line in commands(f"guides/{page}.md")]
+    pages = ("reference/repairs.md", "guides/database-space.md")
+    lines = [line.replace("etcd0", "m") for page in pages for line in commands(page) if "recover data" not in line]
     assert len(lines) >= 7
     with operated(tmp_path, "balsad", monkeypatch) as cluster:
         cluster.put("key", "value")

@@ -19,7 +19,7 @@ EXIT_CODES: Final = {
     FAILED: "The command failed, or it found a problem of severity `error`. For `doctor`, a warning counts too.",
     USAGE: "The command line, the cluster file or a credential is missing or wrong.",
     REFUSED: "Refused because it is unsafe, would lose data or was not confirmed. Nothing was changed.",
-    PARTLY: "Interrupted or only partly done. Run the same command again to continue.",
+    PARTLY: "Interrupted or only partly done. The output says what is left to do, such as `balsadm recover resume`.",
 }
 
 
