@@ -27,7 +27,6 @@ GROUPS: Final = {
 """The title of each is the text `group.NAME`."""
 FIRST: Final = ("doctor", "recover", "protect", "restore")
 """The commands that the short help describes."""
-_RESUMED: Final = ("restart", "upgrade", "certs renew", "member add", "member move", "cluster create")
 
 
 def make_root() -> Subcommand:
@@ -47,6 +46,8 @@ def make_root() -> Subcommand:
 def declared() -> Mapping[str, Subcommand]:
     """Every command that runs, by its name: "backup run". Do not parse a command line with them."""
     commands = {name_of(command): command for command in subcommands_in(make_root())}
-    for name in _RESUMED:  # `recover resume` ends with the result of the operation that it resumes
-        commands["recover resume"].result = commands[name].result | commands["recover resume"].result
+    resume = commands["recover resume"]
+    for command in commands.values():
+        if command.is_resumable:
+            resume.result = command.result | resume.result
     return commands

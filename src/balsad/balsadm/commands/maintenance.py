@@ -26,6 +26,7 @@ def commands() -> list[Command]:
             text("observe"),
             *roll_flags(),
             changes=True,
+            is_resumable=True,
             result={**REPAIR, "diffs": [{"member": str, "diff": str}], "restarted": [str], "backup": str},
         ),
         Subcommand(
@@ -35,6 +36,7 @@ def commands() -> list[Command]:
             text("observe"),
             *roll_flags(),
             changes=True,
+            is_resumable=True,
             result={
                 **REPAIR,
                 **DIFFS,
@@ -60,6 +62,7 @@ def _certs() -> list[Command]:
             text("observe"),
             *roll_flags(),
             changes=True,
+            is_resumable=True,
             result={**REPAIR, **RENEWED, "requests": [str]},
         ),
         Subcommand(
@@ -82,6 +85,7 @@ def _member() -> list[Command]:
             *repeated("ca-key"),
             *roll_flags(),
             changes=True,
+            is_resumable=True,
             result={
                 **REPAIR,
                 "member": str,
@@ -106,6 +110,7 @@ def _member() -> list[Command]:
             *repeated("ca-key"),
             *roll_flags(),
             changes=True,
+            is_resumable=True,
             result={**REPAIR, **DIFFS, "member": str, "id": str, "peer_urls": [str], "client_urls": [str]},
         ),
     ]
