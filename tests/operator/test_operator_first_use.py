@@ -19,7 +19,10 @@ def test_doctor_names_the_members_while_they_run_and_while_all_are_stopped(name,
 
 @pytest.mark.parametrize(
     "disasters",
-    ["healthy+power_cut+lost_host", pytest.param("rolled_back+full_database+lost_majority+no_data+new_addresses", marks=soak)],
+    [
+        "healthy+power_cut+lost_host",
+        pytest.param("rolled_back+full_database+lost_majority+no_data+new_addresses", marks=soak),
+    ],
 )
 def test_recover_alone_repairs_each_disaster(disasters, tmp_path):
     run_in_sandbox(SCENARIOS, "guide", disasters, tmp_path)
