@@ -105,6 +105,7 @@ def show_logs(
         raise Problem("other-cluster", code=REFUSED, path=config.path, **facts)
     output.say("rebuild.kept", member=chosen.name)
     own = [survivor for survivor in survivors if not survivor.reason and survivor.cluster_id == chosen.cluster_id]
+    own = [survivor for survivor in own if not survivor.db_reason]
     # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
     return [survivor.name for survivor in own if survivor.term > 1 or survivor.term == chosen.term]
 
