@@ -98,6 +98,29 @@ def rolled_back(operator):
     assert subcommands(recover(operator)) == ["", ""], "two starts, and no new cluster"
 
 
+def cloned_data(operator):
+    """A member runs with a copy of another member's data, as in a cloned virtual machine."""
+    cluster, installation = operator.cluster, operator.installation
+    original, clone = cluster.members[1:]
+    archive, pid = cluster.directory / "clone.tar", original.member_pid()
+    original.run(f"kill -STOP {pid} && tar -cf {archive} -C {installation.data_dir} member; kill -CONT {pid}")
+    installation.stop(clone)
+    clone.run(f"cd {installation.data_dir} && rm -r member && tar -xpf {archive} && systemctl --no-block start etcd")
+    wait_until(lambda: clone.run("ss -Hltn sport = 2379").strip(), "the clone listens")
+    assert subcommands(recover(operator)) == ["recover member"]
+
+
+def other_data_dir(operator):
+    """The data is not where the settings say."""
+    host, data = operator.cluster.members[-1], operator.installation.data_dir
+    operator.installation.stop(host)
+    host.run(f"mv {data}/member {data}/..")
+    (finding,) = (item for item in on_host(host, "doctor", "member-down")["findings"] if item["about"] == host.name)
+    assert finding["facts"]["evidence"]["other"] == os.path.dirname(data)
+    host.run(f"mv {data}/../member {data}")
+    assert subcommands(recover(operator)) == [""]
+
+
 def full_database(operator):
     cluster, value = operator.cluster, "x" * 100_000
     for _ in range(2 * QUOTA_BYTES // len(value)):

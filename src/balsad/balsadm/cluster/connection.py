@@ -46,6 +46,8 @@ class Detected:
     has_data: bool = False
     initial_endpoints: tuple[str, ...] = ()
     """Where the other members of its `initial-cluster` would serve, if its data does not list them."""
+    obstacle: Problem | None = None
+    """Why its unit cannot start, if it has no settings."""
     refusal: Problem | None = None
     """Why no cluster was selected. A command that contacts none is not affected."""
 

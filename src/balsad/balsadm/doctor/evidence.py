@@ -63,6 +63,8 @@ class HostEvidence:
     log_command: str = ""
     data: DataState = DataState.UNKNOWN
     data_dir: str = ""
+    other_data_dir: str = ""
+    """A directory nearby that has a member's data, if its own has none."""
     revision: int = 0
     """Of its data; 0 if unknown."""
     log_end: tuple[int, int] = (0, 0)

@@ -189,6 +189,8 @@ class Facts:
     foreign_endpoints: Mapping[str, str] = field(default_factory=dict)
     """Cluster IDs by endpoint, for configured endpoints that no member advertises."""
     rivals: tuple[Rival, ...] = ()
+    local_obstacle: str = ""
+    """Why the unit of this machine's member cannot start, if it has no settings from which to find the cluster."""
     removed_here: KnownMember | None = None
     """This machine's member, if it has data but the cluster does not list it."""
     alarms: Mapping[str, str] = field(default_factory=dict)

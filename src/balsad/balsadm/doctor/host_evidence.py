@@ -7,6 +7,7 @@ now; otherwise the member counts as one that has failed, and starting it again s
 from __future__ import annotations
 
 import ipaddress
+import posixpath
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -23,7 +24,7 @@ from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.doctor.member_log import MemberDiagnosis, diagnose_member
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files
+from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files, nonempty_directories
 from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses, port_conflicts
@@ -45,7 +46,9 @@ _OF_DAMAGE: Final = frozenset(
     {"log-lost", "log-broken", "log-missing", "database-broken", "database-missing", "membership-broken"}
 )
 _OF_OUTDATED_DATA: Final = frozenset({"member-removed", "data-inconsistent", "foreign-history"})
-_OF_SETTINGS: Final = frozenset({"flag-invalid", "file-not-accessible", "address-in-use", "unit-not-started"})
+_OF_SETTINGS: Final = frozenset(
+    {"flag-invalid", "file-not-accessible", "address-in-use", "unit-not-started", "read-only-disk"}
+)
 _OF_CERTIFICATES: Final = frozenset({"certificate-expired", "certificate-names"})
 _REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
 _FULL_BYTES: Final = 1 << 20
@@ -144,11 +147,12 @@ class HostExaminer:
         host, message = installation.host, diagnosis.message_id
         if not evidence.is_running:
             evidence = self._with_data(evidence, member, host, message)
-        elif member.health is Health.LAGGING and not member.responds and self.reads_data and not host.pod:
-            # It never catches up if it has committed entries that the leader lacks.
+        elif member.health in (Health.LAGGING, Health.PARTITIONED) and self.reads_data and not host.pod:
+            # It never follows the leader with another member's data, or with committed entries that the leader lacks.
             with suppress(Problem):
                 found = self._read_files(evidence, member, host)
-                evidence = replace(evidence, revision=found.revision, log_end=found.log_end)
+                is_foreign = found.data is DataState.OUTDATED  # files that are being written may only seem damaged
+                evidence = found if is_foreign else replace(evidence, revision=found.revision, log_end=found.log_end)
         if host.pod:  # its files and its network are not reached without starting a helper
             return evidence
         is_repairable = evidence.data in (DataState.DAMAGED, DataState.OUTDATED)  # moving it aside may free the disk
@@ -164,6 +168,8 @@ class HostExaminer:
     def _with_data(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost, message: str) -> HostEvidence:
         if not host.pod:
             evidence = self._read_files(evidence, member, host)
+            if evidence.data in (DataState.MISSING, DataState.DAMAGED) and not evidence.revision:
+                evidence = replace(evidence, other_data_dir=_data_nearby(host))
         if evidence.data in (DataState.PRESENT, DataState.UNKNOWN) and message in _OF_DAMAGE | _OF_OUTDATED_DATA:
             data = DataState.DAMAGED if message in _OF_DAMAGE else DataState.OUTDATED
             return replace(evidence, data=data, reason=self.texts(f"means.{message}"))
@@ -244,6 +250,14 @@ def _unreached(host: MemberHost, reason: str, *, is_up: bool) -> HostEvidence:
     elif is_up or _HOST_IS_UP.search(reason):
         access = HostAccess.DENIED
     return HostEvidence(access=access, host=host.place, reason=reason.rstrip("."), command=command)
+
+
+def _data_nearby(host: MemberHost) -> str:
+    """Another data directory where an edited `data-dir` setting, or that of a package, would have left it."""
+    own = host.data_dir.rstrip("/")
+    places = [posixpath.dirname(own), f"{own}/default", f"{own}/default.etcd", "/var/lib/etcd"]
+    logs = [f"{place}/member/wal" for place in dict.fromkeys(places) if place != own]
+    return "".join(nonempty_directories(machine_of(host), logs)[:1]).removesuffix("/member/wal")
 
 
 def _unmounted(installation: Installation) -> Obstacle | None:

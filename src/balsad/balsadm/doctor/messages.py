@@ -24,12 +24,18 @@ _NEAR_WORDS_MAX: Final = 100
 
 _WRAPPERS: Final = frozenset({"write-failed", "log-broken", "log-missing", "database-broken"})
 _ENVIRONMENT: Final = frozenset(
-    {"disk-full", "file-locked", "too-many-files", "file-system-damaged"}
+    {"disk-full", "file-locked", "too-many-files", "file-system-damaged", "read-only-disk"}
     | {"data-dir-not-accessible", "file-not-accessible"}
 )
 """etcd reports these inside messages such as "failed to open database". The data is then not damaged."""
-_DENIALS: Final = ("unit-not-started", "data-dir-not-accessible", "file-not-accessible", "permission-denied")
-"""All of these can say "permission denied". Only the first one that a text has is explained."""
+_DENIALS: Final = (
+    "unit-not-started",
+    "read-only-disk",
+    "data-dir-not-accessible",
+    "file-not-accessible",
+    "permission-denied",
+)
+"""All of these describe a denied access. Only the first one that a text has is explained."""
 GENERIC: Final = frozenset({"start-failed", "internal-error"})
 """Explained only if the text has no other known message."""
 
@@ -220,6 +226,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "the process that syncs the log is gone",
         "pwrite: wrote * of * bytes",
     ),
+    "read-only-disk": ("read-only file system",),
     "file-system-damaged": ("structure needs cleaning",),
     "out-of-memory": (
         "killed by the OOM killer",

@@ -145,7 +145,7 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
     if host.addresses or _has_new_address(member, answers):
         return Condition.MOVED
     is_corrupt = health is Health.CORRUPT or facts.alarms.get(member.id) == "CORRUPT" or member.name in facts.divergent
-    if is_corrupt or health is Health.FOREIGN:
+    if is_corrupt or health is Health.FOREIGN or (host.is_running and host.data is DataState.OUTDATED):
         return Condition.WITHOUT_DATA
     if health in (Health.HEALTHY, Health.UNREACHABLE):
         return Condition.SERVING
@@ -236,7 +236,8 @@ class _Table:
             yield self.open_operation()
             return
         if not self.facts.members:
-            yield Situation(id="not-found")
+            reason = self.facts.local_obstacle
+            yield Situation(id="not-startable", facts={"reason": reason}) if reason else Situation(id="not-found")
             return
         yield from self.two_histories()
         yield from self.changed_addresses()

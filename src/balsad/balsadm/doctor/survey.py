@@ -205,7 +205,9 @@ def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:
 def initial_facts(sources: Sources) -> Facts:
     """The facts that are known before any member is contacted."""
     connection, cluster = sources.session.connection, sources.session.connection.cluster
+    obstacle = connection.detected.obstacle if connection.detected else None
     return Facts(
+        local_obstacle=sources.output.text(f"problem.{obstacle.id}", **obstacle.facts) if obstacle else "",
         now=time.time(),
         title=connection.label,
         recorded_id=sources.session.recorded_id,

@@ -22,7 +22,7 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected
 from balsad.balsadm.hosts.container_routes import ContainerRoutes, endpoints_from_here, is_isolated, listens_only_inside
-from balsad.balsadm.hosts.detection import configured_host
+from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.files import read_file
 from balsad.balsadm.hosts.local_clusters import (
     InstalledMember,
@@ -97,12 +97,22 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         source=first.source,
         peer_urls=first.server.peer_urls,
         has_data=os.path.isdir(f"{first.server.data_dir}/member"),
+        obstacle=None if first.is_configured or first.is_running else _start_obstacle(first.server),
         initial_endpoints=tuple(url for url in initial if url not in endpoints),
     )
     # Behind address translation, a peer URL does not show that its member is here.
     here = {member.server.name: "" for member in members if member.is_running}
     connection = replace(given, endpoints=endpoints, detected=detected, ssh_by_member=here)
     return _with_files(connection, client_files(first.server, machine_of(MemberHost(name=first.server.name))))
+
+
+def _start_obstacle(server: EtcdServer) -> Problem | None:
+    """Such as an environment file that was deleted."""
+    try:
+        supervisor_of(MemberHost(name=server.name, service=server.unit)).require_startable()
+    except Problem as problem:
+        return problem
+    return None
 
 
 def _stored_endpoints(server: EtcdServer) -> list[str]:

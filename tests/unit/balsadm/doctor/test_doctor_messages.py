@@ -123,6 +123,7 @@ FATAL = [
     ("cannot access data directory: open /d/.touch: permission denied", "data-dir-not-accessible"),
     ("etcd.service: Failed at step EXEC spawning /usr/local/bin/etcd: Permission denied", "unit-not-started"),
     ("etcd.service: Main process exited, code=exited, status=217/USER", "unit-not-started"),
+    ("cannot access data directory: open /d/.touch: read-only file system", "read-only-disk"),
     ("panic: removed all voters", "no-voter-left"),
     ("panic: no lessor to attach lease", "lease-without-lessor"),
     ('"msg":"discovery failed","error":"membership: too many learner members in cluster"', "learners-at-start"),

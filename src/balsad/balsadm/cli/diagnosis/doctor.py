@@ -100,7 +100,8 @@ def report_failure(output: Output, report: Report, findings: Sequence[Finding]) 
         output.record_failure(failure)
         output.note(text_id, **failure.facts)
         if not report.members and failure.code != USAGE:
-            output.note("situation.not-found")
+            reason = report.facts.local_obstacle
+            output.note("situation.not-startable" if reason else "situation.not-found", reason=reason)
     for finding in findings:
         if any(part.id == "no-leader" for part in (finding, *finding.symptoms)):
             output.findings[-1]["cause"] = {"id": finding.id, "about": finding.about}

@@ -67,6 +67,8 @@ TEXTS: Final[dict[str, str]] = {
     "do.database-missing": _SALVAGE,
     "means.write-failed": "The member stopped because it could not write to its data dir. The same log line has the operating system's error.",
     "do.write-failed": "Check the disk with `df -h DIR` and `dmesg`, then start the member again.",
+    "means.read-only-disk": "The file system is read-only. The kernel remounts it that way after a disk error, and a unit can restrict it.",
+    "do.read-only-disk": "Read `dmesg` and `findmnt -T DIR`. After a disk error, check the file system before you mount it writable again. If it is mounted writable, add the directory to the unit's `ReadWritePaths=`.",
     "means.file-system-damaged": "The kernel found that the file system of the data dir is damaged.",
     "do.file-system-damaged": "Read `dmesg`. Stop the member, unmount the file system and repair it with `fsck` or `xfs_repair`. Then replace the member's data with `balsadm recover member NAME`, or run `balsadm recover data` if no healthy member is left.",
     "means.out-of-memory": "The process ran out of memory, or exceeded the memory limit of its unit or container.",

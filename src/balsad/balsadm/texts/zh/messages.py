@@ -67,6 +67,8 @@ TEXTS: Final[dict[str, str]] = {
     "do.database-missing": _SALVAGE,
     "means.write-failed": "成员因无法写入数据目录而退出。同一行日志中有操作系统的错误信息。",
     "do.write-failed": "用 `df -h DIR` 和 `dmesg` 检查磁盘，然后重新启动成员。",
+    "means.read-only-disk": "文件系统是只读的。磁盘出错后内核会把它重新挂载为只读，unit 也可能施加了限制。",
+    "do.read-only-disk": "请查看 `dmesg` 和 `findmnt -T DIR`。如果磁盘出过错，先检查文件系统，再重新挂载为可写。如果它已挂载为可写，请把该目录加入 unit 的 `ReadWritePaths=`。",
     "means.file-system-damaged": "内核发现数据目录所在的文件系统已损坏。",
     "do.file-system-damaged": "查看 `dmesg`。停止成员，卸载文件系统，用 `fsck` 或 `xfs_repair` 修复。然后用 `balsadm recover member NAME` 替换该成员的数据；如果已没有健康的成员，运行 `balsadm recover data`。",
     "means.out-of-memory": "进程内存耗尽，或超出了其 unit 或容器的内存限制。",
