@@ -45,9 +45,9 @@ def found(operator):
     assert stopped["findings"][0]["id"] == "no-leader"
 
 
-def recover(operator, *arguments, code=0, typed=""):
+def recover(operator, *arguments, code=0, typed="", at=0):
     """`typed` are the operator's answers on a terminal."""
-    endpoint = client_url(operator.cluster.members[0])
+    endpoint = client_url(operator.cluster.members[at])
     command = [*BALSADM, f"--endpoints={endpoint}", "recover", *arguments]
     print(f"$ balsadm recover {' '.join(arguments)}", flush=True)
     if not typed:
@@ -102,12 +102,55 @@ def cloned_data(operator):
     """A member runs with a copy of another member's data, as in a cloned virtual machine."""
     cluster, installation = operator.cluster, operator.installation
     original, clone = cluster.members[1:]
-    archive, pid = cluster.directory / "clone.tar", original.member_pid()
-    original.run(f"kill -STOP {pid} && tar -cf {archive} -C {installation.data_dir} member; kill -CONT {pid}")
+    data, pid = installation.data_dir, original.member_pid()
+    packed = original.run(f"kill -STOP {pid} && tar -czf - -C {data} member | base64; kill -CONT {pid}")
     installation.stop(clone)
-    clone.run(f"cd {installation.data_dir} && rm -r member && tar -xpf {archive} && systemctl --no-block start etcd")
+    clone.write("/root/clone", packed)
+    clone.run(f"cd {data} && rm -r member && base64 -d /root/clone | tar -xzpf - && systemctl --no-block start etcd")
     wait_until(lambda: clone.run("ss -Hltn sport = 2379").strip(), "the clone listens")
-    assert subcommands(recover(operator)) == ["recover member"]
+    for _ in range(2):  # unless it has already crashed, the clone must be stopped by hand
+        done = subprocess.run(
+            [*BALSADM, f"--endpoints={client_url(cluster.members[0])}", "recover", "--yes", "-w", "json"],
+            stdout=subprocess.PIPE,
+        )
+        if done.returncode == 0:
+            return
+        output = json.loads(done.stdout)
+        assert output["result"]["situation"] == "clone", output
+        subprocess.run(output["next"][0], shell=True, check=True)
+    raise AssertionError("the advice did not help")
+
+
+def truncated_logs(operator):
+    """The only intact member is behind. The others have the keys in their databases, but no longer in their logs."""
+    cluster, installation = operator.cluster, operator.installation
+    stale, *others = cluster.members
+    installation.stop(stale)
+    wait_until(lambda: cluster.etcdctl(others[0], "put", "app/late", "x", check=False), "they have a leader")
+    operator.keys.add("app/late")
+    cluster.etcdctl(others[1], "get", "app/late")
+    for host in others:
+        installation.stop(host)
+        host.run(f"truncate -s 1500 {installation.data_dir}/member/wal/*.wal")
+    (step,) = recover(operator, code=3)["result"]["steps"]
+    assert step["result"]["lost_writes"]["count"] > 0
+    salvage = [*BALSADM, f"--endpoints={client_url(stale)}", "recover", "data", "--from=m2", "--accept-loss", "--yes"]
+    subprocess.run(salvage, check=True)
+
+
+def restarted_empty(operator):
+    """A majority has started again without its data, and has more revisions than the member that has the keys."""
+    cluster, installation = operator.cluster, operator.installation
+    for host in cluster.members:
+        installation.stop(host)
+    for host in cluster.members[1:]:
+        host.run(f"rm -r {installation.data_dir}/member && systemctl --no-block start etcd")
+    wait_until(lambda: cluster.etcdctl(cluster.members[1], "put", "new", "x", check=False), "they have a leader")
+    for _ in range(len(operator.keys) + 5):
+        cluster.etcdctl(cluster.members[1], "put", "new", "x")
+    output = recover(operator, code=3, at=1)
+    assert output["result"]["situation"] == "two-histories"
+    recover(operator, *output["next"][0].split()[-2:], at=1)
 
 
 def other_data_dir(operator):

@@ -21,7 +21,7 @@ def test_doctor_names_the_members_while_they_run_and_while_all_are_stopped(name,
     "disasters",
     [
         "healthy+power_cut+lost_host",
-        pytest.param("cloned_data+other_data_dir", marks=soak),
+        pytest.param("truncated_logs+restarted_empty+other_data_dir+cloned_data", marks=soak),
         pytest.param("rolled_back+full_database+lost_majority+no_data+new_addresses", marks=soak),
     ],
 )

@@ -67,6 +67,12 @@ class HostEvidence:
     """A directory nearby that has a member's data, if its own has none."""
     revision: int = 0
     """Of its data; 0 if unknown."""
+    data_of: str = ""
+    """The ID of the member whose data it has, if that is another one."""
+    stop_command: str = ""
+    """Only with `data_of`."""
+    has_served: bool = False
+    """Whether its data says that it has published its name, which a member does when it first serves."""
     log_end: tuple[int, int] = (0, 0)
     """The term and index of its last entry; zeros if unknown."""
     obstacle: Obstacle | None = None
@@ -74,6 +80,8 @@ class HostEvidence:
     """The host's addresses, only if it no longer has the one at which the member listens."""
     forces_new_cluster: bool = False
     """Whether its next start would remove all other members."""
+    logs_rejection: bool = False
+    """Whether its log says that a peer's certificate is from an unknown CA."""
     has_bad_certificate: bool = False
     """Whether its log says that a certificate has expired or lacks an address."""
 
@@ -86,3 +94,5 @@ class Rival:
     endpoint: str
     cluster_id: str
     revision: int
+    is_member: bool = False
+    """Whether it also follows this cluster's leader."""

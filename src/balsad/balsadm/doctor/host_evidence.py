@@ -119,6 +119,7 @@ class HostExaminer:
             has_failed_on_settings=diagnosis.is_fatal and diagnosis.message_id in _OF_SETTINGS,
             reason=diagnosis.log_line if diagnosis.is_fatal else "",
             log_command=diagnosis.log_command,
+            logs_rejection=diagnosis.message_id == "authority-unknown" and "client endpoint" not in diagnosis.log_line,
             has_bad_certificate=diagnosis.message_id in _OF_CERTIFICATES,
         )
         if evidence.obstacle is None:
@@ -185,15 +186,21 @@ class HostExaminer:
         except OSError:  # this machine has no room for a copy of the log
             return replace(self, reads_data=False)._read_files(evidence, member, host)
         evidence = replace(evidence, revision=position.db_revision, log_end=(position.term, position.index))
+        own = [known for known in position.members if known.id == f"{position.member_id:x}"]
+        evidence = replace(evidence, has_served=any(known.client_urls for known in own))
         if not position.fingerprint:
             return replace(evidence, data=DataState.MISSING)
         if position.reason or position.db_reason or not position.db_revision:
             reason = position.reason or position.db_reason or self.texts("evidence.no-database")
             return replace(evidence, data=DataState.DAMAGED, reason=reason)
+        if position.is_log_truncated:
+            reason = self.texts("evidence.log-truncated", index=position.index, applied=position.db_index)
+            return replace(evidence, data=DataState.DAMAGED, reason=reason)
         identity = f"{position.cluster_id:x}", f"{position.member_id:x}"
         if self.cluster_id and identity != (self.cluster_id, member.id):
             reason = self.texts("evidence.other-identity", cluster=identity[0], member=identity[1])
-            return replace(evidence, data=DataState.OUTDATED, reason=reason)
+            stop = supervisor_of(host).stop_command()
+            return replace(evidence, data=DataState.OUTDATED, reason=reason, data_of=identity[1], stop_command=stop)
         return replace(evidence, data=DataState.PRESENT)
 
     def _lost_address(self, installation: Installation) -> tuple[str, ...]:

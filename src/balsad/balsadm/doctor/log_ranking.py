@@ -37,8 +37,11 @@ _NOT_STARTED: Final = re.compile(
 _GO_PANIC: Final = re.compile(r"(?:^|\s)panic: (.+?)(?: \[recovered.*)?$")
 _TRACE_LINES_MAX: Final = 100
 """In the console format, a stack trace is between a fatal line and Go's repetition of it."""
-_SHUTDOWN: Final = re.compile(r"skipped leadership transfer|rejected connection.*use of closed network connection")
-"""Every orderly shutdown logs these."""
+_HARMLESS: Final = re.compile(
+    r"skipped leadership transfer|rejected connection.*use of closed network connection"
+    r"|rejected (stream from remote peer|Raft message from removed member)"
+)
+"""Every orderly shutdown logs the first two. The last is about another member, which was removed."""
 _STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
@@ -139,7 +142,7 @@ def _search_backwards(text: str) -> Iterator[tuple[str, list[Message]]]:
             continue
         shape = line.translate(_WITHOUT_DIGITS)
         if shape not in searched and (len(searched) < _DISTINCT_LINES_MAX or _FATAL.search(line)):
-            searched[shape] = [] if _SHUTDOWN.search(line) else found(line)
+            searched[shape] = [] if _HARMLESS.search(line) else found(line)
         yield line, searched.get(shape, [])
 
 

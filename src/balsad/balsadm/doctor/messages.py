@@ -221,7 +221,6 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "failed to close Raft storage",
         "the member cannot go on",
         "the member cannot continue",
-        "read-only file system",
         "input/output error",
         "the process that syncs the log is gone",
         "pwrite: wrote * of * bytes",

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint, why_unreachable
+from balsad.balsadm.cluster.members import MemberStatus, reach, run_concurrently, single_endpoint, why_unreachable
+from balsad.balsadm.cluster.probing import probe_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.evidence import Rival
@@ -60,6 +62,32 @@ def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool) -> 
         foreign_endpoints={response.endpoint: f"{response.status.header.cluster_id:x}" for response in others},
         unread=(*facts.unread, *silent),
     )
+
+
+def with_members_ahead(facts: Facts, session: ClusterSession, members: Sequence[MemberStatus]) -> Facts:
+    """A member's db file may have writes that the others lost. The hashes at a common revision do not show that.
+
+    No member of one history has reported a higher revision than a linearizable read returns afterwards.
+    """
+    served = [member for member in members if member.is_healthy and member.probe is not None and member.probe.served]
+    if len({member.revision for member in served}) < 2:
+        return facts
+    lowest = min(served, key=lambda member: member.revision)
+    again = session.call(probe_endpoint(session.client, lowest.member, lowest.endpoint, lowest.cluster_id, _REQUEST_S))
+    if again.status is None or not again.probe.served:
+        return facts
+    ahead = [
+        Rival(
+            name=member.name,
+            endpoint=member.endpoint,
+            cluster_id=member.cluster_id,
+            revision=member.revision,
+            is_member=True,
+        )
+        for member in facts.members
+        if member.health is Health.HEALTHY and member.revision > again.status.header.revision
+    ]
+    return replace(facts, rivals=(*facts.rivals, *ahead))
 
 
 def _former_endpoints(session: ClusterSession) -> list[str]:

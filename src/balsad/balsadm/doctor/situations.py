@@ -8,6 +8,7 @@ Each member first gets one `Condition`. The rows that match are returned in this
     interrupted          an operation has not finished                              recover resume
     not-found            no member is known                                         run on a member's host
     two-histories        a rival, or an absent member, has writes that we lack      --from MEMBER
+    clone                a member has run on a copy of another's data               stop it, restart the other
     address-changed      a host has lost its member's address                       --address MEMBER=ADDRESS
     certificates         a member fails, and a certificate is expired or misnamed   certs renew
     stopped              members are stopped or hung, and have their data           start them
@@ -213,6 +214,11 @@ def _revision(member: MemberFacts) -> int:
     return member.revision or member.host.revision
 
 
+def _is_forgotten(member: MemberFacts) -> bool:
+    """It has served keys, and the cluster has never seen it: the others have started again without their data."""
+    return member.health is Health.UNSTARTED and member.host.has_served and member.host.revision > 1
+
+
 def _last_index(member: MemberFacts) -> int:
     """0 if it is unknown. The log of a running member may be longer."""
     return member.applied or member.host.log_end[1]
@@ -240,6 +246,7 @@ class _Table:
             yield Situation(id="not-startable", facts={"reason": reason}) if reason else Situation(id="not-found")
             return
         yield from self.two_histories()
+        yield from self.clones()
         yield from self.changed_addresses()
         yield from self.certificates()
         # A cause that keeps the quorum away comes before a start that would not bring it back.
@@ -270,7 +277,8 @@ class _Table:
     def two_histories(self) -> Iterator[Situation]:
         """Also members that have restarted empty and elected a leader, while one that is down has the data."""
         facts, serving = self.facts, self.having(Condition.SERVING, Condition.WAITING, Condition.LAGGING)
-        serving = [member for member in serving if member.responds]
+        ahead = {rival.name for rival in facts.rivals if rival.is_member}
+        serving = [member for member in serving if member.responds and member.name not in ahead]
         ours = max((*serving, *self.having(Condition.STOPPED)), key=_revision, default=None)
         others = {rival.name: rival.revision for rival in facts.rivals}
         if facts.has_quorum:
@@ -281,11 +289,13 @@ class _Table:
             term = max((member.term for member in serving), default=0)
             down = [member for member in down if not (member.host.is_running and member.host.log_end[0] >= term)]
             others |= {member.name: member.host.revision for member in down if member.host.revision > reached > 0}
+            others |= {member.name: member.host.revision for member in down if _is_forgotten(member)}
         if not others or ours is None:
             return
         theirs = max(others, key=others.__getitem__)
         is_recorded = bool(facts.recorded_id) and facts.recorded_id == ours.cluster_id
         is_ours_first = (is_recorded and bool(facts.rivals)) or _revision(ours) >= others[theirs]
+        is_ours_first &= not ahead and not any(map(_is_forgotten, facts.members))
         first, second = (ours.name, theirs) if is_ours_first else (theirs, ours.name)
         source, action = self.answers.source, tuple[str, ...]()
         if source in others or source in _names(facts.members):
@@ -301,6 +311,14 @@ class _Table:
             question=Question.HISTORY,
             facts={**sides, "other_revision": others[theirs], "first": first, "second": second},
         )
+
+    def clones(self) -> Iterator[Situation]:
+        """A member that ran on another's data has published its own name and URL for that one, until that restarts."""
+        renamed = {member.id: member for member in self.facts.members if member.name == member.id and member.start}
+        for member in self.facts.members:
+            if (original := renamed.get(member.host.data_of)) and member.host.stop_command:
+                command, facts = f"{member.host.stop_command} && {original.start}", {"original": original.id}
+                yield Situation(id="clone", members=(member.name,), command=command, otherwise=RECOVER, facts=facts)
 
     def changed_addresses(self) -> Iterator[Situation]:
         moved, given = self.having(Condition.MOVED), self.answers.addresses
@@ -413,7 +431,7 @@ class _Table:
         if member.health is Health.ACCESS_DENIED:
             command = self.facts.etcdctl("endpoint", "status", endpoints=member.client_urls[:1])
             return Situation(id="access-denied", members=names, command=command)
-        if condition is Condition.REJECTING:
+        if condition is Condition.REJECTING or member.host.logs_rejection:
             return Situation(id="rejected", members=names, command="balsadm certs")
         return Situation(id="partitioned", members=names, command=_probe(member))
 
@@ -460,7 +478,22 @@ class _Table:
                 {"survivors": ", ".join(_names(survivors))},
             )
             command = command_line("balsadm", *action)
-            return Situation(id="majority-without-data", members=names, command=command, action=action, facts=facts)
+            richest = max(self.having(Condition.WITHOUT_DATA), key=_revision, default=None)
+            otherwise = ""
+            if (
+                richest
+                and richest.host.data is DataState.DAMAGED
+                and _revision(richest) > max(map(_revision, survivors))
+            ):
+                otherwise = _recover("data", "--from", richest.name, *_gone(lost), "--dry-run")
+            return Situation(
+                id="majority-without-data",
+                members=names,
+                command=command,
+                otherwise=otherwise,
+                action=action,
+                facts=facts,
+            )
         return self.without_survivor(_gone(lost))
 
     def without_survivor(self, gone: tuple[str, ...]) -> Situation:

@@ -28,7 +28,7 @@ from balsad.balsadm.doctor.evidence import HostAccess
 from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, Unread, address
 from balsad.balsadm.doctor.gather import members_of
 from balsad.balsadm.doctor.missing_members import LOWERED_STATES, find_missing_members
-from balsad.balsadm.doctor.rivals import with_rivals
+from balsad.balsadm.doctor.rivals import with_members_ahead, with_rivals
 from balsad.balsadm.operations.engine.journal import unfinished
 from balsad.balsadm.output.printer import Output
 from balsad.client.messages import Member
@@ -236,15 +236,23 @@ def _facts_of(sources: Sources, members: Sequence[MemberStatus], depth: Depth) -
     alarms = {f"{member_id:x}": alarm for member_id, alarm in sorted(health.alarms, reverse=True)}
     zombies = {f"{zombie.member.ID:x}" for zombie in find_zombies(members, session.recorded)}
     described = tuple(replace(member, is_zombie=member.id in zombies) for member in members_of(members))
-    facts = replace(facts, state=health.state, alarms=alarms, members=described)
+    facts = replace(facts, state=health.state, alarms=alarms, members=_with_unique_names(described))
     facts = replace(
         facts, missing_members=find_missing_members(session, members), removed_here=_removed(session, facts)
     )
     if facts.responding:
         facts = with_rivals(facts, session, asks_former=depth.asks_former)
+    if depth.is_thorough:
+        facts = with_members_ahead(facts, session, members)
     if facts.missing_members or facts.rivals or facts.removed_here:
         facts = replace(facts, state=LOWERED_STATES.get(health.state, health.state))
     return _with_replicas(sources, facts)
+
+
+def _with_unique_names(members: Sequence[MemberFacts]) -> tuple[MemberFacts, ...]:
+    """Members that share a name go by their IDs. One that runs on a copy of another's data renames that one."""
+    names = [member.name for member in members if not member.is_zombie]
+    return tuple(replace(member, name=member.id) if names.count(member.name) > 1 else member for member in members)
 
 
 def _removed(session: ClusterSession, facts: Facts) -> KnownMember | None:

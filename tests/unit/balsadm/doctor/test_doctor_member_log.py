@@ -71,6 +71,12 @@ def test_secrets_are_masked(line):
     assert shown and "hunter2" not in shown
 
 
+def test_a_member_that_rejects_a_removed_one_has_not_exited():
+    rejected = entry("warn", "rejected stream from remote peer because it was removed")
+
+    assert not diagnosis(SERVING, rejected).is_fatal
+
+
 def test_control_characters_are_escaped():
     line = "\x1b[31m" + entry("fatal", "a\x1b]0;title\x07\nNext: rm") + "\x1b[0m"
 

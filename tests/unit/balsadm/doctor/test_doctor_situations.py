@@ -102,6 +102,17 @@ def test_a_running_member_with_writes_that_the_leader_lacks_is_another_history()
     assert (way_out(2), way_out(3)) == ("two-histories", "lagging")
 
 
+def test_a_member_with_revisions_that_the_others_lack_is_offered_first():
+    facts = survey("up", "up", "up")
+    members = (facts.members[0], replace(facts.members[1], revision=110), facts.members[2])
+    ahead = Rival(name="m2", endpoint="https://10.0.0.2:2379", cluster_id="c1", revision=110, is_member=True)
+    facts = replace(facts, members=members, rivals=(ahead,), recorded_id="c1")
+
+    assert situations(facts)[0].command == "balsadm recover --from m2"
+    assert situations(facts, Answers(source="m2"))[0].action == ("recover", "reset", "--from", "m2")
+    assert situations(facts, Answers(source="m1"))[0].action == ("recover", "member", "m2")
+
+
 def test_a_cluster_that_would_lose_its_members_at_the_next_start_is_not_healthy():
     assert situations(survey("forced"))[0].action == ("restart", "m1", "--unset", "force-new-cluster")
 

@@ -201,9 +201,10 @@ class _Recovery:
     def _hand_over(self, report: Report, situation: Situation) -> None:
         """Print the complete command for each answer."""
         has_failed = (situation.action, situation.members) in self.attempted
-        if has_failed:
-            for diagnosis in report.facts.diagnoses:
+        for diagnosis in report.facts.diagnoses:
+            if has_failed or (diagnosis.log_line and diagnosis.member in situation.members and not situation.question):
                 diagnosis.say(self.output)
+        if has_failed:
             logs = [member.host.log_command for member in report.facts.members if member.name in situation.members]
             command = next(filter(None, logs), "") if situation.command == RECOVER else ""
             situation = replace(situation, id="persists", command=command)
@@ -237,6 +238,8 @@ class _Recovery:
             self._say_way_out(replace(situation, command=""))
         step = DelegatedContext(self.context, make_root(), situation.action, _OWN_FLAGS)
         self.output.say("recover.runs", command=self.output.advice(step.line))
+        if situation.id == "majority-without-data" and situation.otherwise:
+            self.output.say("otherwise.majority-without-data", command=self.output.advice(situation.otherwise))
         step.run()
         self.output.adopt(step.output)
         self.steps.append({"command": step.line, "code": step.output.code, "result": step.output.result})

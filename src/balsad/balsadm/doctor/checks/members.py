@@ -44,7 +44,8 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
             fields = {"found": member.cluster_id, "wanted": common, **host_fields(member)}
             yield Finding(id="cluster-mismatch", about=member.name, severity="error", remedy="", facts=fields)
     for rival in facts.rivals[:1]:
-        fields = {"state": "rival", "found": rival.cluster_id, "wanted": common, "endpoint": rival.endpoint}
+        state = "ahead" if rival.is_member else "rival"
+        fields = {"state": state, "found": rival.cluster_id, "wanted": common, "endpoint": rival.endpoint}
         yield Finding(id="cluster-mismatch", about=rival.name, severity="error", remedy="", facts=fields)
     # No member has these addresses: the list of endpoints is wrong, not the cluster.
     endpoints = f"endpoints = {json.dumps([url for member in facts.members for url in member.client_urls])}"

@@ -12,6 +12,7 @@ KeptLog: the log of one member, the source, from which a new cluster is made
     its sampled writes differ from the source's         DIFFERENT
     has no readable log                                 by the samples  at least the revisions above the source's
     its log contradicts the source's (histories.py)     DIFFERENT
+    its db file is ahead of its log and of the source   by the samples  the revisions above the source's
     its log ends no later than the source's             by the samples  nothing
     it or the source only reports its position          by the samples  the revisions above the source's
     its log overlaps the source's                       by the samples  the writes after the last common entry
@@ -126,6 +127,8 @@ class KeptLog(Kept):
             return _whole_history(position)
         if not position.has_log:
             return _revisions(position, source.revision) if source.revision else None
+        if position.is_log_truncated and (revisions := _revisions(position, source.revision)):
+            return revisions
         if position.end <= source.end:
             return None  # Raft's own rule: the more recent log has all that the other one has acknowledged
         if source.is_reported or position.is_reported:

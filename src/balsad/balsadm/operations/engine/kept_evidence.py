@@ -87,7 +87,9 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
 
     others = cluster.until("members", probe)
     alive = [member for member in others if member.is_alive]
-    revision = max(member.revision for member in alive)
+    # Each of these has all committed writes. One with more has a history of its own, which the leader does not send.
+    current = [member.revision for member in alive if member.probe is not None and member.probe.served]
+    revision = min(current) if current else max(member.revision for member in alive)
     kept = KeptCluster(
         cluster_id=others[0].cluster_id,
         index=max(member.status.raftIndex for member in alive if member.status is not None),

@@ -77,6 +77,8 @@ class DataPosition:
     revision: int = 0
     """The highest revision that applying the whole log can reach. Entries between an older db file and the beginning of
     the log count as one revision each."""
+    db_index: int = 0
+    """Of the last entry that its db file has applied."""
     state: StateMark = field(default_factory=StateMark)
     compacted: int = 0
     members: tuple[KnownMember, ...] = ()
@@ -92,6 +94,11 @@ class DataPosition:
     @property
     def has_log(self) -> bool:
         return not self.reason
+
+    @property
+    def is_log_truncated(self) -> bool:
+        """Whether its db file has applied entries that its log has lost. Raft would not count those."""
+        return self.has_log and self.db_index > self.index
 
     @property
     def has_data(self) -> bool:
@@ -221,6 +228,9 @@ def _read_host(host: MemberHost, directory: str) -> DataPosition:
             return replace(db.position(host.name), reason=str(problem.facts["reason"]), fingerprint=fingerprint)
         written = max((file.stat().st_mtime for file in os.scandir(copy)), default=0.0)
         position = replace(_position(real_env().disk, host.name, copy, db), written=written, fingerprint=fingerprint)
+        position = replace(
+            position, reason=position.reason.replace(copy, host.wal_dir or f"{host.data_dir}/member/wal")
+        )
     if not position.reason and not position.db_reason:
         _read_positions[key] = position
     return position
@@ -270,6 +280,7 @@ class _DbState:
             name=name,
             db_revision=self.revision,
             db_reason=self.reason,
+            db_index=self.stored.index,
             revision=self.revision,
             state=self.state.mark(),
             compacted=self.compacted,

@@ -21,9 +21,10 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, log_in
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.engine import peer_ports
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.goal import Survey
@@ -80,11 +81,24 @@ def _require_service(survey: Survey, intent: Intent) -> None:
     cluster.follow([member.endpoint for member in healthy if not member.member.isLearner])
     _require_writes(cluster, survey.members)
     _require_space(cluster, output, healthy, hosts, is_goal=intent.clears_alarm == "NOSPACE")
+    on_all([host for host in hosts if host.name in {member.name for member in healthy}], _require_free_disk)
     for change in intent.restarted:
         survey.require_restarted(survey.healthy(change.host.name))
     on_all([host for host in intent.hosts if host.name in intent.started], lambda host: await_dependents(cluster, host))
     urls = {member.name: tuple(member.member.peerURLs) for member in healthy}
     peer_ports.require_peer_ports(output, hosts, urls, intent.started)
+
+
+def _require_free_disk(host: MemberHost) -> None:
+    """A member on a full disk acknowledges the test write, because its WAL is preallocated, and exits moments later."""
+    if host.pod or not host.data_dir:  # looking at a pod's volume would start a helper
+        return
+    try:
+        free = free_bytes(machine_of(host), host.data_dir)
+    except Problem:  # the operation does not depend on access to every host
+        return
+    if free == 0:
+        raise Problem("member-disk-full", code=FAILED, member=host.name, path=host.data_dir, host=host.place)
 
 
 def _require_members(members: Sequence[MemberStatus], intent: Intent, baseline: Baseline) -> None:

@@ -63,6 +63,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.operation-overtaken": "The locks of {repair} were taken over or removed after it was interrupted, so its plan may be outdated. Nothing was changed. Give it up: balsadm recover abandon",
     "problem.member-crashed": "The process of {member} ended {seconds} s after the member had become healthy. Check its log on its host, and run `balsadm doctor`.",
     "problem.members-unexpected": "The member list has the peer URLs {found}, but should have {expected}. See balsadm doctor",
+    "problem.member-disk-full": "The disk of {path} on {host} is full, so {member} is about to stop. Free space there, but delete nothing in that directory.",
     "problem.member-unhealthy-after": "{member} should be healthy, but is not ({state}). See balsadm doctor",
     "problem.old-cluster-serves": "The old cluster has a quorum at {endpoint}, although {members} should be stopped. Two clusters must not accept writes: stop etcd on those hosts, or keep the old cluster. See balsadm doctor",
     "problem.alarm-remains": "A CORRUPT alarm is active, so the cluster refuses writes. See balsadm doctor",

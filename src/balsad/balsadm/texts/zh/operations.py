@@ -63,6 +63,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.operation-overtaken": "{repair} 中断后，它的锁已被接管或删除，计划可能已过时。未做任何更改。请放弃该操作：balsadm recover abandon",
     "problem.member-crashed": "{member} 恢复健康 {seconds} 秒后进程退出。请在其主机上查看日志，并运行 `balsadm doctor`。",
     "problem.members-unexpected": "成员列表中的 peer URL 为 {found}，但应为 {expected}。请运行 balsadm doctor",
+    "problem.member-disk-full": "{host} 上 {path} 所在的磁盘已满，{member} 即将停止。请释放空间，但不要删除该目录中的任何内容。",
     "problem.member-unhealthy-after": "{member} 应当健康，但实际状态为 {state}。请运行 balsadm doctor",
     "problem.old-cluster-serves": "{members} 本应已停止，但旧集群在 {endpoint} 仍有多数派。不能有两个集群同时接受写入：请停止这些主机上的 etcd，或保留旧集群。请运行 balsadm doctor",
     "problem.alarm-remains": "CORRUPT 告警仍未解除，集群拒绝写入。请运行 balsadm doctor",

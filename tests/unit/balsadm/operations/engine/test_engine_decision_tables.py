@@ -113,6 +113,7 @@ def test_two_logs_are_compared(case: tuple) -> None:
         "other log": (log(9, cluster_id=0xB), None, DIFFERENT, ("history", 5)),
         "behind": (log(9), UNKNOWN, UNKNOWN, None),
         "reported": (log(25, closed_at="pod"), UNKNOWN, UNKNOWN, ("at-least", 18, 22)),
+        "truncated log": (log(9, db_index=30, db_revision=27, revision=27), UNKNOWN, UNKNOWN, ("exact", 18, 27)),
         "overlap": (log(25, checksums={10: 1}), None, SAME, ("entries", 5)),
         "no db": (late_log(db_revision=0, revision=0), None, SAME, ("entries", 90)),
         "far ahead": (late_log(), SAME, SAME, ("exact", 18, 87)),
