@@ -1,8 +1,10 @@
 """The rules by which the random operator judges missing writes, and balsadm's statements about them."""
 
+from contextlib import nullcontext
+
 import pytest
 
-from tests.kit.random_operator.ledger import NO_LOSS, Claim, Ledger, Write
+from tests.kit.random_operator.ledger import NO_LOSS, Claim, Ledger, ObjectChange, Write
 from tests.kit.random_operator.oracle import encode
 from tests.kit.random_operator.statements import Message, claims_in
 
@@ -67,3 +69,24 @@ def test_a_false_statement_is_a_violation(ledger, claim, violation):
 def test_an_unknown_statement_about_lost_writes_is_a_violation():
     with pytest.raises(AssertionError, match="cannot check"):
         claims_in([Message("loss.unheard-of", {}, "")], 1)
+
+
+@pytest.mark.parametrize(
+    ("found", "is_announced", "violation"),
+    [
+        ({"user new"}, True, "has lost acknowledged writes"),
+        ({"user old"}, False, "no statement announced"),
+        ({"user old"}, True, ""),
+        ({"user old", "user new"}, False, ""),
+    ],
+)
+def test_a_user_may_be_missing_only_if_it_is_dispensable_and_announced(found, is_announced, violation):
+    ledger = Ledger()
+    ledger.object_changes.append(ObjectChange("user old", exists=True))
+    ledger.dispense_with_later_writes()
+    ledger.object_changes.append(ObjectChange("user new", exists=True))
+    if is_announced:
+        ledger.announce_objects()
+
+    with pytest.raises(AssertionError, match=violation) if violation else nullcontext():
+        ledger.compare_objects("m1", found)

@@ -30,10 +30,23 @@ SEEDS = {
     "restore-after-a-package-update": 118,
     "restore-after-a-package-update-2": 208,
 }
+OUTAGE_SEEDS = {
+    "new-address": 2,
+    "unmounted-disk-without-records": 3,
+    "all-stopped-without-records": 6,
+    "lost-host": 7,
+    "restore-drops-a-user": 10,
+    "lost-majority-without-records": 12,
+}
 
 
 @pytest.mark.parametrize("seed", SEEDS.values(), ids=SEEDS.keys())
 def test_a_seed_on_thread_hosts(seed, tmp_path):
+    sandbox.run(f"threads,{seed}-{seed},tasks", tmp_path, 900, body=PROGRAM)
+
+
+@pytest.mark.parametrize("seed", OUTAGE_SEEDS.values(), ids=OUTAGE_SEEDS.keys())
+def test_the_printed_commands_end_an_outage(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
 
 

@@ -1,4 +1,7 @@
-"""Inside the sandbox: `python -m tests.kit.random_operator threads|real,FIRST-LAST[,PLANTED] DIRECTORY`."""
+"""Inside the sandbox: `python -m tests.kit.random_operator threads|real,FIRST-LAST[,PLANTED|tasks] DIRECTORY`.
+
+With `tasks`, a seed chooses only from tasks.py and always has a cluster file, so that a new outage does not change it.
+"""
 
 import gc
 import logging
@@ -20,17 +23,19 @@ SITES = {"threads": thread_site, "real": real_site}
 TASK_COUNT = 2
 
 
-def play(kind, seed, directory, planted):
+def play(kind, seed, directory, variant):
     """Returns the violation, or an empty string."""
     random, violation, began = Random(seed), "", time.time()
     directory.mkdir()
     try:
         with SITES[kind](directory, random) as site:
-            operator = RandomOperator(site, random, planted)
-            if planted:
-                operator.play(1, PLANTED[planted].task, PLANTED[planted].fault)
+            if planted := PLANTED.get(variant):
+                RandomOperator(site, random, variant).play_planted(planted.task, planted.fault)
+            elif variant == "tasks":
+                RandomOperator(site, random).play(TASK_COUNT)
             else:
-                operator.play(TASK_COUNT)
+                operator = RandomOperator(site, random, variation=Random(f"variation {seed}"))
+                operator.play(TASK_COUNT, is_newcomer=seed % 3 == 0)
     except Exception as error:
         violation = repr(error)
         print(traceback.format_exc(-3))
@@ -40,17 +45,18 @@ def play(kind, seed, directory, planted):
 
 
 def main():
-    kind, span, planted = (*sys.argv[1].split(","), "")[:3]
+    kind, span, variant = (*sys.argv[1].split(","), "")[:3]
     (first, last), directory = map(int, span.split("-")), Path(sys.argv[2])
+    assert variant in ("", "tasks", *PLANTED), f"unknown variant: {variant}"
     logging.disable()  # the members' logs
     preload()
     gc.freeze()
     gc.set_threshold(20_000)
     if kind == "threads":
         prepare_sandbox(directory)
-    violations = (play(kind, seed, directory / str(seed), planted) for seed in range(first, last + 1))
-    if planted:
-        return 0 if any(re.search(PLANTED[planted].violation, violation) for violation in violations) else 1
+    violations = (play(kind, seed, directory / str(seed), variant) for seed in range(first, last + 1))
+    if variant in PLANTED:
+        return 0 if any(re.search(PLANTED[variant].violation, violation) for violation in violations) else 1
     return 1 if any(list(violations)) else 0
 
 

@@ -28,7 +28,7 @@ from balsad.balsadm.output.printer import Output
 from balsad.ctl.console import Console
 from tests.kit.random_operator import clock, shortcuts
 from tests.kit.random_operator.planted import ACTION, PLANTED, skip_step
-from tests.kit.random_operator.platform import ThreadHosts
+from tests.kit.random_operator.platform import ThreadHosts, enter_host
 from tests.kit.random_operator.statements import Message
 
 KILLED = -signal.SIGKILL
@@ -56,6 +56,10 @@ class Workstation:
     """The record of the members is beside it."""
     sabotage: tuple = ()
     """The arguments of `planted.skip_step`."""
+    host: str = ""
+    """The thread host that it is; empty for a machine without a member."""
+    environment: tuple = ()
+    """Pairs of a name and a value."""
 
 
 @dataclass
@@ -66,7 +70,9 @@ class Result:
     messages: list = field(default_factory=list)
     """What it has printed, or would have printed without `-w json`."""
     plan: list = field(default_factory=list)
-    """Those of the messages that came before the prompt and the first step."""
+    """Those of the messages that came before the last prompt, or else before the first step."""
+    printed: list = field(default_factory=list)
+    """The text of each message, finding and other line."""
 
 
 def preload():
@@ -79,8 +85,11 @@ def preload():
 
 
 def run_balsadm(workstation, arguments, on_event):
-    """`on_event(kind, subject)` gets "prompt", "operation", "begun", "done", and on thread hosts "start" and "stop"."""
-    (near, far), messages, plan_lengths = _FORKS.Pipe(), [], []
+    """`on_event(kind, subject)` gets "prompt", "operation", "begun", "done" and "ended".
+
+    On thread hosts, it also gets "start" and "stop".
+    """
+    (near, far), messages, printed, plan_length = _FORKS.Pipe(), [], [], None
     with near, tempfile.NamedTemporaryFile("r") as out, tempfile.NamedTemporaryFile("r") as log:
         child = _FORKS.Process(target=_main, args=(workstation, arguments, far, out.name, log.name, os.environ["PATH"]))
         child.start()
@@ -93,14 +102,17 @@ def run_balsadm(workstation, arguments, on_event):
                         kind, subject = near.recv()
                         if kind == "message":
                             messages.append(subject)
+                        elif kind == "text":
+                            printed.append(subject)
                         else:
-                            plan_lengths.append(len(messages))
+                            if kind == "prompt" or plan_length is None:
+                                plan_length = len(messages)
                             near.send(on_event(kind, subject))
                 child.join()
         finally:
             child.kill()
             child.join()
-        result = Result(child.exitcode, log.read(), messages=messages, plan=messages[: min(plan_lengths, default=None)])
+        result = Result(child.exitcode, log.read(), messages=messages, plan=messages[:plan_length], printed=printed)
         assert "Traceback" not in result.log, result.log
         if result.code != KILLED:
             result.output = json.loads(out.read() or "{}")
@@ -116,7 +128,10 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
         "BALSAD_STATE_DIR": f"{workstation.directory}/{workstation.name}",
         "BALSAD_TIMING": workstation.timing,
         "PATH": path,
+        **dict(workstation.environment),
     }
+    if workstation.host:
+        enter_host(workstation.directory, workstation.host)
     socket.gethostname = lambda: workstation.name
     os.set_inheritable(pipe.fileno(), False)
     mutex = threading.Lock()
@@ -124,7 +139,7 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
     def report(kind, subject=""):
         with mutex:
             pipe.send((kind, subject))
-            if kind != "message":
+            if kind not in ("message", "text"):
                 pipe.recv()
 
     _report_progress(report)
@@ -143,7 +158,8 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
     if workstation.planted:
         for name, replacement in PLANTED[workstation.planted].replacements.items():
             patch(f"balsad.balsadm.operations.{name}", replacement).start()
-    with ThreadHosts(workstation.directory, report).registered() if workstation.has_thread_hosts else nullcontext():
+    hosts = ThreadHosts(workstation.directory, report, workstation.host)
+    with hosts.registered() if workstation.has_thread_hosts else nullcontext():
         console = Console(1, 2)
         code = run(console, ["-w", "json", *arguments])
         console.flush()
@@ -163,7 +179,9 @@ def _report_progress(report):
         write(journal, step, state, **facts)
         if step == PLAN:
             report("operation", facts["kind"])
-        if step != END and state in ("begun", "done"):
+        if step == END:
+            report("ended")
+        elif state in ("begun", "done"):
             report(str(state), step)
 
     def create_reporting_action(action, *, do, **options):
@@ -208,6 +226,15 @@ def _report_messages(report):
             send(f"finding.{finding.id}", {**finding.facts, "remedy": output.advice(finding.remedy)}, text)
         report_findings(output, *findings)
 
+    def reporting_text(method):
+        def print_and_report(output, text="", *style):
+            if not is_muted:
+                report("text", str(text))
+            method(output, text, *style)
+
+        return print_and_report
+
+    Output.line, Output.log = reporting_text(Output.line), reporting_text(Output.log)
     Output.say, Output.note = reporting(Output.say), reporting(Output.note)
     Output.muted, Output.report = mute, print_and_report_findings
 

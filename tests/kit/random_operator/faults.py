@@ -54,7 +54,7 @@ def hosts_return(operator, host):
     returning = operator.gone & set(operator.oracle.names())
     for name in returning:
         operator.hosts[name].power_on()
-    operator.gone -= returning
+    operator.gone.difference_update(returning)
     if returning:
         wait_until(lambda: not operator.oracle.defect(), "the cluster has recovered by itself", interval_s=0.5)
 
@@ -71,7 +71,7 @@ def disk_full(operator, host):
         if process and not host.process():
             host.start_if_enabled()  # it may have exited for lack of space
 
-    operator.unreliable.add(host.name)
+    operator.full_disks.add(host.name)
     return free_space
 
 

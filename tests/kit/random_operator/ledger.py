@@ -21,6 +21,13 @@ class Write(NamedTuple):
         return f"{b64decode(self.key).decode()}@{self.revision}"
 
 
+class ObjectChange(NamedTuple):
+    """A user, a role, a grant or a lease was created or deleted. That has no revision."""
+
+    name: str
+    exists: bool
+
+
 class Claim(NamedTuple):
     """A statement that the writes of these revisions are lost. An empty range says that none is."""
 
@@ -43,8 +50,13 @@ class Ledger:
         """In the order of their acknowledgement, without those that were lost legitimately."""
         self.unacknowledged = set()
         """Writes that have failed, and may have been applied all the same. Their revision is 0."""
+        self.object_changes = []
+        """Like `writes`."""
         self.is_dispensable = lambda write: False
         self._announced = set()
+
+    def history(self):
+        return {*self.writes, *self.object_changes}
 
     @property
     def revision(self):
@@ -54,12 +66,16 @@ class Ledger:
         """A statement covers the writes until the end of its command. A resumed operation must repeat it."""
         self._announced |= {write for write in self.writes if any(claim.covers(write) for claim in claims)}
 
+    def announce_objects(self):
+        """A plan has said that users, roles and leases may be lost, or that its statements do not cover them."""
+        self._announced.update(self.object_changes)
+
     def end_task(self):
         self.is_dispensable = lambda write: False
         self._announced.clear()
 
     def dispense_with_later_writes(self):
-        kept = set(self.writes)
+        kept = self.history()
         self.is_dispensable = lambda write: write not in kept
 
     def compare(self, name, rows, leases):
@@ -73,11 +89,24 @@ class Ledger:
                 lost.append(history.pop())
             assert history or row is None, f"{name} has a value or lease that was not written: {lost[-1]}, {row}"
             assert not row or not row[1] or row[1] in leases, f"{name} has lost the lease of {history[-1]}"
+        self._require_legitimate(name, lost)
+        self.writes = [write for write in self.writes if write not in lost]
+
+    def compare_objects(self, name, found):
+        """`found` has the names of one member's users, roles, grants and leases."""
+        lost = []
+        for subject in dict.fromkeys(change.name for change in self.object_changes):
+            history = [change for change in self.object_changes if change.name == subject]
+            while history and history[-1].exists != (subject in found):
+                lost.append(history.pop())
+        self._require_legitimate(name, lost)
+        self.object_changes = [change for change in self.object_changes if change not in lost]
+
+    def _require_legitimate(self, name, lost):
         needed = [write for write in lost if not self.is_dispensable(write)]
         assert not needed, f"{name} has lost acknowledged writes: {needed}"
         unannounced = [write for write in lost if write not in self._announced]
         assert not unannounced, f"{name} has lost writes that no statement announced: {unannounced}"
-        self.writes = [write for write in self.writes if write not in lost]
 
     def check_claims(self, claims, earlier_writes):
         """After a command that has succeeded, and a comparison. `earlier_writes` are those from before that."""

@@ -1,24 +1,29 @@
-"""One seed: a sequence of tasks, each with an unseen change and a fault. After a failure, it follows the advice."""
+"""One seed: a sequence of tasks, each with an unseen change and a fault.
+
+The operator types a command of its own only for a request, such as a restart. In an outage and after a failure, it runs
+only what balsadm has printed (advice.py).
+"""
 
 import os
 import re
 import shlex
 import time
-from collections import Counter
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from tests.kit.random_operator import changes, faults, tasks
+from tests.kit.random_operator import advice, changes, faults, outages, tasks
+from tests.kit.random_operator.advice import DOCTOR, Cause, Facts
 from tests.kit.random_operator.command import KILLED, Workstation, run_balsadm
 from tests.kit.random_operator.ledger import NO_LOSS, Claim
 from tests.kit.random_operator.oracle import Oracle, RequestFailed, majority
-from tests.kit.random_operator.statements import claims_in, claims_of_result
-from tests.kit.waiting import WaitTimeout, wait_for_success, wait_until
+from tests.kit.random_operator.statements import claims_in, claims_of_result, covers_objects
+from tests.kit.waiting import wait_for_success, wait_until
 
-ADVICE_MAX = 12
-"""The number of commands that may be needed after a failure."""
-RESUME, ABANDON, DOCTOR = "balsadm recover resume", "balsadm recover abandon", "balsadm doctor"
+COMMANDS_MAX = 5
+"""Until the cluster must be healthy. `doctor` counts, and so does the removal of a cause by hand."""
+RESUME, ABANDON = "balsadm recover resume", "balsadm recover abandon"
+_CHANGES_WITHOUT_RECORDS = {changes.nothing: 6, changes.add_member_by_hand: 1, changes.remove_member_by_hand: 1}
 
 
 class Site(NamedTuple):
@@ -29,16 +34,28 @@ class Site(NamedTuple):
     release: str
     timeout: str
     series: str = ""
+    client_variables: dict | None = None
+    """etcdctl's variables for the certificates, if balsadm cannot run on a member's host."""
+
+
+class DeadEndError(AssertionError):
+    """The printed commands have not repaired the cluster."""
+
+
+def _is_shell_command(item):
+    return isinstance(item, str) and not item.startswith("balsadm ")
 
 
 class RandomOperator:
-    def __init__(self, site, random, planted=""):
+    def __init__(self, site, random, planted="", variation=None):
+        """`variation` is a second source of choices: outages.py, and changes of users, roles and leases."""
+        self._variation, self.is_newcomer = variation, False
         self.site, self.hosts, self.random = site, site.hosts, random
         self.workstation = replace(site.workstation, planted=planted)
         self.oracle = Oracle(site.hosts, site.tls)
         self.timeout = [f"--timeout={site.timeout}"]
-        self.gone = set()
-        """The hosts that are lost for good."""
+        self.facts = Facts()
+        self.gone = self.facts.gone
         self.used = set()
         """The hosts and addresses that a member has had."""
         self.task_hosts = []
@@ -47,34 +64,67 @@ class RandomOperator:
         self.revision_before = 0
         self.unreliable = set()
         """The hosts whose members may exit by themselves."""
+        self.full_disks = set()
+        """If a member exits there, balsadm has not stopped it. Exit code 0 still requires it to be healthy."""
+        self._operation_count = 0
+        self._has_altered_hosts = False
+        self._running_at_prompt = set()
         self.is_outage_planned = self.has_begun = self._is_unfinished = False
         self._fault = self.remove_fault = None
         self._series = {}
         self._countdown = self._began = 0
         self._fingerprint = self._step_start = None
 
-    def play(self, task_count, task_name="", fault_name=""):
-        self.await_health()
-        self.used.update(self.oracle.names())
-        self.run_status()
+    def play(self, task_count, *, is_newcomer=False):
+        """A newcomer has no cluster file and no state, and meets only outages."""
+        self.is_newcomer = is_newcomer
+        self._meet_cluster()
         for _ in range(task_count):
-            change = changes.NO_CHANGE if task_name else self._change_unseen()
+            change = self._change_unseen()
+            self.change_objects()
             names, versions, task = self.oracle.names(), self.oracle.versions(), None
             self.record_series()
+            # An unfinished upgrade rules some operations out.
+            is_upgrading = versions[0] != versions[-1]
+            has_outage = self._variation and not (change.is_exclusive or is_upgrading)
+            has_outage = has_outage and (is_newcomer or self._variation.random() < (0.8 if self.gone else 0.35))
             while not task:
-                prepare = getattr(tasks, task_name) if task_name else self._choose_task(change, versions)
-                task, task_name = prepare(self, names), ""
-            task.may_fail |= versions[0] != versions[-1]  # an unfinished upgrade rules some operations out
-            fault = getattr(faults, fault_name) if fault_name else self._choose_fault(task, change)
+                prepare = self._choose(outages.OUTAGES) if has_outage else self._choose_task(change, versions)
+                task = prepare(self, names)
+            task.may_fail |= is_upgrading
+            fault = self._choose_fault(task, change)
             print(f"== {prepare.__name__} with the fault {fault.__name__}")
-            self.attempt(task, fault, names, change)
+            (self.repair if task.is_outage else self.attempt)(task, fault, names, change)
+
+    def play_planted(self, task_name, fault_name):
+        """The task's own command is run, because it has the safeguard that is disabled."""
+        self._meet_cluster()
+        names = self.oracle.names()
+        self.record_series()
+        if task := getattr(tasks, task_name)(self, names):
+            self.attempt(task, getattr(faults, fault_name), names)
+
+    def _meet_cluster(self):
+        self.await_health()
+        self.used.update(self.oracle.names())
+        if not self.is_newcomer:
+            self.run_status()
 
     def _change_unseen(self):
         while True:
-            make = self._choose(changes.CHANGES)
+            make = self._choose(_CHANGES_WITHOUT_RECORDS if self.is_newcomer else changes.CHANGES)
+            # These install members at the addresses, and with the programs, that the hosts had at first.
+            is_outdated = make in (changes.reinstall, changes.replace_programs, changes.start_neighbour)
+            if is_outdated and self._has_altered_hosts:
+                continue
             if change := make(self, self.oracle.names()):
                 print(f"== behind balsadm's back: {make.__name__}")
                 return change
+
+    def change_objects(self):
+        """Of users, roles and leases."""
+        if self._variation and self._variation.random() < 0.5:
+            self.oracle.change_objects(self.oracle.addresses()[0])
 
     def _choose_task(self, change, versions):
         if change.tasks and (change.is_exclusive or self.random.random() < 0.7):
@@ -146,12 +196,7 @@ class RandomOperator:
         self.is_outage_planned, self.task_hosts = False, names
         if self.random.random() < 0.15:
             self._run([*task.arguments, "--dry-run"])
-        candidates = sorted({*names, *task.members} - self.gone)
-        victim = self.hosts[self.random.choice([task.subject, ""]) or self.random.choice(candidates)]
-        self._fault, self.remove_fault = (fault, victim), None
-        self._countdown = self._choose_moment(fault)
-        if not self._countdown:
-            self._inject()
+        victim = self._arm(task, fault, names)
         processes = self.oracle.processes()
         dependents = {name: self.hosts[name].dependents() for name in task.members}
 
@@ -176,13 +221,98 @@ class RandomOperator:
         change.undo()
         if result.code or was_injected:
             self._follow_advice(task, result)
+        self._end_task()
+
+    def repair(self, task, fault, names, change=changes.NO_CHANGE):
+        """Meet an outage. A fault strikes the first command that changes anything, and the count then starts again."""
+        self.is_outage_planned, self.task_hosts = False, names
+        if self.is_newcomer:
+            self._log_in(names)
+        processes = self.oracle.processes()
+        dependents = {name: self.hosts[name].dependents() for name in set(names) - self.facts.lost}
+        victim = self._arm(task, fault, names)
+        is_undisturbed = fault in (faults.none, faults.wrong_clock)
+        try:
+            result = self._run_until_healthy(task, [], stops_at_fault=not is_undisturbed)
+        except DeadEndError:
+            if not (change.may_refuse or change.hides_password):
+                raise
+            change.undo()  # only now is the cluster repairable
+            change, result = changes.NO_CHANGE, self._run_until_healthy(task, [])
+        was_injected, self._fault = self._fault is None and not is_undisturbed, None
+        if was_injected and result.code == 0 and result.output["command"] == "recover":
+            self.check_success(tasks.Task(["recover"], self.oracle.names()), victim, processes, {})
+        if self.remove_fault:
+            self.remove_fault()
+        change.undo()
+        if was_injected:
+            self._follow_advice(task, result)
+        else:
+            members = self.oracle.names()
+            dropped = set(names) - set(members) - self.facts.lost - self.facts.stale
+            assert not dropped, f"{sorted(dropped)} are no longer members, although their hosts are not lost"
+            dependents = {name: units for name, units in dependents.items() if name in members}
+            self.check_success(tasks.Task(["recover"], members), None, processes, dependents)
+        self._end_task()
+
+    def _log_in(self, names):
+        """On a surviving member's host. Its cluster file does not exist, and its state is empty at the first login."""
+        name, variables = "ops4", {}
+        if self.site.client_variables is None:
+            name = self.random.choice(sorted(set(names) - self.facts.lost - self.facts.stale - self.facts.off))
+        else:
+            endpoints = ",".join(map(self._known_client_url, names))
+            variables = {**self.site.client_variables, "ETCDCTL_ENDPOINTS": endpoints}
+        host = "" if variables else name
+        print(f"== on {name}, without a cluster file")
+        self.workstation = replace(
+            self.workstation,
+            name=f"on-{name}",
+            host=host,
+            cluster_file=f"on-{name}.toml",
+            environment=tuple(variables.items()),
+        )
+
+    def _known_client_url(self, name):
+        """As it was before the outage."""
+        host = self.hosts[name]
+        has_moved_earlier = host.other_address in self.used and name not in self.facts.moved
+        return host.client_url.replace(host.address, host.other_address) if has_moved_earlier else host.client_url
+
+    def _arm(self, task, fault, names):
+        """Returns the host that the fault will strike. The operator's own host is spared."""
+        candidates = sorted({*names, *task.members} - self.facts.lost)
+        victim = self.hosts[self.random.choice([task.subject, ""]) or self.random.choice(candidates)]
+        if victim.name == self.workstation.host and fault in (faults.host_lost, faults.host_destroyed):
+            fault = faults.killed
+        self._fault, self.remove_fault = (fault, victim), None
+        self._countdown = self._choose_moment(fault)
+        if not self._countdown:
+            self._inject()
+        return victim
+
+    def _end_task(self):
         if self.neighbour:
             self.neighbour.check_data()
+        self.used.update(self.oracle.names())
         self.oracle.ledger.end_task()
-        self.unreliable.clear()
+        facts = self.facts
+        self._has_altered_hosts |= bool(facts.moved or facts.blank)
+        for state in (
+            self.unreliable,
+            self.full_disks,
+            facts.stale,
+            facts.in_use,
+            facts.causes,
+            facts.moved,
+            facts.blank,
+        ):
+            state.clear()
 
     def record_claims(self, result):
         self.oracle.ledger.announce(claims_in(result.plan, self.revision_before))
+        if covers_objects(result.plan):
+            self.oracle.ledger.announce_objects()
 
     def check_statements(self, task, result, writes):
         """What a command that has succeeded says about lost writes, and about the data that it has saved."""
@@ -199,15 +329,12 @@ class RandomOperator:
                 assert os.path.exists(path), f"exit code 0, but the backup {path} does not exist"
 
     def check_success(self, task, victim, old_processes, dependents):
-        # A member that was down before the operation began, or has no disk space, is not balsadm's to bring back.
+        # A member that was down before the operation began is not balsadm's to bring back.
         is_excused = victim and victim.name != task.subject and victim.name not in self._running_at_prompt
         may_be_down = self.unreliable | ({victim.name} if is_excused else set())
         defect = self.oracle.defect(may_be_down)
-        if defect and self._has_exited_for_lack_of_space():
-            return  # the oracle's own write has ended a member on a full disk
         assert not defect, f"exit code 0, but: {defect}"
         assert self.oracle.names() == sorted(task.members), f"exit code 0, but the members are {self.oracle.names()}"
-        # A member on a full disk may also exit later, when it commits that write. The others are then asked again.
         retried = (RequestFailed,) if self.unreliable else ()
         [is_achieved] = wait_until(lambda: [task.is_achieved()], "the members respond", timeout_s=10, ignoring=retried)
         assert is_achieved, "exit code 0 without the intended result"
@@ -222,37 +349,77 @@ class RandomOperator:
         for name in dependents.keys() - may_be_down:
             assert set(dependents[name]) <= set(self.hosts[name].dependents()), f"a dependent on {name} is stopped"
 
-    def _has_exited_for_lack_of_space(self):
-        """A member stops responding a moment before its process ends."""
-        with suppress(WaitTimeout):
-            return self.unreliable and wait_until(
-                lambda: self.unreliable - self.oracle.processes().keys(), "it has exited", timeout_s=10
-            )
-        return False
+    # ---- the printed commands
 
     def _follow_advice(self, task, result):
-        """Run printed commands until the cluster is healthy and no operation is unfinished."""
-        original, tried = shlex.join(["balsadm", *task.arguments]), Counter()
-        if self.random.random() < 0.25:
-            tried[RESUME] = 1  # this operator prefers to give up
-        given_up = tried.copy()
-        assert result.code in (0, KILLED) or result.output.get("next"), "the failure names no next command"
-        for _ in range(ADVICE_MAX):
-            defect = "an operation is unfinished" if self._is_unfinished else self._lasting_defect()
-            if result.code and any(finding["id"] == "almost-full" for finding in result.output.get("findings", ())):
-                defect = defect or "the next writes will exceed the quota"
-            if not defect:
-                # Only `recover resume` has run, and so its exit code 0 stands for the task.
-                if list(tried - given_up) == [RESUME] and result.code == 0:
-                    assert task.is_achieved(), "`recover resume` exits with 0 without the intended result"
-                return
+        """After a failure or a fault, which has been removed. The operator reads that output, or turns to `doctor`."""
+        assert result.code in (0, KILLED) or result.output.get("next") or task.is_outage, "the failure names no command"
+        habit = self.random.random()
+        todo = advice.read(result, self.facts) if result.code and habit < 0.6 else []
+        if habit < 0.25 and ABANDON in todo:  # this operator prefers to give up
+            todo = [ABANDON]
+        self._run_until_healthy(task, todo)
+
+    def _run_until_healthy(self, task, todo, *, stops_at_fault=False):
+        """`todo` is the advice so far. Returns the result of the last balsadm command."""
+        done, tried, result = [], set(), None
+        while defect := self._remaining_defect(result):
             print(f"  not healthy: {defect}")
-            self._check_dry_runs(result)
-            advice = self._advice(result, original)
-            line = min(advice, key=tried.__getitem__)
-            tried[line] += 1
-            result = self._run_line(line) or result
-        raise AssertionError(f"dead end: {defect}")
+            todo = [item for item in todo if item not in tried and (isinstance(item, str) or item.is_present())]
+            if len(done) == COMMANDS_MAX or (not todo and DOCTOR in tried):
+                raise DeadEndError(f"dead end: {defect}, after {done}")
+            item, *todo = todo or [DOCTOR]
+            tried.add(item)
+            done.append(f"(by hand: {item.title})" if isinstance(item, Cause) else item)
+            if isinstance(item, Cause):
+                print(f"$ {done[-1]}")
+                item.remove()
+                tried, todo = set(), []
+            elif not item.startswith("balsadm "):
+                if self._run_in_shell(item, result):  # the rest of a list of such commands follows
+                    tried = {line for line in tried if _is_shell_command(line)}
+                    todo = list(filter(_is_shell_command, todo))
+            else:
+                writes = list(self.oracle.ledger.writes)
+                result = self._run_printed(item)
+                if stops_at_fault and self._fault is None:
+                    return result
+                if self.has_begun:
+                    self._countdown = -1  # the fault's moment has not come
+                self._check_printed(task, done, result, writes)
+                printed = advice.read(result, self.facts)
+                if "--dry-run" in item.split() and not result.code:
+                    todo = [item.replace(" --dry-run", ""), *printed, *todo]
+                elif self.has_begun or (not result.code and re.match("balsadm (cluster|recover abandon)", item)):
+                    tried, todo = {item} if result.code else set(), printed if result.code else []
+                else:
+                    todo = [*printed, *todo]
+        return result
+
+    def _remaining_defect(self, result):
+        if self._is_unfinished:
+            return "an operation is unfinished"
+        for cause in self.facts.causes:
+            if cause.is_present():
+                return cause.title
+        defect = self._lasting_defect()
+        findings = result.output.get("findings", ()) if result and result.code else ()
+        if not defect and any(finding["id"] == "almost-full" for finding in findings):
+            return "the next writes will exceed the quota"
+        return defect
+
+    def _check_printed(self, task, done, result, writes):
+        self._check_dry_runs(result)
+        if result.code or "--dry-run" in done[-1].split():
+            return
+        if advice.is_bare_recover(shlex.split(done[-1])[1:]):
+            defect = self._remaining_defect(result)
+            assert not defect, f"`{done[-1]}` exits with 0, but: {defect}"
+        if not task.is_outage:
+            if [line for line in done if line != DOCTOR] == [RESUME]:  # its exit code 0 then stands for the request
+                assert self._remaining_defect(result) or task.is_achieved(), f"`{RESUME}` has not the intended result"
+        elif self._operation_count == 1 and not self._remaining_defect(result):
+            self.check_statements(task, result, writes)
 
     def _check_dry_runs(self, result):
         for message in result.messages:
@@ -266,34 +433,28 @@ class RandomOperator:
             time.sleep(1)
         return defect
 
-    def _advice(self, result, original):
-        if result.code == KILLED:  # it has printed nothing; the manual applies
-            return [RESUME, ABANDON] if self._is_unfinished else [original]
-        lines = list(result.output.get("next", ()))
-        for message in result.messages if result.code == 0 else ():
-            if message.id.endswith(".startable"):  # a dry run says how to start members that are only stopped
-                lines += message.fields["command"].split("; ")
-        if result.output.get("command") == "doctor":
-            lines += [finding["remedy"] for finding in result.output["findings"] if finding["severity"] == "error"]
-            lines += [finding["remedy"] for finding in result.output["findings"] if finding["about"] in self.hosts]
-            lines.append(original)
-        # Only the operator knows that a host will not return.
-        if self.gone and not self._is_unfinished and (gone := sorted(self.gone & set(self.oracle.names()))):
-            removals = [f"balsadm member remove {name} --gone" for name in gone]
-            lines = [*removals, *lines, f"balsadm recover quorum --gone={','.join(gone)}"]
-        return [*(line for line in lines if line.startswith(("balsadm ", "ssh "))), DOCTOR]
+    def _run_in_shell(self, line, result):
+        """Returns whether it may have changed anything. It is only ever run on a host of the test."""
+        print(f"$ {line}")
+        for part in re.split(r"(?:;| &&) (?=ssh )", line):
+            name, text = self.workstation.host, part
+            if part.startswith("ssh "):
+                _, destination, *words = shlex.split(part)
+                name, text = f"m{destination[-1]}", " ".join(words)
+            if name in self.hosts.keys() - self.gone - self.facts.off:
+                if re.search(r"\bmount ", text) and result and re.search(r"\bstop\b", " ".join(result.printed)):
+                    self.hosts[name].stop()  # as the text beside the command says
+                self.hosts[name].run_advice(text)
+        return not re.search(r"\b(status|show|cat|is-\w+|journalctl|df|du|true)\b", line)
 
-    def _run_line(self, line):
-        program, *arguments = shlex.split(line, comments=True)
-        if program == "ssh":
-            print(f"$ {line}")
-            if (name := f"m{arguments[0][-1]}") not in self.gone:
-                self.hosts[name].run_advice(" ".join(arguments[1:]))
-            return None
-        asks = {"recover", "restart", "restore", "member", "upgrade", "renew"}.intersection(arguments)
-        result = self._run([*arguments, "--yes"] if asks else arguments)
+    def _run_printed(self, line):
+        arguments = shlex.split(line)[1:]
+        spares = sorted(self.hosts.keys() - self.used)
+        self.facts.spare = self.hosts[spares[0]].address if spares else ""
+        result = self._run([*arguments, "--yes"] if advice.asks_for_confirmation(arguments) else arguments)
         is_incomplete = any(finding["id"] == "arguments" for finding in result.output.get("findings", ()))
-        assert result.output and not is_incomplete, f"balsadm rejects the command that it has printed: {line}"
+        is_rejected = is_incomplete or not (result.output or result.code == KILLED)
+        assert not is_rejected, f"balsadm rejects the command that it has printed: {line}"
         return result
 
     # ---- one command
@@ -311,8 +472,8 @@ class RandomOperator:
         for message in result.messages:
             if claims_in([message], 0):
                 print(f"    {message.text}")
-        for finding in result.output.get("findings", ()) if result.code else ():
-            print(f"    {finding['id']} {finding['about']} {finding['facts']} -> {finding['remedy']}")
+        for text in filter(None, result.printed) if result.code else ():
+            print(f"    | {text}")
         return result
 
     def _run(self, arguments):
@@ -321,21 +482,28 @@ class RandomOperator:
             host.expire_lock()
         self.revision_before, self._began = self.oracle.ledger.revision, time.monotonic()
         self._fingerprint, self._step_start, self.has_begun = self.oracle.fingerprint(), None, False
+        self._operation_count = 0
         result = self._invoke(self.workstation, arguments, self._on_event)
         self._end_step()
         if self.has_begun:
             self.record_claims(result)
-        if result.code in (2, 3) or "--dry-run" in arguments:
+        # Without a subcommand, `recover` may need the operator after it has repaired something else.
+        has_paused = result.code == 3 and self.has_begun and advice.is_bare_recover(arguments)
+        if (result.code in (2, 3) and not has_paused) or "--dry-run" in arguments:
             assert not self.has_begun, f"exit code {result.code} after the operation had begun"
-            changed = {item for item in self._fingerprint ^ self.oracle.fingerprint() if item[0] not in self.unreliable}
+            excused = self.unreliable | self.full_disks | self._crashing_hosts()
+            changed = {item for item in self._fingerprint ^ self.oracle.fingerprint() if item[0] not in excused}
             assert not changed, f"exit code {result.code}, but these have changed: {changed}"
-        elif result.code == KILLED:
-            self._is_unfinished = self.has_begun
-        elif "--yes" in arguments:
+        elif result.code != KILLED and "--yes" in arguments and (self.has_begun or result.code in (0, 4)):
             self._is_unfinished = result.code == 4
         self._is_unfinished |= RESUME in result.output.get("next", ())
-        self.oracle.check_single_cluster()
+        if not self.facts.stale:
+            self.oracle.check_single_cluster()
         return result
+
+    def _crashing_hosts(self):
+        """A member that has started without its disk or its address exits, and its unit may start it again."""
+        return {*self.facts.moved, *(cause.host.name for cause in self.facts.causes if cause.is_present())}
 
     def control_member(self, kind, subject):
         if kind in ("start", "stop"):
@@ -343,7 +511,11 @@ class RandomOperator:
             self.hosts[name].control(kind, unit)
 
     def _on_event(self, kind, subject):
-        if kind == "operation":
+        if kind in ("operation", "ended"):
+            self._is_unfinished = kind == "operation"
+            self.has_begun = True
+            self._operation_count += kind == "operation"
+            self.is_outage_planned |= subject == "rebuild"
             return
         self.control_member(kind, subject)
         self.has_begun |= kind != "prompt"
@@ -373,7 +545,7 @@ class RandomOperator:
         if self._step_start is None:
             return None
         moment = self.oracle.moment()
-        if not self.unreliable:
+        if not self.unreliable and not self.full_disks:
             self.oracle.check_quorum_kept(self._step_start, moment)
         return moment
 

@@ -10,9 +10,10 @@ from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from tests.kit.random_operator.ledger import Ledger, Write
+from tests.kit.random_operator.ledger import Ledger, ObjectChange, Write
 
 LEASE_TTL_S = 1_000_000
+_FIRST_LEASE = 1000
 _WRITES = "app/write/"
 """The prefix of the keys whose values and leases are compared."""
 TIMEOUT_S = 10
@@ -63,7 +64,7 @@ def _deadline(connection, timeout_s):
 class Oracle:
     def __init__(self, hosts, tls, port=2379):
         self.hosts, self.tls, self.port = hosts, tls, port
-        self._write_count = 0
+        self._write_count = self._object_count = 0
         self.forget_cluster()
 
     def forget_cluster(self):
@@ -141,6 +142,36 @@ class Oracle:
         self.ledger.writes.append(attempt._replace(revision=int(header["revision"])))
         return header["cluster_id"]
 
+    def change_objects(self, address):
+        """Create a user with a role and a lease without keys, and delete the previous ones."""
+        previous = self.objects(address)
+        number = self._object_count = self._object_count + 1
+        user, role, lease = f"app{number}", f"reader{number}", _FIRST_LEASE + number
+        self.call(address, "auth/role/add", name=role)
+        self.call(address, "auth/role/grant", name=role, perm={"permType": "READ", "key": encode(user)})
+        self.call(address, "auth/user/add", name=user, options={"no_password": True})
+        self.call(address, "auth/user/grant", user=user, role=role)
+        self.call(address, "lease/grant", ID=lease, TTL=LEASE_TTL_S)
+        for kind, name, *grant in map(str.split, sorted(previous)):
+            if kind == "lease":
+                self.call(address, "lease/revoke", ID=name)
+            elif not grant:
+                self.call(address, f"auth/{kind}/delete", **{"name" if kind == "user" else "role": name})
+        current = self.objects(address)
+        self.ledger.object_changes += [ObjectChange(name, name in current) for name in sorted(previous ^ current)]
+
+    def objects(self, address):
+        """Of those that `change_objects` has made: such as `user app1`, `user app1 has reader1` and `lease 1001`."""
+        leases = (int(lease["ID"]) for lease in self.call(address, "lease/leases").get("leases", ()))
+        found = {f"lease {lease}" for lease in leases if 0 < lease - _FIRST_LEASE <= self._object_count}
+        for user in set(self.call(address, "auth/user/list").get("users", ())) - {"root"}:
+            roles = self.call(address, "auth/user/get", name=user).get("roles", ())
+            found |= {f"user {user}", *(f"user {user} has {role}" for role in roles)}
+        for role in set(self.call(address, "auth/role/list").get("roles", ())) - {"root"}:
+            permissions = self.call(address, "auth/role/get", role=role).get("perm", ())
+            found |= {f"role {role}", *(f"role {role} reads {permission['key']}" for permission in permissions)}
+        return found
+
     def rows(self, address, **options):
         """The value and the lease of each key that `write` has made."""
         bounds = {"key": encode(_WRITES), "range_end": encode(f"{_WRITES}~")}
@@ -193,6 +224,8 @@ class Oracle:
         names = {member.get("name", "") for member in members}
         if not members or names - set(may_be_down) != processes.keys() - set(may_be_down):
             return f"the members are {sorted(names)}, and servers run on {sorted(processes)}"
+        if len(clusters := self.cluster_ids()) > 1:
+            return f"several clusters run: at {sorted(clusters.values())}"
         if any(member.get("isLearner") for member in members):
             return "a learner remains"
         try:
@@ -207,6 +240,8 @@ class Oracle:
         rows = dict.fromkeys(keys, (None, 0)) | self.rows(address)
         leases = {int(lease["ID"]) for lease in self.call(address, "lease/leases").get("leases", ())}
         self.ledger.compare(name, rows, leases)
+        if self.ledger.object_changes:
+            self.ledger.compare_objects(name, self.objects(address))
         for lease in [lease for _, lease in rows.values() if lease][-1:]:
             granted_s = int(self.call(address, "lease/timetolive", ID=lease).get("grantedTTL", 0))
             assert granted_s == LEASE_TTL_S, f"{name} has a lease of {granted_s} s"
@@ -223,12 +258,16 @@ class Oracle:
                 with socket.socket() as connection:
                     assert connection.connect_ex((url.hostname, url.port)) == 0, f"peer port {url.netloc} is closed"
 
-    def check_single_cluster(self):
+    def cluster_ids(self):
+        """With the address of one member of each."""
         clusters = {}
         for address in self.addresses():
             with suppress(RequestFailed):
                 clusters[self.call(address, "cluster/member/list", 1)["header"]["cluster_id"]] = address
-        if len(clusters) > 1:
+        return clusters
+
+    def check_single_cluster(self):
+        if len(clusters := self.cluster_ids()) > 1:
             with suppress(RequestFailed):
                 for address in clusters.values():
                     self.call(address, "kv/put", 5, key=encode("app/probe"))

@@ -1,6 +1,8 @@
 """The hosts of thread_hosts.py behind balsadm's host interface. This runs in balsadm's process."""
 
+import ctypes
 import json
+import os
 import re
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -13,12 +15,25 @@ from balsad.balsadm.hosts.programs import release_of_program
 from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
-from balsad.balsadm.hosts.transport import machine
+from balsad.balsadm.hosts.transport import machine, ssh
 from balsad.balsadm.hosts.transport.interface import Transport
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 
 SERVICE = "etcd.service"
 UNITS = "/etc/systemd/system"
+OWN_DIRECTORIES = ("/srv", "/opt", "/var/lib", "/etc/default", "/etc/etcd", UNITS)
+FSTAB = "/etc/fstab"
+_CLONE_NEWNS, _MS_BIND, _MS_REC = 0x20000, 0x1000, 0x4000
+
+
+def enter_host(directory, name):
+    """Give this process the files of a host. It must have no threads yet."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    assert not libc.unshare(_CLONE_NEWNS), os.strerror(ctypes.get_errno())
+    for path in (*OWN_DIRECTORIES, FSTAB):
+        source = f"{directory}/{name}/disk{path}"
+        has_failed = libc.mount(source.encode(), path.encode(), None, ctypes.c_ulong(_MS_BIND | _MS_REC), None)
+        assert not has_failed, os.strerror(ctypes.get_errno())
 
 
 def unit_files(disk, unit_path):
@@ -31,10 +46,10 @@ def unit_files(disk, unit_path):
 
 
 class ThreadHosts:
-    """Adds a transport and a supervisor to those of balsadm, for every host but this machine."""
+    """Adds a transport and a supervisor to those of balsadm. `local` names the host that this machine is, if any."""
 
-    def __init__(self, directory, report):
-        self.directory, self.report = Path(directory), report
+    def __init__(self, directory, report, local=""):
+        self.directory, self.report, self.local = Path(directory), report, local
 
     @contextmanager
     def registered(self):
@@ -42,21 +57,31 @@ class ThreadHosts:
         with (
             patch.object(machine, "TRANSPORTS", (transport, *machine.TRANSPORTS)),
             patch.object(detection, "SUPERVISORS", (supervisor, *detection.SUPERVISORS)),
+            # All hosts share one network namespace, in which every address is local.
+            patch.object(ssh, "_is_here", self._is_here),
         ):
             yield
 
-    def root(self, ssh):
+    def _is_here(self, address):
+        if address.startswith("10.0.0."):
+            return f"m{address[-1]}" == self.local and not self._is_former_address(address)
+        return address == "localhost" or address.startswith("127.")
+
+    def _is_former_address(self, address):
+        return address.startswith("10.0.0.3") and (self.directory / f"m{address[-1]}" / "moved").exists()
+
+    def root(self, address):
         """Hosts are named mN, and have the addresses 10.0.0.3N and 10.0.0.4N."""
-        root = self.directory / f"m{ssh[-1]}"
-        if (root / "lost").exists():
-            raise HostUnreachable(ssh, root.name, "No route to host")
+        root = self.directory / f"m{(address or self.local)[-1]}"
+        if (root / "lost").exists() or self._is_former_address(address.rpartition("@")[2]):
+            raise HostUnreachable(address, root.name, "No route to host")
         return root
 
 
 class _Transport(Transport):
-    @staticmethod
-    def reaches(address):
-        return bool(address)
+    @classmethod
+    def reaches(cls, address):
+        return bool(address or cls.hosts.local)
 
     def command(self):
         return ["nsenter", "-m", "-t", (self.hosts.root(self.address) / "pid").read_text(), "sh"]
@@ -73,7 +98,7 @@ class _Supervisor(Supervisor):
 
     def own_survey(self):
         host = self.host
-        if not host.ssh:
+        if not host.ssh and not self.hosts.local:
             return HostSurvey()
         root, servers = self.hosts.root(host.ssh), []
         for unit in sorted(path.name for path in Path(f"{root}/disk{UNITS}").glob("*.service")):

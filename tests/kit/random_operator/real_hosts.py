@@ -22,6 +22,7 @@ class RealHost:
     def __init__(self, machine, cluster, settings_path):
         self.machine, self.cluster, self.settings_path = machine, cluster, settings_path
         self.installation = cluster.installation
+        self.data_dir = self.installation.data_dir
         self.client_url, self.peer_url = client_url(machine), peer_url(machine)
         self.name, self.write = machine.name, machine.write
         self.address = self.ssh = machine.address
@@ -84,6 +85,30 @@ class RealHost:
         self.machine.disconnect()
         self.installation.stop(self.machine)
 
+    def make_blank(self):
+        self.kill()
+        self.machine.run(f"[ ! -d /volume ] || umount {self.data_dir}; rm -rf /volume; : > /etc/fstab")
+        installation = self.installation
+        units = "/etc/systemd/system/etcd.service* /lib/systemd/system/etcd.service /etc/init.d/etcd"
+        files = f"{self.settings_path} {self.data_dir} {installation.program} {os.path.dirname(installation.ca)}"
+        self.machine.run(f"systemctl disable etcd; rm -rf {units} {files} /usr/bin/etcd; systemctl daemon-reload")
+
+    def boot_with_other_address(self):
+        self.kill()
+        self.add_other_address()
+        self.machine.drop_address(self.address)
+        self.start_if_enabled()
+
+    def boot_without_data_disk(self):
+        self.kill()
+        path = self.data_dir
+        create = f"mv {path} /volume && mkdir -m 700 {path} && chown --reference=/volume {path}"
+        self.machine.run(f"if [ -d /volume ]; then umount {path}; else {create}; fi")
+        self.write("/etc/fstab", f"/volume {path} none bind,nofail 0 0\n")
+
+    def lacks_data_disk(self):
+        return bool(self.machine.run(f"[ ! -d /volume ] || [ /volume -ef {self.data_dir} ] || echo lacks"))
+
     def power_on(self):
         self.machine.reconnect()
         self.start_if_enabled()
@@ -113,6 +138,7 @@ def real_site(directory, random, name=""):
         hosts = {machine.name: RealHost(machine, cluster, SETTINGS_PATHS[name]) for machine in cluster.hosts}
         workstation = Workstation("ops1", str(directory), has_thread_hosts=False, timing="observe_s=1,wait_s=45")
         release = installation.next_release()
-        yield Site(
-            hosts, workstation, cluster.tls_context(), installation.next_series, release, "45s", installation.series
-        )
+        # These hosts have no sshd, so balsadm cannot run on one of them. It gets what etcdctl would need.
+        variables = {f"ETCDCTL_{name.upper()}": str(path) for name, path in cluster.files.items()}
+        tls, series = cluster.tls_context(), installation.series
+        yield Site(hosts, workstation, tls, installation.next_series, release, "45s", series, variables)

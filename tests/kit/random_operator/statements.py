@@ -1,5 +1,6 @@
 """What balsadm claims about lost writes, in its messages and in its JSON output."""
 
+import re
 from typing import NamedTuple
 
 from tests.kit.random_operator.ledger import NO_LOSS, Claim
@@ -23,6 +24,13 @@ def claims_in(messages, revision):
     for phrase, claim in _PHRASES_OF_EARLIER_RELEASES.items():
         claims += [claim for message in messages if phrase in message.text]
     return claims
+
+
+def covers_objects(messages):
+    """Whether a plan speaks of users, roles and leases, or says without any bound that writes may be lost."""
+    text = " ".join(message.text for message in messages)
+    is_named = all(re.search(rf"\b{word}s?\b", text, re.IGNORECASE) for word in ("user", "role", "lease"))
+    return is_named or Claim() in claims_in(messages, 1)
 
 
 def _claim_of(message, revision):

@@ -13,6 +13,7 @@ from tests.kit.waiting import wait_for_success, wait_until
 QUOTA_BYTES = 1 << 20
 FATAL_VALUE, FATAL_AFTER_S = "666", 5
 """A member on a thread host crashes this long after it has started with this value of --max-txn-ops."""
+_FAULTS_WITHOUT_BOOT = ("none", "killed", "killed_before_reboot", "wrong_clock")
 
 
 @dataclass
@@ -35,6 +36,8 @@ class Task:
     """What the operator does after exit code 0, before the result can be observed."""
     strands_writes: bool = False
     """Whether it sets data aside with writes that another cluster has acknowledged."""
+    is_outage: bool = False
+    """The random operator then ignores `arguments`, and starts at `doctor`."""
 
 
 def restart(operator, names):
@@ -78,7 +81,7 @@ def lose_data(operator, names):
     task = _recover_member(operator, names, name)
     operator.hosts[name].erase_data()
     operator.await_writes()
-    return task
+    return replace(task, is_outage=True)
 
 
 def _recover_member(operator, names, name):
@@ -109,6 +112,7 @@ def _live_as_other_cluster(operator, name, *, keeps_data):
         put = partial(Oracle.call, oracle if keeps_data else Oracle({}, oracle.tls), address, "kv/put")
         wait_for_success(partial(put, key=encode(f"other/{number}")), (RequestFailed,), "the member serves alone")
     host.stop()
+    operator.facts.stale.add(name)
 
 
 def recover_member_of_other_cluster(operator, names):
@@ -117,7 +121,7 @@ def recover_member_of_other_cluster(operator, names):
     task = _recover_member(operator, names, operator.random.choice(names))
     _live_as_other_cluster(operator, task.subject, keeps_data=operator.random.random() < 0.5)
     operator.await_writes()
-    return replace(task, strands_writes=True, may_refuse=True, faults=("none",))
+    return replace(task, strands_writes=True, may_refuse=True, faults=("none",), is_outage=True)
 
 
 def recover_quorum_beside_other_cluster(operator, names):
@@ -127,7 +131,7 @@ def recover_quorum_beside_other_cluster(operator, names):
     for name in erased:
         operator.hosts[name].erase_data()
     _live_as_other_cluster(operator, stranger, keeps_data=False)
-    return Task(["recover", "quorum"], names, strands_writes=True, may_refuse=True, faults=("none",))
+    return Task(["recover", "quorum"], names, strands_writes=True, may_refuse=True, faults=("none",), is_outage=True)
 
 
 def _choose_majority(operator, names):
@@ -142,7 +146,7 @@ def lose_data_of_majority(operator, names):
         return None
     for name in _choose_majority(operator, names):
         operator.hosts[name].erase_data()
-    return Task(["recover", "quorum"], names)
+    return Task(["recover", "quorum"], names, is_outage=True)
 
 
 def lose_majority(operator, names):
@@ -151,7 +155,8 @@ def lose_majority(operator, names):
     lost = _choose_majority(operator, names)
     for name in lost:
         operator.destroy(name)
-    return Task(["recover", "quorum", f"--gone={','.join(lost)}"], [name for name in names if name not in lost])
+    remaining = [name for name in names if name not in lost]
+    return Task(["recover", "quorum", f"--gone={','.join(lost)}"], remaining, is_outage=True)
 
 
 def stop_majority(operator, names):
@@ -168,6 +173,7 @@ def _leave_one_behind(operator, names):
     operator.hosts[lagging].stop()
     for _ in range(5):
         operator.await_writes()
+    operator.change_objects()
     for address in operator.oracle.addresses():
         wait_for_success(partial(operator.oracle.keys, address), (RequestFailed,), "all have the writes")
     for name in others:
@@ -183,7 +189,7 @@ def lose_all_but_one_copy(operator, names):
     for name in operator.random.sample(others, len(others) - 1):
         operator.hosts[name].erase_data()
     # A host that boots without its data would form a quorum with the member that is behind.
-    return Task(["recover", "quorum"], names, faults=("none", "killed", "killed_before_reboot", "wrong_clock"))
+    return Task(["recover", "quorum"], names, faults=_FAULTS_WITHOUT_BOOT, is_outage=True)
 
 
 def lose_last_writes(operator, names):
@@ -191,17 +197,17 @@ def lose_last_writes(operator, names):
     if len(names) < 3:
         return None
     ledger = operator.oracle.ledger
-    kept = set(ledger.writes)
+    kept = ledger.history()
     lagging, others = _leave_one_behind(operator, names)
-    ledger.is_dispensable = (set(ledger.writes) - kept).__contains__
+    ledger.is_dispensable = (ledger.history() - kept).__contains__
     operator.hosts[lagging].start()
     if operator.random.random() < 0.5:
         for name in others:
             operator.hosts[name].erase_data()
-        return Task(["recover", "quorum"], names, faults=("none", "killed", "killed_before_reboot", "wrong_clock"))
+        return Task(["recover", "quorum"], names, faults=_FAULTS_WITHOUT_BOOT, is_outage=True)
     for name in others:
         operator.destroy(name)
-    return Task(["recover", "quorum", f"--gone={','.join(sorted(others))}"], [lagging])
+    return Task(["recover", "quorum", f"--gone={','.join(sorted(others))}"], [lagging], is_outage=True)
 
 
 def reset(operator, names):
@@ -216,6 +222,7 @@ def restore(operator, names):
     oracle.ledger.dispense_with_later_writes()
     for _ in range(3):
         operator.await_writes()
+    operator.change_objects()
     mistakes = {write.value for write in oracle.ledger.writes[-3:]}
 
     def is_restored():
@@ -252,13 +259,13 @@ def fill_with_history(operator, names):
     # An earlier task may have filled the first quota with keys, and raised it. Those keys remain.
     limit = max(QUOTA_BYTES, largest("dbSizeInUse") + QUOTA_BYTES // 4)
     _fill(operator, lambda number: "app/large")
-    return Task(["recover", "space"], names, lambda: largest("dbSize") < limit)
+    return Task(["recover", "space"], names, lambda: largest("dbSize") < limit, is_outage=True)
 
 
 def fill_with_keys(operator, names):
     prefix = f"app/large/{operator.random.random()}"
     _fill(operator, lambda number: f"{prefix}/{number}")
-    return Task(["recover", "space"], names, may_fail=True)
+    return Task(["recover", "space"], names, may_fail=True, is_outage=True)
 
 
 def add_member(operator, names):
@@ -311,7 +318,7 @@ def expire_certificates(operator, names):
         return None
     for name in names:
         operator.hosts[name].issue_certificate(days=-1)
-    return Task(["certs", "renew", *operator.timeout], names, faults=("none", "killed", "manual_edit"))
+    return Task(["certs", "renew", *operator.timeout], names, faults=("none", "killed", "manual_edit"), is_outage=True)
 
 
 def upgrade(operator, names):

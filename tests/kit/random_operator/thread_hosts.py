@@ -20,15 +20,15 @@ from tests.kit.installations.services import environment_file
 from tests.kit.random_operator import clock, shortcuts
 from tests.kit.random_operator.command import Workstation
 from tests.kit.random_operator.operator import Site
-from tests.kit.random_operator.platform import SERVICE, UNITS
+from tests.kit.random_operator.platform import FSTAB, OWN_DIRECTORIES, SERVICE, UNITS
 from tests.kit.random_operator.tasks import QUOTA_BYTES
 from tests.kit.random_operator.thread_service import ThreadService
 from tests.kit.waiting import wait_until
 
 _RELEASES = {"3.5": LEVEL_3_5.release, "3.6": LEVEL_3_6.release, "3.7": LEVEL_3_7.release}
 _NEXT_SERIES = {"3.5": "3.6", "3.6": "3.7", "3.7": ""}
-_OWN_DIRECTORIES = ("/srv", "/opt", "/var/lib", "/etc/default", "/etc/etcd", UNITS)
 _PROGRAM = "/opt/bin/etcd"
+_DATA_DISK = "/srv/volume"
 _TUNING = {
     "heartbeat-interval": 400,
     "election-timeout": 2000,
@@ -51,7 +51,7 @@ def _write_program(path, series):
 
 def _hold_namespace(disk):
     """A process in a mount namespace where the host's directories are those below `disk`."""
-    binds = "".join(f"mount --no-mtab --bind {disk}{path} {path} && " for path in _OWN_DIRECTORIES)
+    binds = "".join(f"mount --no-mtab --bind {disk}{path} {path} && " for path in (*OWN_DIRECTORIES, FSTAB))
     holder = ["unshare", "-m", "sh", "-c", f"{binds}echo && read line"]
     process = subprocess.Popen(holder, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     assert process.stdout.readline()
@@ -59,7 +59,7 @@ def _hold_namespace(disk):
 
 
 class ThreadHost:
-    settings_path = "/srv/etcd.env"
+    settings_path, data_dir = "/srv/etcd.env", "/srv/data"
 
     def __init__(self, directory, number, series, pki):
         self.name = self.ssh = f"m{number}"
@@ -71,8 +71,9 @@ class ThreadHost:
         self.disk = self.root / "disk"
         self.disk.mkdir(parents=True)
         command("mount", "-t", "tmpfs", "-o", "size=4g", "tmpfs", str(self.disk))
-        for path in _OWN_DIRECTORIES:
+        for path in OWN_DIRECTORIES:
             self.path(path).mkdir(parents=True)
+        self.write(FSTAB, "")
         self._namespaces = [_hold_namespace(self.disk)]
         self._run_commands_in(self._namespaces[0])
         self.member = ThreadService(self, SERVICE)
@@ -110,7 +111,17 @@ class ThreadHost:
         """Run a command that balsadm has printed for this host."""
         if re.search(r"systemctl (stop|restart)", text):
             self.stop()
-        if re.search(r"systemctl (re)?start", text):
+        if re.search(rf"\bmount (-a|{self.data_dir})|systemctl start srv-data.mount", text) and self.lacks_data_disk():
+            assert not self.process() or "restart" in text, f"the disk is mounted while {self.name} runs below it"
+            self.stop()
+            self._mount_data_disk("mount", "--no-mtab", "--bind", _DATA_DISK, self.data_dir)
+        if re.search(r"systemctl enable", text):
+            (self.root / "disabled").unlink(missing_ok=True)
+        if re.search(r"systemctl disable", text):
+            self.disable()
+        if re.search(r"systemctl disable --now", text):
+            self.stop()
+        if re.search(r"systemctl ((re)?start|enable --now)( --no-block)? etcd", text):
             self.start()
 
     def control(self, action, unit):
@@ -193,9 +204,47 @@ class ThreadHost:
     def power_off(self):
         (self.root / "lost").touch()
         self.kill()
+        self._set_unreachable("-A")
+
+    def _set_unreachable(self, action):
+        rule = f"-d {self.address},{self.other_address} -p tcp --syn --dport 2379:2380 -j REJECT"
+        command("iptables", "-w", action, "INPUT", *rule.split(), "--reject-with", "icmp-host-unreachable")
+
+    def make_blank(self):
+        self.kill()
+        if self.read(FSTAB):
+            self._mount_data_disk("umount", "--no-mtab", self.data_dir)
+            self.write(FSTAB, "")
+        for path in OWN_DIRECTORIES:
+            subprocess.run(["find", self.path(path), "-mindepth", "1", "-delete"], capture_output=True)
+        assert not self.has_data() and not self.member.files()
+
+    def boot_with_other_address(self):
+        """Its member cannot listen, and so does not run."""
+        self.kill()
+        (self.root / "moved").touch()
+        command("ip", "address", "delete", f"{self.address}/32", "dev", "lan")
+
+    def boot_without_data_disk(self):
+        self.kill()
+        if self.read(FSTAB):
+            self._mount_data_disk("umount", "--no-mtab", self.data_dir)
+        else:
+            self.path(self.data_dir).rename(self.path(_DATA_DISK))
+            self.path(self.data_dir).mkdir(0o700)
+            self.write(FSTAB, f"{_DATA_DISK} {self.data_dir} none bind,nofail 0 0\n")
+
+    def _mount_data_disk(self, *words):
+        """For the host's commands, and for its member."""
+        command("nsenter", "-m", "-t", str(self._namespaces[0].pid), *words)
+        command(*(str(self.path(word)) if word.startswith("/") else word for word in words))
+
+    def lacks_data_disk(self):
+        return bool(self.read(FSTAB)) and not self.path(self.data_dir).samefile(self.path(_DATA_DISK))
 
     def power_on(self):
         (self.root / "lost").unlink()
+        self._set_unreachable("-D")
         self.start_if_enabled()
 
     def start_if_enabled(self):
@@ -222,6 +271,10 @@ class ThreadHost:
     def close(self):
         if self._is_peer_port_closed:
             self.set_peer_port_closed(False)
+        if (self.root / "lost").exists():
+            self._set_unreachable("-D")
+        if (self.root / "moved").exists():
+            command("ip", "address", "add", f"{self.address}/32", "dev", "lan")
         for service in self.services.values():
             service.kill()
         for namespace in self._namespaces:
@@ -239,8 +292,9 @@ def prepare_sandbox(directory):
     command(
         "mount", "-t", "overlay", "-o", "lowerdir=/etc,upperdir=/run/etc/changed,workdir=/run/etc/work", "etc", "/etc"
     )
-    for path in _OWN_DIRECTORIES:
+    for path in OWN_DIRECTORIES:
         os.makedirs(path, exist_ok=True)
+    Path(FSTAB).touch()
     shortcuts.use_small_wal_segments()
     shortcuts.reduce_idle_work()
     clock.start()
@@ -248,7 +302,7 @@ def prepare_sandbox(directory):
     command("ip", "link", "set", "lo", "up")
     command("ip", "link", "add", "lan", "up", "type", "bridge")
     for number in (*range(31, 37), *range(41, 47)):
-        command("ip", "address", "add", f"10.0.0.{number}/24", "dev", "lan")
+        command("ip", "address", "add", f"10.0.0.{number}/32", "dev", "lan")
 
 
 def _write_client_files(directory, pki):
