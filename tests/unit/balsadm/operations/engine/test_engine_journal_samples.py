@@ -14,7 +14,7 @@ from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.intent import Baseline
 from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
-from balsad.balsadm.operations.engine.lost_writes import LostWrites
+from balsad.balsadm.operations.engine.lost_writes import Bound, LossKind, LostWrites
 from balsad.balsadm.operations.engine.runner import KINDS, Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.engine.timing import TIMING
@@ -174,7 +174,31 @@ def test_a_restore_has_the_former_version_and_the_members_that_were_not_compared
     assert of_plain(LostWrites, operation.journal.facts["lost_writes"]).as_result()["unexamined"] == ["m1"]
 
 
-def test_the_revision_of_a_snapshot_file_is_derived_if_an_earlier_release_did_not_store_it() -> None:
+def test_a_confirmed_loss_has_its_bound_and_covers_users_and_leases(tmp_path: Path) -> None:
+    lost = of_plain(LostWrites, load(FIELD_SAMPLES / "lost-state.jsonl", tmp_path).journal.facts["lost_writes"])
+
+    assert [(loss.kind, loss.bound, loss.auth, loss.leases) for loss in lost.members] == [
+        (LossKind.REVISIONS, Bound.EXACT, True, False),
+        (LossKind.NO_KEYS, Bound.AT_MOST, False, True),
+    ]
+    assert lost.keys_only == ("m3",)
+
+
+def test_the_plan_of_a_defragmentation_has_its_hosts_and_the_size_of_the_copy(tmp_path: Path) -> None:
+    plan = load(FIELD_SAMPLES / "space-hosts.jsonl", tmp_path).plan
+
+    assert ([host.name for host in plan.hosts], plan.copy_bytes) == (["etcd01"], 2501262)
+
+
+def test_a_renewal_has_the_added_names_and_the_health_checks_on_its_hosts(tmp_path: Path) -> None:
+    plan = load(FIELD_SAMPLES / "certificates-added-names.jsonl", tmp_path).plan
+
+    assert [item.add_names for item in plan.replacements] == [("10.0.0.31",)]
+    assert [(check.member, check.url) for check in plan.health_checks] == [("etcd01", "https://10.0.0.31:2379")]
+    assert plan.is_verified_on_hosts
+
+
+def test_the_revision_of_a_snapshot_file_is_derived_if_the_plan_has_no_source_mark() -> None:
     plan = ClusterPlan(hosts=(), members=(), stamp="", token="", origin=RestoreOrigin(), revision=1_000_000_004)
 
     assert plan.mark.revision == 4
