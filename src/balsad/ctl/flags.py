@@ -59,7 +59,7 @@ class Flag:
         self.required = False
         self.extra = extra
         self.former_name = ""
-        """The name in earlier releases, which is accepted but not listed."""
+        """An alias, which is accepted but not listed."""
         self._default = default
 
     @property

@@ -32,7 +32,7 @@ def make_runner(context: Context) -> Runner:
     return Runner(
         session=context.session,
         output=context.output,
-        # Journals keep a flag's first name, so that the same command resumes an operation of an earlier release.
+        # Journals keep a flag's first name, so that the command resumes the operation under any alias of the flag.
         command=[context.name, *context.args, *(f"--{name}={value}" for name, value in sorted(values.items()))],
         confirm=context.confirm,
         make_claim=partial(Window, context),

@@ -212,7 +212,7 @@ class ClusterSession:
         self.note_members(seen)
         return seen
 
-    # The names of earlier releases.
+    # Aliases, for compatibility.
     look = probe
     noted = property(lambda self: self.recorded)
     noted_id = property(lambda self: self.recorded_id)

@@ -48,7 +48,7 @@ class Alert:
     sent_as_error: Sequence[str] = ()
     """Those of them that got it as an error."""
     owner: str = ""
-    """The guard that opened it. Empty in a state file of 0.1.0, where all guards shared one PagerDuty key."""
+    """The guard that opened it. If a state file lacks it, all guards share one PagerDuty key."""
 
     @property
     def key(self) -> Key:
@@ -88,7 +88,7 @@ class Notification:
 
     @property
     def trouble(self) -> Alert:
-        """The name of `alert` in 0.1.0."""
+        """An alias of `alert`, for compatibility."""
         return self.alert
 
 
@@ -108,7 +108,7 @@ class AlertTracker:
         self._alerts = {alert.key: alert for alert in known}
         self._checked_at = 0.0
         for key, alert in self._alerts.items():
-            if alert.severity == ERROR and not alert.owner:  # 0.1.0 did not record the severity that it sent
+            if alert.severity == ERROR and not alert.owner:  # stored without `owner` and `sent_as_error`
                 self._alerts[key] = replace(alert, sent_as_error=alert.told)
         self.set_channels(channels)
 

@@ -2,7 +2,7 @@
 
 A guard restarts itself, under the same process ID, once the new version is installed and starts: `UpgradeWatcher`.
 
-A guard of the first release (ce9d24df) has no such check. It runs the new `balsadm` as child processes and fails on
+A guard without that check (the "old guard") keeps running. It runs the new `balsadm` as child processes and fails on
 findings that it has no text for, so `adapt_for_old_guard` rewrites them. When it imports a module that has moved, a
 stub at the old path restarts it; tools/upgrade_stubs.py adds those to the wheel.
 """
@@ -46,7 +46,7 @@ _OLD_FINDINGS: Final = {
     "url-scheme": "wanted",
     "version-mixed": "found wanted",
 }
-"""The findings of `doctor` that the first release has texts for, with the fields that each text needs."""
+"""The findings of `doctor` that the old guard has texts for, with the fields that each text needs."""
 
 
 def adapt_for_old_guard(context: Context) -> None:

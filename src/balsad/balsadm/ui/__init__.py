@@ -18,6 +18,6 @@ from balsad.balsadm.ui.visit import Checked, DataSource, Finding, Kept, Opened
 from balsad.balsadm.ui.visitor import Visitor
 from balsad.balsadm.ui.words import Words
 
-Desk = DataSource  # Its name in earlier releases.
+Desk = DataSource  # An alias, for compatibility.
 
 __all__ = ["Checked", "DataSource", "Desk", "Finding", "Kept", "Opened", "Site", "Visitor", "Words"]

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from balsad.server.observe import Metrics
 
 SAMPLES: Final = 360
-Sample = Point  # Its name in earlier releases.
+Sample = Point  # An alias, for compatibility.
 
 
 class Samples:

@@ -86,7 +86,7 @@ class Site:
 
         Without `language`, each visitor gets the browser's language, or `other_language` if that is not supported.
         `words` returns the texts for a request, in place of the built-in ones.
-        `desk` is the name of `source` in earlier releases.
+        `desk` is an alias of `source`.
         """
         self.title = title
         self.may_change = may_change

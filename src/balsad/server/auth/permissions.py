@@ -69,7 +69,7 @@ class _Ranges:
         self._stops: list[bytes] = []
         for key, end in sorted(ranges):
             if is_empty_range(key, end):
-                # Earlier releases let these be granted.
+                # Such a range cannot be granted, but a stored role may have one.
                 continue
             stop = b"" if end == OPEN_END else end or key + b"\0"
             if not self._starts or b"" != self._stops[-1] < key:

@@ -19,7 +19,7 @@ from typing import Final
 from balsad.base.interval_tree import OPEN_END
 
 _Bound = tuple[bool, bytes]
-"""A key, or (True, b"") above all keys. Old releases could grant an empty key, which etcd also takes for that."""
+"""A key, or (True, b"") above all keys. A stored role may have an empty key, which etcd also takes for that."""
 _LEFT: Final = 0
 _RIGHT: Final = 1
 

@@ -104,7 +104,7 @@ VERSION: Final = Flag("version", BOOL)
 
 SETTINGS: Final = (
     *map(_setting, re.findall(r"(?m)^  --(\S+)", FLAGS_HELP)),
-    # Flags of earlier releases, which no help lists.
+    # Accepted for compatibility; no help lists them.
     *map(_setting, ("experimental-backend-bbolt-freelist-type", "log-output")),
     _setting("debug", DEBUG),
 )

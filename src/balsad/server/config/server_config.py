@@ -136,7 +136,7 @@ class ServerConfig:
     max_learners: int = 1
     auto_compaction_retention: str = "0"
     auto_compaction_mode: str = PERIODIC
-    # etcd has it off since 3.4. Here it is on, for clients of earlier releases, which use /v2/keys without a flag.
+    # etcd has it off since 3.4. Here it is on, for compatibility with clients that use /v2/keys without a flag.
     enable_v2: bool = True
     v2_deprecation: str = "not-yet"
 

@@ -278,7 +278,7 @@ class RpcServer:
             self.budget.enforce()
 
     def make_room(self) -> None:
-        """The name of `check_budget` in earlier releases."""
+        """An alias of `check_budget`, for compatibility."""
         self.check_budget()
 
     @property

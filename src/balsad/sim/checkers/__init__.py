@@ -39,4 +39,4 @@ def check_history(history: History) -> list[str]:
     return wrong
 
 
-judge = check_history  # Its name in earlier releases.
+judge = check_history  # An alias, for compatibility.

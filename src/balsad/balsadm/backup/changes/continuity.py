@@ -40,7 +40,7 @@ async def find_break(
         return timeline_break
     if stored.is_directory_shared:
         return Break(Reason.UNVERIFIED)
-    # A backup of an earlier release has no anchor; the segments are the only evidence then.
+    # A manifest without a timeline has no anchor; the segments are the only evidence then.
     if (resume is not None and newest.revision == resume.revision) or newest.first > newest.revision:
         return None
     with closing(await open_overlap(member, newest.first, newest.revision)) as overlap:

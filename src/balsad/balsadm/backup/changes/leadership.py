@@ -17,7 +17,7 @@ TAKEOVER_S: Final = 5.0
 """Longer than an upload normally takes."""
 SILENT_PULSES: Final = 2.5
 HEARTBEAT_S: Final = 300.0
-"""Earlier releases send no pulses, and watch only heartbeats while the cluster is idle."""
+"""An archiver without `pulse_s` sends no pulses, and watches only heartbeats while the cluster is idle."""
 SILENCE_S: Final = 3 * HEARTBEAT_S
 
 

@@ -148,7 +148,7 @@ def refuse_live_history(
 
 
 def _heartbeat_wait_s(stored: StoredTimeline, turn: Election) -> float:
-    """An archiver of an earlier release shows a sign of life only with each heartbeat."""
+    """An archiver that sends no pulses shows a sign of life only with each heartbeat."""
     last_s = _last_sign_ms(stored) / 1000
     return 1.1 * HEARTBEAT_S if turn.runner and time.time() - last_s < 3 * HEARTBEAT_S else 0
 

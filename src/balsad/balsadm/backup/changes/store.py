@@ -64,7 +64,7 @@ class ReplacedError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Candidate:
-    """What an archiver says about itself when it is elected. Earlier releases state only `runner` and `at`."""
+    """What an archiver says about itself when it is elected. All fields but `runner` and `at` may be absent."""
 
     runner: str = ""
     at: str = ""

@@ -60,7 +60,7 @@ class StoredTimeline:
     distrusted: Mapping[str, Gap] = field(default_factory=dict)
     """By backup name: the revisions before it whose segments did not reproduce it."""
     is_directory_shared: bool = False
-    """An earlier release stored several clusters with this ID: their segments cannot be told apart."""
+    """Several clusters with this ID were stored without timelines: their segments cannot be told apart."""
     is_record_missing: bool = False
     observations: tuple[Observation, ...] = ()
     """By those who had proved that the cluster continues this timeline."""
@@ -90,7 +90,7 @@ class StoredTimeline:
     def _limit(self, manifest: Manifest) -> int:
         """How far segments may extend a full backup."""
         if manifest.timeline is None and self.timeline.directory != self.timeline.cluster_id:
-            return manifest.revision  # An earlier release wrote it, and did not check that it belongs here.
+            return manifest.revision  # It names no timeline, so nothing shows that it belongs here.
         if self._unproved_sequences.get(manifest.revision, 0) > manifest.sequence:
             return manifest.revision  # The segments after this revision continue the later backup.
         return min(
@@ -286,7 +286,7 @@ class Catalog:
             elif any(set(timeline.addresses) & set(cluster.addresses) for timeline in same_id):
                 own += history.timelines
             elif not names and any(not timeline.addresses for timeline in same_id):
-                unproved += history.timelines  # Earlier releases recorded no addresses.
+                unproved += history.timelines  # Without addresses, only the cluster ID matches.
         ids = {stored.timeline.id for stored in own or unproved}
         chosen = [stored for stored in self.timelines if stored.timeline.id in ids]
         names = {name for stored in chosen for name in stored.names}
@@ -356,7 +356,7 @@ def assign_backups(
 ) -> list[StoredTimeline]:
     """Group backups and segments by timeline, oldest timeline first.
 
-    A manifest repeats the record of its timeline, so a lost record costs nothing. Backups of earlier releases form one
+    A manifest repeats the record of its timeline, so a lost record costs nothing. Backups that name none form one
     timeline per cluster name and ID.
     """
     backups = sorted(backups, key=lambda backup: backup.manifest.time_ms)
@@ -393,7 +393,7 @@ def _position(backup: Backup) -> tuple[int, int, int, str]:
 def _timeline_of_legacy(
     backup: Backup, known: Iterable[Timeline], directories: Mapping[str, SegmentDirectory]
 ) -> Timeline:
-    """The timeline of a backup that names none. During an upgrade, the old release may write after the new one."""
+    """The timeline of a backup that names none. During an upgrade, it may be newer than backups that name one."""
     manifest = backup.manifest
     same = [
         timeline

@@ -219,7 +219,7 @@ def segment_anchor(store: ChangeStore, stored: StoredTimeline) -> Anchor | None:
         return None
     anchor = store.read_mark(end)
     if anchor is None and last is not None and last.last == end:
-        # An earlier release wrote the segment, or the archiver was killed before it wrote the mark.
+        # The segment has no mark: its archiver writes none, or was killed before it wrote this one.
         with suppress(*UNREADABLE):
             anchor = make_anchor(end, digest_revisions([store.read(last)], overlap_start(end), end))
     return anchor or make_anchor(end, {})
@@ -265,7 +265,8 @@ def plan_timeline(
 
 def create_timeline(target: Target, catalog: Catalog, planned: Timeline, anchor: Anchor) -> Timeline | None:
     """Allocate the next sequence number. Returns None if another writer took it: decide again then."""
-    # The first timeline of a cluster ID uses the directory of earlier releases, so that both elect one archiver.
+    # The first timeline of a cluster ID uses the directory of the format without timelines, so that archivers of
+    # both formats take part in one election.
     directory = planned.cluster_id
     if directory in catalog.directories:
         directory = f"{directory}-{planned.id}"

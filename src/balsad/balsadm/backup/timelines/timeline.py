@@ -102,7 +102,7 @@ class ClusterIdentity:
 
 
 def legacy_id(cluster: str, cluster_id: str) -> str:
-    """The ID of the timeline that an earlier release wrote for a cluster name and ID."""
+    """The ID of the timeline of the backups that name none, for a cluster name and ID."""
     return "v1-" + hashlib.sha256(f"{cluster}\0{cluster_id}".encode()).hexdigest()[:8]
 
 

@@ -155,7 +155,7 @@ def _install(
     is_failing = any(own.host == host and own.role == Role.FAILING for state in draft.stored for own in state.guards)
     with published(publications, context.session.connection.name, report):
         for policy, state in zip(policies, draft.stored, strict=True):
-            store_policy(policy, state.archive.target)  # Guards of earlier releases read only this copy.
+            store_policy(policy, state.archive.target)  # For guards that do not read generations.
         return installation.run(restarts=is_failing)
 
 

@@ -228,7 +228,7 @@ class View:
         cpu = 100 * member.rate(member.cpu_s)
         return (
             name,
-            (f"{cpu:.0f} %", cpu) if member.memory else _EMPTY,  # samples of earlier releases have neither
+            (f"{cpu:.0f} %", cpu) if member.memory else _EMPTY,  # a sample without memory has no CPU time
             *(_bytes(member.memory), _bytes(member.size)),
             *(sync, _p99(member.commit), _p99(member.quorum_waits)),
             *(_bytes(member.rate(member.sent_bytes)), (str(member.watches), member.watches)),

@@ -21,7 +21,7 @@ LOCKED: Final = "locked_hosts"
 
 
 def abandon(cluster: ClusterClient, journal: Journal, changed: Sequence[MemberHost]) -> None:
-    """Close a journal and release the locks that can be reached. Earlier releases locked only the `changed` hosts."""
+    """Close a journal and release the locks that can be reached. `changed` stands in for absent `locked_hosts`."""
     owner = Owner.of(journal)
     on_all(locked_hosts(journal), lambda host: _release_member(host, owner))
     journal.abandon()

@@ -228,7 +228,7 @@ class ClusterClient(BlockingClient):
         """All members, each queried directly."""
         return self.run(probe_cluster(self.client, self.timeout_s))
 
-    look = probe  # the name in earlier releases
+    look = probe  # an alias, for compatibility
 
     def probe_if_up(self) -> list[MemberStatus]:
         """All members; empty if none responds."""

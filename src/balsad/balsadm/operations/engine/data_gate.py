@@ -90,7 +90,7 @@ class DataGate:
         added -= {url for host in displacement.hosts for url in host.peer_urls}
         if displacement.stops_cluster and self._announced.peer_urls and added:
             raise OutdatedError("members-added", urls=", ".join(sorted(added)))
-        # Earlier releases announced the loss of all writes that the source of a new cluster lacks, without a number.
+        # A journal without `lost_writes` implies the loss of all writes that the source of a new cluster lacks.
         was_implied = displacement.stops_cluster and LOST_WRITES not in self._journal.facts
         is_greater = not was_implied and bool(assessment.lost.beyond(self._announced))
         self._announced, self._was_serving = assessment.lost, assessment.is_serving

@@ -60,7 +60,7 @@ class Survey:
     def require_restarted(self, member: MemberStatus) -> None:
         """Require that the member's process is another one than when the operation began."""
         before = self.baseline.processes
-        if before is None or member.name in self._restarted:  # earlier releases did not record the processes
+        if before is None or member.name in self._restarted:  # None: the baseline has no `processes`
             return
         old = before.get(member.name)
         if old is None:

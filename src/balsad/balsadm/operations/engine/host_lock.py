@@ -25,7 +25,7 @@ from balsad.balsadm.operations.engine.journal import STAMP, Journal, new_stamp, 
 from balsad.balsadm.operations.engine.timing import TIMING
 
 _UNRENEWED_TTL_S: Final = 60
-"""For the lock of an earlier release, which has no `#` and is never renewed."""
+"""For a lock whose mark has no `#`. Its holder never renews it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -97,7 +97,7 @@ class Baseline:
     """By name, of the members that responded."""
     db_bytes: Mapping[str, int] = field(default_factory=dict)
     processes: Mapping[str, ProcessMark] | None = None
-    """By name, of the members that are to be restarted. None in the journals of earlier releases."""
+    """By name, of the members that are to be restarted. None if the journal lacks this field."""
 
 
 def observe_process(cluster: ClusterClient, host: MemberHost, member: MemberStatus | None) -> ProcessMark:

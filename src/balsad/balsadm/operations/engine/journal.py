@@ -27,7 +27,7 @@ FILE: Final = "journal.jsonl"
 PLAN: Final = "plan"
 END: Final = "end"
 STAMP: Final = r"\d{8}-\d{6}(?:_[0-9a-f]{8})?"
-"""Matches 20261218-151200_042a1b2c. Earlier releases used only the time."""
+"""Matches 20261218-151200_042a1b2c, and the format without a random suffix: 20261218-151200."""
 _TIME: Final = "%Y%m%d-%H%M%S"
 
 
@@ -61,7 +61,7 @@ class Journal:
         """Whether a line before the last intact one is unreadable, so that facts may be missing."""
         self._file = -1
 
-    folder = property(lambda self: self.directory)  # the name in earlier releases
+    folder = property(lambda self: self.directory)  # an alias, for compatibility
 
     @property
     def id(self) -> str:

@@ -3,7 +3,7 @@
     on a host    DATA_DIR/member.STAMP, DATA_DIR/repair.STAMP, WAL_DIR.STAMP
     here         repairs/STAMP-prod/: all but the journal itself
 
-Nothing that an operator moved aside is listed. The stamp of an earlier release is only a time, which an operator may
+Nothing that an operator moved aside is listed. A stamp without a random suffix is only a time, which an operator may
 use too, so it counts only if a journal on this machine has it.
 """
 

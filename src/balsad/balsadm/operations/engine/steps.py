@@ -7,7 +7,7 @@ Action    a single change without a journal
 perform   runs the remaining steps in order and journals each
 Outcome   the JSON fields and the messages of the result
 
-The journal stores the plan as JSON. `facts_of` writes it and `plan_of` reads it, also for earlier releases.
+The journal stores the plan as JSON. `facts_of` writes it and `plan_of` reads it; an absent field has its default.
 """
 
 from __future__ import annotations
@@ -143,7 +143,7 @@ class Operation(ABC, Generic[P]):
 
     @property
     def command_line(self) -> str:
-        """The command that began it. Earlier releases did not record one that can be run."""
+        """The command that began it; `balsadm doctor` if the journal has no `command_line`."""
         return str(self.journal.facts.get(COMMAND_LINE) or "balsadm doctor")
 
     @property
@@ -158,7 +158,7 @@ class Operation(ABC, Generic[P]):
 
     @abstractmethod
     def implied_goal(self) -> Goal[P]:
-        """The goal for a journal of an earlier release, which stored only the plan."""
+        """The goal for a journal that has a plan but no `goal`."""
 
     @abstractmethod
     def intent(self) -> Intent: ...
@@ -240,7 +240,7 @@ def facts_of(plan: Any) -> dict[str, Any]:
 
 
 def plan_of(kind: type[P], journal: Journal) -> P:
-    """The plan that a journal has. Raises Problem where an earlier release left out what this one needs."""
+    """The plan that a journal has. Raises Problem if it lacks a field that has no default."""
     try:
         return of_plain(kind, journal.facts)
     except ValueError as error:

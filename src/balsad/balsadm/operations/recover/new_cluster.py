@@ -101,7 +101,7 @@ class ClusterPlan:
     source_digest: str = ""
     """Of all keys of the source. It is computed once the members serve."""
     db_id: str = ""
-    """Of the members' db file, once it is made. Earlier releases put a copy into each member's archive instead."""
+    """Of the members' db file, once it is made. Also empty if each member's archive contains a copy instead."""
     stages_first: bool = False
     """Whether the db is sent to the hosts before any member stops."""
     applied_log: tuple[int, int] = (0, 0)
@@ -120,7 +120,7 @@ class ClusterPlan:
 
     @property
     def mark(self) -> SnapshotMark:
-        """Earlier releases stored none. They added whole billions to a file's revision, which leaves a lower bound."""
+        """Without `source_mark`, `revision` is the file's plus whole billions, which leaves a lower bound."""
         known = self.origin.revision if self.origin else 0
         return self.source_mark or SnapshotMark(revision=known or self.revision % REVISIONS_AHEAD)
 

@@ -52,7 +52,7 @@ def _require_source(survey: Survey, member: MemberStatus, plan: ClusterPlan) -> 
     """Clients may have written since the start, so the keys are read at the cluster's first revision."""
     if member.revision < plan.revision:
         raise Problem("goal-other-data", member=member.name)
-    if not plan.source_digest and not plan.db_id:  # an earlier release has made the data
+    if not plan.source_digest and not plan.db_id:  # the journal has nothing to compare the keys with
         return
     assert member.status is not None
     try:

@@ -125,8 +125,7 @@ class MemberPlan:
     new_id: int = 0
     """The id of the new member, once it is added."""
     db_id: str = ""
-    """Of the snapshot that becomes its db. Empty where the archive contains the db: with --print, and in earlier
-    releases."""
+    """Of the snapshot that becomes its db. Empty if the archive contains the db, as with --print."""
     has_own_seed: bool = False
     """Whether that is a second snapshot, and not the backup."""
 

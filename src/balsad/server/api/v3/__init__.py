@@ -27,7 +27,7 @@ class GrpcServices:
     def __init__(
         self, interceptor: Interceptor | None = None, kv: KvApi | None = None, *, door: Interceptor | None = None
     ) -> None:
-        """`door` is the name of `interceptor` in earlier releases."""
+        """`door` is an alias of `interceptor`."""
         interceptor = interceptor or door
         if interceptor is None or kv is None:
             raise TypeError("GrpcServices() needs interceptor and kv")

@@ -60,7 +60,7 @@ class ClaimMarks:
         self._api.request("PATCH", self._path, {"metadata": {"annotations": {_DATA: value}}})
 
     def is_placed(self, stamp: str) -> bool | None:
-        """None if only the files can tell. Earlier releases wrote no annotations."""
+        """None if only the files can tell: the claim has no lock annotation, or the placement has only begun."""
         marks = _annotations(self._api.find(self._path))
         if marks.get(_DATA) == stamp:
             return True
