@@ -47,6 +47,18 @@ class FastResponses:
         self._expected: tuple[bytes, bytes] | None = None
         """The header blocks expected around the next messages."""
         self._around: tuple[Any, ...] = ()
+        """What `_expect` has derived from them. A plain tuple is the cheapest to unpack, which every read does.
+
+        status       Status     what the trailers mean
+        read_first   function   unpacks the first HEADERS frame, the DATA frame's header and the message prefix
+        first        bytes      the first frame's length, type and flags
+        before       bytes      its header block
+        message_at   int        the offset of the message in a response
+        read_last    function   unpacks the last HEADERS frame
+        last         bytes      its length, type and flags
+        after        bytes      its header block
+        last_bytes   int        its size
+        """
 
     def _expect(self, before: bytes, after: bytes, status: Status) -> None:
         """Set the header blocks expected around each message, and the status that the trailers mean."""
@@ -81,7 +93,7 @@ class FastResponses:
             if (
                 first_head != first
                 or block != before
-                or head != length + 5 << 8
+                or head != (length + 5) << 8  # 24 bits of length, with the 5 of the prefix; type 0 is DATA
                 or flags
                 or compressed
                 or length > _MESSAGE_BYTES_MAX

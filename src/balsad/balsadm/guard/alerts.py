@@ -42,9 +42,11 @@ class Alert:
     details: Sequence[str] = ()
     """Further lines of the message."""
     since: float = 0.0
+    """The time of the first check that found it."""
     seen: float = 0.0
+    """The time of the last check that found it, or could not rule it out."""
     told: Sequence[str] = ()
-    """The channels that got the alert, and therefore get its resolution."""
+    """The notified channels, which therefore also get the resolution."""
     sent_as_error: Sequence[str] = ()
     """Those of them that got it as an error."""
     owner: str = ""
@@ -68,9 +70,10 @@ class CheckResult:
     silent: frozenset[str] = frozenset()
     """Members that did not respond."""
     is_blind: bool = False
-    """The check failed as a whole."""
+    """Whether the check failed as a whole, as in an outage, so that it cannot resolve any alert."""
 
     def may_hide(self, alert: Alert) -> bool:
+        """Whether the alert may still apply although this check did not find it."""
         return self.is_blind or alert.key in self.symptoms or alert.id in self.unchecked or alert.about in self.silent
 
 
@@ -93,7 +96,7 @@ class Notification:
 
 
 class AlertTracker:
-    """`look` returns a notification after every check until `delivered` is called for it."""
+    """`record_check` returns a notification after every check until `delivered` is called for it."""
 
     def __init__(
         self,
@@ -127,7 +130,7 @@ class AlertTracker:
         """Whether the last check found something new, so that the next one should follow soon."""
         return any(alert.since == self._checked_at for alert in self._alerts.values())
 
-    def look(self, result: CheckResult, *, is_second: bool = False) -> list[Notification]:
+    def record_check(self, result: CheckResult, *, is_second: bool = False) -> list[Notification]:
         """Record a check and return the notifications that are due. `is_second`: raise no warnings, only errors."""
         self._checked_at = result.now
         current = {alert.key: alert for alert in result.found}
@@ -147,6 +150,8 @@ class AlertTracker:
         for alert in [alert for key, alert in self._alerts.items() if key not in current]:
             due += self._resolve(alert, result)
         return due
+
+    look = record_check  # an alias, for compatibility
 
     def _resolve(self, alert: Alert, result: CheckResult) -> list[Notification]:
         if alert.told and result.may_hide(alert):

@@ -64,7 +64,7 @@ class Notifier:
         """`may_publish`: the target has been verified, so it is not the empty mount point of a missing disk."""
         channels = self._channels
         self.tracker.set_channels([LOG, *channels])
-        due = self.tracker.look(replace(result, found=[*result.found, *self._channel_alerts()]))
+        due = self.tracker.record_check(replace(result, found=[*result.found, *self._channel_alerts()]))
         # A channel that is back would only learn that it was down.
         due = [item for item in due if item.alert.key != (_CHANNEL_ALERT, item.channel)]
         if any(not item.is_resolved for item in due):

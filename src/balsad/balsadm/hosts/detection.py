@@ -52,15 +52,17 @@ def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = 
     processes = list(read_processes(probe))
     scan = Scan(host=host, probe=probe, processes=processes, with_containers=with_containers, uses_sudo=bool(sudo_user))
     stored: list[tuple[type[Supervisor], EtcdServer]] = []
+    # Each supervisor sees what the more general ones have found. The result is in the order of SUPERVISORS.
     for kind in reversed(SUPERVISORS):
-        stored[:0] = [(kind, server) for server in kind.detect(scan)]
+        detected = [(kind, server) for server in kind.detect(scan)]
+        stored = [*detected, *stored]
         scan = replace(scan, found=[server for _, server in stored])
     return HostSurvey(
         servers=(*(_describe_process(probe, process, stored) for process in processes), *_with_readers(scan.found)),
         distribution=Installer(probe.text("distribution") or "none"),
-        has_systemd="" in probe.sections["systemd"],
+        has_systemd=probe.has("systemd"),
         masked_units=masked_units(probe),
-        has_openrc="" in probe.sections["openrc"],
+        has_openrc=probe.has("openrc"),
         is_root=probe.text("uid") == "0",
         sudo_user=sudo_user,
         denied=tuple(probe.sections["denied"]),
@@ -98,7 +100,8 @@ def find_running(root: str = "/") -> list[EtcdServer]:
 
 def configured_host(name: str, peer_urls: Sequence[str], settings: Mapping[str, str]) -> MemberHost:
     """A member's host from its peer URL and the cluster file, without contacting the host."""
-    address = urlsplit(peer_urls[0]).hostname or "localhost" if peer_urls else "localhost"
+    peer_host = urlsplit(peer_urls[0]).hostname if peer_urls else None
+    address = peer_host or "localhost"
     named = {key.replace("-", "_"): value for key, value in settings.items()}
     for key in ("data_dir", "wal_dir"):
         named[key] = named.get(key, "").rstrip("/")

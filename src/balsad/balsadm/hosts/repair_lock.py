@@ -42,7 +42,7 @@ class LockStore(Protocol):
     def expire(self, mark: str) -> None: ...
 
     def release(self, mark: str, origin: str) -> None:
-        """`origin` is the mark in the format without `#`, which is also released."""
+        """Also releases a lock whose mark is `origin`: the format without `#TOKEN`."""
 
     def repairs(self) -> list[str]:
         """The stamps of operations that have moved the data aside, with at least the last one."""

@@ -1,8 +1,11 @@
-"""First page: the cluster's health, findings, fault tolerance and space."""
+"""First page: the cluster's health, findings, fault tolerance and space.
+
+A `Visit` is the context of one HTTP request: its client, language and data sources.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -23,19 +26,26 @@ from balsad.errors import PermissionDeniedError, RequestError
 CALL_S: Final = 3.0
 RENEW_S: Final = 5
 FINDINGS_SHOWN: Final = 3
-KINDS: Final = {"well": "good", "degraded": "warn", "edge": "warn", "alone": "good", "hidden": "warn"}
+KINDS: Final[Mapping[str, str]] = {
+    ClusterState.HEALTHY: "good",
+    ClusterState.SINGLE: "good",
+    ClusterState.DEGRADED: "warn",
+    ClusterState.AT_RISK: "warn",
+    ClusterState.PARTLY_VISIBLE: "warn",
+}
+"""The CSS class of the dot beside the title. All other states are "bad"."""
 
 
 async def page(visit: Visit) -> Page:
     texts = visit.texts
     try:
-        seen = sorted(await probe_cluster(visit.client, CALL_S), key=lambda member: member.name)
+        members = sorted(await probe_cluster(visit.client, CALL_S), key=lambda member: member.name)
     except RequestError as error:
-        return await _silent(visit, error)
-    visit.visitor.seen, visit.visitor.seen_at = tuple(seen), clock(datetime.now(UTC))
+        return await _outage_page(visit, error)
+    visit.visitor.seen, visit.visitor.seen_at = tuple(members), clock(datetime.now(UTC))
     if visit.source is not None:
-        await visit.source.refine_health(seen)
-    status = cluster_status(seen)
+        await visit.source.refine_health(members)
+    status = cluster_status(members)
     checked = None if visit.source is None else await visit.source.findings(f"{status.state} {status.alive}")
     if checked is not None and any(finding["id"] == "members-missing" for finding in checked.findings):
         status = replace(status, state=LOWERED_STATES.get(ClusterState(status.state), status.state))
@@ -44,14 +54,14 @@ async def page(visit: Visit) -> Page:
         _title(KINDS.get(status.state, "bad"), texts(f"ui.state.{status.state}", **facts)),
         sub(texts(f"ui.state-more.{status.state}", **facts)),
         _findings(visit, checked),
-        tag("div", await _cards(visit, seen, checked, has_leader=bool(status.leader)), class_="cards"),
-        _members(visit, seen, checked),
+        tag("div", await _cards(visit, members, checked, has_leader=bool(status.leader)), class_="cards"),
+        _members(visit, members, checked),
     )
-    is_whole = visit.source is None or checked is not None
-    return Page(texts("ui.tab.overview"), body, renew_s=RENEW_S if is_whole else SOON_S)
+    is_complete = visit.source is None or checked is not None
+    return Page(texts("ui.tab.overview"), body, renew_s=RENEW_S if is_complete else SOON_S)
 
 
-async def _silent(visit: Visit, error: RequestError) -> Page:
+async def _outage_page(visit: Visit, error: RequestError) -> Page:
     """The page when no member responds: the last known members, the backups, and the next steps."""
     texts, visitor = visit.texts, visit.visitor
     problem = problem_of_call(error, visitor.client.endpoints, visitor.asks_as)
@@ -66,12 +76,12 @@ async def _silent(visit: Visit, error: RequestError) -> Page:
         notice(why, "bad") if why else None,
         _findings(visit, checked),
         tag("div", await _backup_card(visit, checked), class_="cards") if visit.source is not None else None,
-        _silent_members(visit),
+        _last_known_members(visit),
     )
     return Page(texts("ui.tab.overview"), body, renew_s=RENEW_S if checked is not None else SOON_S)
 
 
-def _silent_members(visit: Visit) -> Markup:
+def _last_known_members(visit: Visit) -> Markup:
     texts = visit.texts
     rows: list[Sequence[Child]] = [
         [tag("strong", member.name), tag("span", texts("role.no-answer"), class_="bad"), member.endpoint]
@@ -103,13 +113,15 @@ def _findings(visit: Visit, checked: Checked | None) -> Child:
     )
 
 
-# ---- numbers that matter
+# ---- cards
 
 
-async def _cards(visit: Visit, seen: list[MemberStatus], checked: Checked | None, *, has_leader: bool) -> list[Markup]:
+async def _cards(
+    visit: Visit, members: list[MemberStatus], checked: Checked | None, *, has_leader: bool
+) -> list[Markup]:
     texts = visit.texts
     cards = [] if visit.source is None else [await _backup_card(visit, checked)]
-    responding = [member for member in seen if member.status is not None and member.is_alive]
+    responding = [member for member in members if member.status is not None and member.is_alive]
     if responding:
         cards.append(_space_card(visit, responding))
         # Only a leader knows of alarms.
@@ -160,12 +172,12 @@ async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
     title = texts("ui.card.backup")
     assert visit.source is not None
     try:
-        kept = await visit.source.backups()
+        listing = await visit.source.backups()
     except Problem as problem:
         return card(title, "?", texts(f"problem.{problem.id}", **problem.facts))
-    if kept is None:
+    if listing is None:
         return card(title, "…")
-    verified = next((backup for backup in kept.backups if backup.state == "proven"), None)
+    verified = next((backup for backup in listing.backups if backup.state == "proven"), None)
     if verified is None and (checked is None or any(source == "backups" for source, _, _ in checked.unread)):
         return card(title, "?" if checked else "…", tag("code", "balsadm cluster add NAME") if checked else None)
     if verified is None:
@@ -177,11 +189,13 @@ async def _backup_card(visit: Visit, checked: Checked | None) -> Markup:
 # ---- members
 
 
-def _members(visit: Visit, seen: Sequence[MemberStatus], checked: Checked | None) -> Markup:
+def _members(visit: Visit, members: Sequence[MemberStatus], checked: Checked | None) -> Markup:
     found = () if checked is None else (*checked.findings, *checked.symptoms)
     crashing = {finding["about"] for finding in found if finding["facts"].get("state") == "crash-loop"}
     columns = ("member", "health", "role", "version", "db-size", "in-use", "endpoint")
-    return _titled(visit.texts, columns, [_row(visit, member, is_crashing=member.name in crashing) for member in seen])
+    return _titled(
+        visit.texts, columns, [_row(visit, member, is_crashing=member.name in crashing) for member in members]
+    )
 
 
 def _health_kind(member: MemberStatus) -> str:

@@ -48,6 +48,10 @@ if TYPE_CHECKING:
 LARGE: Final = 65536
 LARGE_KEPT_MAX: Final = 16
 """While fewer requests wait, a large put keeps a second copy of its value, so that it is not read again."""
+_PUT_FIELD: Final = b"\x22"
+"""The protobuf tag of `InternalRaftRequest.put`: field 4, length-delimited."""
+_TXN_FIELD: Final = b"\x32"
+"""The protobuf tag of `InternalRaftRequest.txn`: field 6, length-delimited."""
 log = logging.getLogger(__name__)
 
 _POSITIVE: Final = (1 << 63) - 1
@@ -101,7 +105,7 @@ class Service:
             # leader sends back.
             driver = self.driver
             kept = request if driver.is_leader and (size < LARGE or len(driver.waiting) < LARGE_KEPT_MAX) else None
-            self._propose_plain(b"\x22", raw, Pending(0, call, None, PLAIN_PUT, kept))
+            self._propose_plain(_PUT_FIELD, raw, Pending(0, call, None, PLAIN_PUT, kept))
 
     def txn(self, call: Call, raw: bytes, request: Txn) -> None:
         """Serve a txn, as a put."""
@@ -112,7 +116,7 @@ class Service:
             hazards = find_hazards(request) if request.has_ranges or not request.is_flat else 0
             self._propose_txn(call, raw, pending, hazards)
         else:
-            self._propose_plain(b"\x32", raw, pending)
+            self._propose_plain(_TXN_FIELD, raw, pending)
 
     def large_txn(self, call: Call, raw: bytes, request: Txn, hazards: int) -> None:
         """Serve a txn that is applied in slices. `hazards`: the result of `find_hazards`."""
@@ -124,14 +128,14 @@ class Service:
         who = None if hazards else self.access.known(call.headers, call.certificate_name)
         if who is not None and self.driver.applier.auth.may_read_ranges(who, pending.request):
             call.user = who.username
-            self._propose_plain(b"\x32", raw, pending, who)
+            self._propose_plain(_TXN_FIELD, raw, pending, who)
         elif self._versions.may_have_etcd_peers:
             self.mixed_cluster.check_txn(pending, raw, hazards, partial(self._propose_checked_txn, pending))
         else:
-            self._propose_plain(b"\x32", raw, pending)
+            self._propose_plain(_TXN_FIELD, raw, pending)
 
     def _propose_checked_txn(self, pending: Pending, raw: bytes, who: Identity) -> None:
-        self._propose_plain(b"\x32", raw, pending, who)
+        self._propose_plain(_TXN_FIELD, raw, pending, who)
 
     def _propose_plain(self, tag: bytes, raw: bytes, pending: Pending, who: Identity | None = None) -> None:
         """Propose a request by its bytes, `raw`, in the name of the call's user."""

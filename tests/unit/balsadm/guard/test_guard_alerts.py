@@ -15,7 +15,7 @@ ERROR = replace(SPACE, severity="error")
 
 def check(tracker, now, *found, **fields):
     """Record a check, deliver its notifications, and return them as `CHANNEL KIND`."""
-    due = tracker.look(CheckResult(now=now, found=found, **fields))
+    due = tracker.record_check(CheckResult(now=now, found=found, **fields))
     for notification in due:
         tracker.delivered(notification)
     return [
@@ -98,7 +98,9 @@ def test_alerts_and_resolutions_alternate(steps):
     tracker, now, sent = AlertTracker(["pager"]), 0.0, []
     for pause_s, is_found, is_blind, is_delivered in steps:
         now += pause_s
-        for notification in tracker.look(CheckResult(now=now, found=[SPACE] if is_found else [], is_blind=is_blind)):
+        for notification in tracker.record_check(
+            CheckResult(now=now, found=[SPACE] if is_found else [], is_blind=is_blind)
+        ):
             if is_delivered:
                 tracker.delivered(notification)
                 sent.append(notification.is_resolved)

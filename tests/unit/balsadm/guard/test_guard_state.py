@@ -35,8 +35,8 @@ def test_status_reads_the_state_and_action_log_of_the_release(clusters, tmp_path
 def test_an_incident_that_the_release_opened_is_resolved_and_not_repeated():
     (alert,) = state.read(AlertState, str(SAMPLES / "ce9d24df/state/guard/prod.json")).troubles
     tracker = AlertTracker(["pager"], [alert])
-    assert tracker.look(CheckResult(now=alert.seen + 120, found=[alert])) == []
-    (resolution,) = tracker.look(CheckResult(now=alert.seen + 1000, found=[]))
+    assert tracker.record_check(CheckResult(now=alert.seen + 120, found=[alert])) == []
+    (resolution,) = tracker.record_check(CheckResult(now=alert.seen + 1000, found=[]))
     assert body_of("pagerduty", object_of("prod", resolution, "text"))["dedup_key"] == RELEASED_DEDUP_KEY
 
 

@@ -59,11 +59,11 @@ def run(context: Context) -> None:
     if running:
         output.note("check-disk.warning", members=", ".join(running))
     access = file_access(context)
-    closed = with_files_in_use([MemberHost(name=disk.name, ssh=disk.machine.ssh) for disk in disks])
-    access.announce(closed)
-    if running or closed or context.flags.on("dry-run"):
-        context.confirm([access.step(closed), *steps] if closed else steps)
-    open_files(closed)
+    in_use = with_files_in_use([MemberHost(name=disk.name, ssh=disk.machine.ssh) for disk in disks])
+    access.announce(in_use)
+    if running or in_use or context.flags.on("dry-run"):
+        context.confirm([access.step(in_use), *steps] if in_use else steps)
+    open_files(in_use)
     results = []
     for disk in disks:  # one at a time, so that a majority is undisturbed
         output.note("check-disk.measuring", name=disk.name)

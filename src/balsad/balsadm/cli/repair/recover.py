@@ -234,7 +234,9 @@ def _clean(context: Context, interrupted: Journal | None) -> None:
         context.session, connect(context.session, may_be_down=True)
     )
     settings_of = context.session.connection.host_settings
-    file_access(context).require([configured_host(old.name, old.peer_urls, settings_of(old.name)) for old in members])
+    file_access(context).open_confirmed(
+        [configured_host(old.name, old.peer_urls, settings_of(old.name)) for old in members]
+    )
     leftovers = of_journals(repairs, context.session.connection.title)
     for found in on_all(members, lambda member: _leftovers(context, member, owner)):
         leftovers += [leftover for leftover in found if leftover.stamp != owner.stamp]

@@ -34,6 +34,10 @@ class Probe:
             self.sections[kind][name] = text
         return self
 
+    def has(self, kind: str, name: str = "") -> bool:
+        """Whether the host has printed this section, even an empty one."""
+        return name in self.sections[kind]
+
     def text(self, kind: str, name: str = "") -> str:
         return self.sections[kind].get(name, "").strip()
 

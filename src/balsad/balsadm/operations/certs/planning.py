@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -285,34 +285,26 @@ def plan_replacement(
     members = [member for member in inventory.members if member.name not in inventory.failures]
     if any(item.issuer for item in replacements):
         on_all([machine_of(member.host) for member in members], require_same_clock)
-    crashed = [member for member in members if _has_crashed(inventory, member)]
-    running = [member for member in members if inventory.is_running(member.name)]
-    for member in members:
-        if member not in (*running, *crashed):
-            output.find("cert-unverified", about=member.name)
+    running, crashed = _running_and_crashed(output, inventory, members)
     bundles = [file for file in files if Role.CA in file.roles]
-    readers = {name for bundle in bundles for name in bundle.members}
-    stale = [
-        member
-        for member in running
-        if member.name in outdated or (member.name in readers and not reloads_ca(inventory, member.name))
-    ]
+    stale = _with_stale_ca(inventory, running, bundles, outdated)
     require_startable(inventory, [member.name for member in (*stale, *crashed)])
     for member in stale:
         check_installed_program(output, member.require_control(Task.RENEW_CA))
     together, roll = [member.host for member in crashed], []
-    has_expired = any(item.is_ca and _has_expired(inventory, item, now) for item in replacements)
-    has_expired |= any(pem.expiry(ca) < now for cas in outdated.values() for ca in cas)
+    has_expired = _has_expired_ca(inventory, replacements, outdated, now)
     is_own_ca = any(_is_own_ca(inventory, old) for old in olds)
-    if has_expired or is_own_ca:
+    # In both cases, a restarted member and one that is not yet restarted could not connect.
+    needs_outage = has_expired or is_own_ca
+    if needs_outage:
         together += [member.require_control(Task.RENEW_CA) for member in stale]
         if stale or is_own_ca:
             output.find("self-signed-outage" if is_own_ca else "restart-together")
     elif stale:
         roll = _plan_roll(output, cluster, inventory, stale, timeout_s)
     alive = [*running, *crashed]
-    awaited = [member for member in alive if 2 * len(alive) > len(inventory.members)]
-    served = [url for file in files for use in file.uses if use.role is Role.SERVER for url in use.urls]
+    has_quorum = 2 * len(alive) > len(inventory.members)
+    awaited = alive if has_quorum else []
     return RenewalPlan(
         replacements=tuple(replacements),
         targets=tuple(_target(inventory, file, alive) for file in files),
@@ -322,9 +314,49 @@ def plan_replacement(
         await_members=tuple(member.host for member in awaited),
         health_checks=tuple(filter(None, (plan_health_check(inventory, member.name) for member in awaited))),
         timeout_s=timeout_s,
-        serving=() if has_expired or is_own_ca else tuple(cluster.serving([*cluster.client.endpoints, *served])),
+        serving=() if needs_outage else _serving_endpoints(cluster, files),
         client_files=tuple(_client_ca_files(members, olds)) if bundles else (),
     )
+
+
+def _running_and_crashed(
+    output: Output, inventory: Inventory, members: Sequence[Installation]
+) -> tuple[list[Installation], list[Installation]]:
+    """Reports the other members: they stay stopped, so their certificates cannot be verified."""
+    crashed = [member for member in members if _has_crashed(inventory, member)]
+    running = [member for member in members if inventory.is_running(member.name)]
+    for member in members:
+        if member not in (*running, *crashed):
+            output.find("cert-unverified", about=member.name)
+    return running, crashed
+
+
+def _with_stale_ca(
+    inventory: Inventory, running: Sequence[Installation], bundles: Sequence[CertificateFile], outdated: Container[str]
+) -> list[Installation]:
+    """The members that must restart to load a CA file: one of `bundles`, or one that has already been replaced."""
+    readers = {name for bundle in bundles for name in bundle.members}
+    return [
+        member
+        for member in running
+        if member.name in outdated or (member.name in readers and not reloads_ca(inventory, member.name))
+    ]
+
+
+def _has_expired_ca(
+    inventory: Inventory,
+    replacements: Sequence[Replacement],
+    outdated: Mapping[str, Iterable[x509.Certificate]],
+    now: datetime,
+) -> bool:
+    """Whether a CA has expired, in a file that is replaced or in the memory of a running member."""
+    in_file = any(item.is_ca and _has_expired(inventory, item, now) for item in replacements)
+    return in_file or any(pem.expiry(ca) < now for cas in outdated.values() for ca in cas)
+
+
+def _serving_endpoints(cluster: ClusterClient, files: Sequence[CertificateFile]) -> tuple[str, ...]:
+    served = [url for file in files for use in file.uses if use.role is Role.SERVER for url in use.urls]
+    return tuple(cluster.serving([*cluster.client.endpoints, *served]))
 
 
 def _check_files(

@@ -106,11 +106,11 @@ class DataGate:
         assessment = self._assess(displacement)
         has_returned = displacement.stops_cluster and assessment.is_serving and not self._was_serving
         # The files of a member that has started meanwhile are compared with the confirmed plan after its stop.
-        closed = {position.name for position in assessment.positions if position.is_reported}
+        reported = {position.name for position in assessment.positions if position.is_reported}
         lost = replace(
             assessment.lost,
-            uncompared=tuple(name for name in assessment.lost.uncompared if name not in closed),
-            unexamined=tuple(name for name in assessment.lost.unexamined if name not in closed),
+            uncompared=tuple(name for name in assessment.lost.uncompared if name not in reported),
+            unexamined=tuple(name for name in assessment.lost.unexamined if name not in reported),
         )
         if has_returned or lost.beyond(self._announced):
             raise Problem("plan-changed", code=REFUSED)
@@ -244,4 +244,4 @@ def _without_log(positions: Sequence[DataPosition]) -> list[str]:
     newest = max(positions, key=lambda log: (log.has_writes, log.term, log.index))
     found = {f"{log.member_id:x}" for log in positions if log.cluster_id == newest.cluster_id and log.term > 1}
     names = [member.name or member.id for member in newest.members if member.id in newest.voters - found]
-    return names or [log.name for log in positions if log.reason] or [log.name for log in positions]
+    return names or [log.name for log in positions if not log.has_log] or [log.name for log in positions]

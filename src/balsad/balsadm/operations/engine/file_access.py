@@ -1,4 +1,4 @@
-"""Access to the files of running members whose supervisor keeps them closed, as that of pods does.
+"""Access to the files of running members that have them in use, such as pods, whose volumes must be mounted first.
 
 Such a member is inspected through its API. Where only its files will do, opening them is a step of its own, which the
 operator confirms first. A dry run therefore never opens them. All methods raise Problem.
@@ -25,28 +25,28 @@ class FileAccess:
     """Shows the steps, and returns only if they are to be run."""
     is_dry_run: bool = False
 
-    def require(self, hosts: Sequence[MemberHost]) -> None:
-        """Returns when the files of all these members can be read."""
-        if closed := with_files_in_use(hosts):
-            self.announce(closed)
-            self.confirm([self.step(closed)])
-            open_files(closed)
+    def open_confirmed(self, hosts: Sequence[MemberHost]) -> None:
+        """Open the files that are in use, once the operator has confirmed it. Afterwards, all can be read."""
+        if in_use := with_files_in_use(hosts):
+            self.announce(in_use)
+            self.confirm([self.step(in_use)])
+            open_files(in_use)
 
-    def offer(self, hosts: Sequence[MemberHost]) -> bool:
+    def open_unless_dry_run(self, hosts: Sequence[MemberHost]) -> bool:
         """For files that make a plan more exact. Returns False in a dry run, which continues without them."""
         if self.is_dry_run:
             self.announce(hosts)
         else:
-            self.require(hosts)
+            self.open_confirmed(hosts)
         return not self.is_dry_run
 
-    def retrying(self, attempt: Callable[[], T]) -> T:
-        """Repeat an attempt that changes nothing, until it has all the files that it needs."""
+    def retry_with_files(self, attempt: Callable[[], T]) -> T:
+        """Run an attempt that changes nothing. Whenever it raises FilesInUse, open those files and run it again."""
         while True:
             try:
                 return attempt()
             except FilesInUse as problem:
-                self.require([MemberHost(name=str(problem.facts["member"]), ssh=str(problem.facts["host"]))])
+                self.open_confirmed([MemberHost(name=str(problem.facts["member"]), ssh=str(problem.facts["host"]))])
 
     def announce(self, hosts: Sequence[MemberHost]) -> None:
         for host in hosts:
@@ -54,6 +54,11 @@ class FileAccess:
 
     def step(self, hosts: Sequence[MemberHost]) -> str:
         return self.output.text("step.mount-running", members=", ".join(host.name for host in hosts))
+
+    # Aliases, for compatibility.
+    require = open_confirmed
+    offer = open_unless_dry_run
+    retrying = retry_with_files
 
 
 def with_files_in_use(hosts: Sequence[MemberHost]) -> list[MemberHost]:

@@ -4,7 +4,14 @@
     host_lock.py    on each reachable host
     TargetClaim     in the backup target; it also tells the guards which restarts are planned
 
-Threads renew the locks, so all of them expire within `TIMING.lock_ttl_s` of their holder's death.
+Threads renew the locks, so all of them expire within `TIMING.lock_ttl_s` of their holder's death. One lock has these states:
+
+    lost <-- held <--> lapsed --> overtaken
+
+    lost        a renewal has found another owner. `require_held` raises its LockedError
+    lapsed      a renewal has succeeded so late that the lock may have expired in between. `refuse_overtaken` asks the
+                hosts whether another operation has run meanwhile; if none has, the lock is held again
+    overtaken   another operation has run, and may have finished. This one raises OvertakenError and cannot be resumed
 """
 
 from __future__ import annotations

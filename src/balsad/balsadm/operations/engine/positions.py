@@ -1,7 +1,7 @@
 """The position of a member's data, read from its own files: its cluster, its log, its revision and its member list.
 
 The member may be running or stopped. Nothing is changed. The roster, the data gate and the choice of a survivor all
-read files through this module. Where a running member's files are closed, a plan uses what its API reports instead.
+read files through this module. Where a running member's files are in use, a plan uses what its API reports instead.
 """
 
 from __future__ import annotations
@@ -70,10 +70,11 @@ class DataPosition:
     """Of each request, by index. Requests have unique IDs, so another installation does not repeat them."""
     written: float = 0.0
     reason: str = ""
-    """Why it has no log that can be read."""
+    """Why its log cannot be read; empty if it can. See `has_log`."""
     db_revision: int = 0
     """0 if the db file is missing or cannot be read."""
     db_reason: str = ""
+    """Why its db file cannot be read."""
     revision: int = 0
     """The highest revision that applying the whole log can reach. Entries between an older db file and the beginning of
     the log count as one revision each."""
@@ -87,9 +88,10 @@ class DataPosition:
     """The IDs of former members."""
     fingerprint: str = ""
     """Changes with every write to the files; empty if there are none."""
-    closed_at: str = ""
-    """The host, if its files are in use and the member has reported this itself. `index` is then its commit index, and
-    `term` its current term: its log may be longer, and may end in an earlier term."""
+    in_use_on: str = ""
+    """The host on which its files are in use; empty if they were read. See `is_reported`."""
+
+    closed_at = property(lambda self: self.in_use_on)  # an alias, for compatibility
 
     @property
     def has_log(self) -> bool:
@@ -107,8 +109,11 @@ class DataPosition:
 
     @property
     def is_reported(self) -> bool:
-        """Whether its files are in use, so that this is only what the running member reports."""
-        return bool(self.closed_at)
+        """Whether its files are in use, so that this is only what the running member reports.
+
+        `index` is then its commit index and `term` its current term: its log may be longer, and end in an earlier term.
+        """
+        return bool(self.in_use_on)
 
     @property
     def has_exact_revision(self) -> bool:
@@ -127,7 +132,7 @@ class DataPosition:
     @property
     def last_write(self) -> tuple[int, int]:
         """Its term and index. A write before the first entry counts as the last entry that the log has dropped."""
-        if self.closed_at:
+        if self.is_reported:
             return UNKNOWN_WRITE
         index = self.writes[-1] if self.writes else self.begins
         return self.term_at(index), index
@@ -167,7 +172,7 @@ def read_positions(
 
 def _ask_member(cluster: ClusterClient | None, host: MemberHost) -> DataPosition:
     assert cluster is not None
-    unknown = DataPosition(name=host.name, closed_at=host.ssh)
+    unknown = DataPosition(name=host.name, in_use_on=host.ssh)
     try:
         status = cluster.at(host.client_urls[0], lambda client: client.maintenance.status(timeout=cluster.timeout_s))
     except (RequestError, Problem):
@@ -231,7 +236,7 @@ def _read_host(host: MemberHost, directory: str) -> DataPosition:
         position = replace(
             position, reason=position.reason.replace(copy, host.wal_dir or f"{host.data_dir}/member/wal")
         )
-    if not position.reason and not position.db_reason:
+    if position.has_log and not position.db_reason:
         _read_positions[key] = position
     return position
 

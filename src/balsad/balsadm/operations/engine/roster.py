@@ -47,7 +47,7 @@ class Roster:
     """The same, of the hosts that the operator has declared lost."""
     rival_id: str = ""
     """Another cluster for which there is as much evidence."""
-    closed: Sequence[MemberHost] = ()
+    in_use: Sequence[MemberHost] = ()
     """Running members that give no evidence, because they do not respond and their files are in use."""
 
 
@@ -130,7 +130,7 @@ class _Search:
             responses=self.responses,
             strays=self._strays(listed, rival_id),
             rival_id=rival_id,
-            closed=[data.host for data in self.data if data.position.closed_at and data.position.reason],
+            in_use=[data.host for data in self.data if data.position.is_reported and not data.position.has_log],
         )
 
     # ---- gathering evidence
@@ -199,10 +199,10 @@ class _Search:
     # ---- weighing it
 
     def _logs(self, cluster_id: str) -> list[_Data]:
-        return [data for data in self.data if not data.position.reason and data.cluster_id == cluster_id]
+        return [data for data in self.data if data.position.has_log and data.cluster_id == cluster_id]
 
     def _lists(self) -> list[Membership]:
-        return [*self.responses, *(data.membership for data in self.data if not data.position.reason)]
+        return [*self.responses, *(data.membership for data in self.data if data.position.has_log)]
 
     def _weight(self, cluster_id: str) -> tuple[int, ...]:
         responses = [response for response in self.responses if response.cluster_id == cluster_id]

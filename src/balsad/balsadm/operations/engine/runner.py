@@ -200,10 +200,10 @@ class Runner:
                 _require_same_cluster(operation)
                 on_all(intent.hosts, partial(_require_disks_if_reachable, intent))
                 access = FileAccess(self.output, self.confirm)
-                outdated = access.retrying(operation.outdated_steps)
+                outdated = access.retry_with_files(operation.outdated_steps)
                 journal.done.difference_update(outdated)
                 displacement = operation.displacement()
-                needs_confirmation = displacement is not None and access.retrying(
+                needs_confirmation = displacement is not None and access.retry_with_files(
                     partial(data_gate.announce, displacement)
                 )
             if needs_confirmation or is_dry_run:

@@ -343,7 +343,7 @@ class NewCluster(Operation[ClusterPlan]):
             return False
         (log,), copy = read_positions([host]), self._copy
         has_same_end = (log.term, log.index) == (copy.term, copy.index) == self.plan.applied_log
-        return has_same_end and not log.reason and has_same_history(copy, log) and log.db_revision <= copy.revision
+        return has_same_end and log.has_log and has_same_history(copy, log) and log.db_revision <= copy.revision
 
     def _apply(self) -> ClusterPlan:
         if self.plan.db_id:

@@ -87,7 +87,7 @@ class RebuildPlanner:
         """The first call prepares the source, which can take long. Later calls inspect the members and hosts again."""
         title = self.session.connection.title
         if self._first is None:
-            plan = self.access.retrying(choose_source)
+            plan = self.access.retry_with_files(choose_source)
             versions = [plan.former_version, *on_all(plan.hosts, series_on_host), *self._running_series()]
             self._first = plan = replace(plan, former_version=max(versions, key=series_of))
             self.output.say("rebuild.stays-down", name=title, members=", ".join(plan.members))
@@ -182,7 +182,7 @@ class RebuildPlanner:
         if self.request.members.members:
             return self.request.members
         roster = self._roster = take_roster(session, self.cluster, self.request.gone)
-        if roster.closed and self._first is None and self.access.offer(roster.closed):
+        if roster.in_use and self._first is None and self.access.open_unless_dry_run(roster.in_use):
             roster = self._roster = take_roster(session, self.cluster, self.request.gone)
         known = roster.membership if roster.membership.members else fallback
         if known is None or not known.members:

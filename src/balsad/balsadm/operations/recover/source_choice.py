@@ -50,7 +50,7 @@ def verified_survivor(
     damage: dict[str, str] = {}
     for survivor in equals:
         work = next(HostWork(host, search.stamp) for host in hosts if host.name == survivor.name)
-        if survivor.closed_at and _has_intact_snapshot(cluster, survivor, known, search):
+        if survivor.is_reported and _has_intact_snapshot(cluster, survivor, known, search):
             return survivor, [replace(log, reason=damage.get(log.name, log.reason)) for log in survivors]
         reason = search.damage_of(work)
         if not reason or _has_intact_snapshot(cluster, survivor, known, search):
@@ -74,7 +74,7 @@ def _has_intact_snapshot(cluster: ClusterClient, log: Survivor, known: Membershi
                 cluster.save(MemberStatus(Member(name=log.name), endpoint=url, status=status), path)
                 verify_source(path, log.name)
                 search.data_versions[log.name] = storage_version(path)
-                if log.closed_at:  # its files are unchecked, and may not outlast the stop
+                if log.is_reported:  # its files are unchecked, and may not outlast the stop
                     os.replace(path, os.path.join(search.directory, _BACKUP))
                 return True
     return False

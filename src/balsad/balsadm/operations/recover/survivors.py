@@ -49,20 +49,20 @@ def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = ""
 
     Only logs of one cluster can be compared: of the one with this id, else of the one that most belong to.
     """
-    readable = [survivor for survivor in survivors if not survivor.reason]
+    readable = [survivor for survivor in survivors if survivor.has_log]
     if wanted:
         named = [survivor for survivor in survivors if survivor.name == wanted]
         if not named:
             known = ", ".join(survivor.name for survivor in survivors)
             raise Problem("no-such-member", code=USAGE, name=wanted, known=known)
-        readable = [survivor for survivor in named if not survivor.reason]
+        readable = [survivor for survivor in named if survivor.has_log]
     if not readable:
         for survivor in survivors:
-            if survivor.closed_at and wanted in ("", survivor.name):
-                raise FilesInUse(survivor.closed_at, survivor.name)
-        reasons = "; ".join(f"{survivor.name}: {survivor.reason}" for survivor in survivors if survivor.reason)
+            if survivor.is_reported and wanted in ("", survivor.name):
+                raise FilesInUse(survivor.in_use_on, survivor.name)
+        reasons = "; ".join(f"{survivor.name}: {survivor.reason}" for survivor in survivors if not survivor.has_log)
         problem = Problem("no-survivor", code=REFUSED, reason=reasons)
-        if not any(survivor.fingerprint or survivor.closed_at for survivor in survivors):  # nothing to salvage
+        if not any(survivor.fingerprint or survivor.is_reported for survivor in survivors):  # nothing to salvage
             problem.suggest("balsadm restore latest")
         raise problem
     sizes = Counter(survivor.cluster_id for survivor in readable)

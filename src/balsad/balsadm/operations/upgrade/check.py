@@ -225,7 +225,7 @@ class UpgradeCheck:
         try:
             host = member.inspected.host_with_data()
             if self.access is not None:
-                self.access.require([host])
+                self.access.open_confirmed([host])
             content = read_v2_content(host, self.scratch)
         except FilesInUse:
             again = command_line("balsadm", "upgrade", "--check", f"--to={self.target.version}", "--yes")

@@ -88,7 +88,7 @@ SOURCE = log(name="m1", member_id=1, checksums={10: 1})
 @cases(
     {
         "other cluster": (log(cluster_id=0xB), DIFFERENT),
-        "reported": (log(closed_at="pod", term=9), UNKNOWN),
+        "reported": (log(in_use_on="pod", term=9), UNKNOWN),
         "commit beyond the end": (log(30, term=1), DIFFERENT),
         "removed voter": (log(9, removed=frozenset("1")), DIFFERENT),
         "other request": (log(checksums={10: 2}), DIFFERENT),
@@ -112,7 +112,7 @@ def test_two_logs_are_compared(case: tuple) -> None:
         "no log, behind": (db_only(10), UNKNOWN, UNKNOWN, None),
         "other log": (log(9, cluster_id=0xB), None, DIFFERENT, ("history", 5)),
         "behind": (log(9), UNKNOWN, UNKNOWN, None),
-        "reported": (log(25, closed_at="pod"), UNKNOWN, UNKNOWN, ("at-least", 18, 22)),
+        "reported": (log(25, in_use_on="pod"), UNKNOWN, UNKNOWN, ("at-least", 18, 22)),
         "truncated log": (log(9, db_index=30, db_revision=27, revision=27), UNKNOWN, UNKNOWN, ("exact", 18, 27)),
         "overlap": (log(25, checksums={10: 1}), None, SAME, ("entries", 5)),
         "no db": (late_log(db_revision=0, revision=0), None, SAME, ("entries", 90)),
@@ -156,7 +156,7 @@ SALVAGED = replace(MARK, salvaged_from="files")
             DIFFERENT,
             ("history", 16),
         ),
-        "reported": (MARK, log(25, closed_at="pod"), LastRow.UNREAD, UNKNOWN, ("at-least", 18, 22)),
+        "reported": (MARK, log(25, in_use_on="pod"), LastRow.UNREAD, UNKNOWN, ("at-least", 18, 22)),
         "compacted, other IDs": (MARK, log(compacted=17, members=OTHERS), LastRow.EQUAL, DIFFERENT, ("history", 16)),
         "equal row": (MARK, log(members=OTHERS), LastRow.EQUAL, SAME, None),
         "other row": (MARK, log(), LastRow.OTHER, DIFFERENT, ("history", 16)),
@@ -241,7 +241,7 @@ def test_a_statement_that_covers_only_keys_does_not_rule_out_a_loss() -> None:
 @cases(
     {
         "no data": (DataPosition(name="m2", reason="no log"), UNKNOWN, SAME),
-        "files in use": (DataPosition(name="m2", reason="in use", closed_at="pod"), UNKNOWN, UNKNOWN),
+        "files in use": (DataPosition(name="m2", reason="in use", in_use_on="pod"), UNKNOWN, UNKNOWN),
         "other cluster": (log(cluster_id=0xB), SAME, DIFFERENT),
         "has committed more": (log(commit=31), SAME, DIFFERENT),
         "has applied more": (db_only(28), SAME, DIFFERENT),

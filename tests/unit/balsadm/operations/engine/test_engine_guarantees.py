@@ -106,7 +106,7 @@ def test_an_announced_loss_does_not_cover_later_writes() -> None:
 
 def reported(number: int, index: int, **fields) -> DataPosition:
     """What a running member says about such a log."""
-    return log(number, index, begins=index, terms=(), writes=(), closed_at="pod:apps/etcd", **fields)
+    return log(number, index, begins=index, terms=(), writes=(), in_use_on="pod:apps/etcd", **fields)
 
 
 @pytest.mark.parametrize(

@@ -7,16 +7,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 
+_NO_POD: Final = ""
+"""What `pod_of_member` returns for a member that refers to no pod."""
+
 
 def member_of_pod(pod: MemberPod) -> KnownMember:
-    name = pod.server.flags.get("name", "$")
-    return KnownMember(name=pod.name if "$" in name else name, peer_urls=pod.peer_urls, client_urls=(pod.endpoint,))
+    """The member has its pod's name if `--name` is absent, or has an unexpanded variable such as `$(POD_NAME)`."""
+    name = pod.server.flags.get("name")
+    if name is None or "$" in name:
+        name = pod.name
+    return KnownMember(name=name, peer_urls=pod.peer_urls, client_urls=(pod.endpoint,))
 
 
 def with_all_replicas(statefulset: StatefulSet, known: Membership) -> Membership:
@@ -30,7 +37,7 @@ def replica_findings(statefulset: StatefulSet, members: Sequence[KnownMember]) -
     statefulset.read()
     for name in _unlisted(statefulset, members):
         yield Finding(id="pod-not-member", about=name, severity="error", remedy=f"balsadm recover member {name}")
-    if missing := sorted(_pods_of(statefulset, members) - {"", *statefulset.pod_names}):
+    if missing := sorted(_pods_of(statefulset, members) - {_NO_POD, *statefulset.pod_names}):
         first = statefulset.resource["spec"].get("ordinals", {}).get("start", 0)
         count = max(int(name.rpartition("-")[2]) for name in missing) - first + 1
         if count > len(statefulset.pod_names):
@@ -55,7 +62,7 @@ def crash_loop(statefulset: StatefulSet, member: KnownMember) -> tuple[int, str]
 def _unlisted(statefulset: StatefulSet, members: Sequence[KnownMember]) -> list[str]:
     """The replicas without a member; none if any member's pod is unknown."""
     listed = _pods_of(statefulset, members)
-    return [] if "" in listed else [name for name in statefulset.pod_names if name not in listed]
+    return [] if _NO_POD in listed else [name for name in statefulset.pod_names if name not in listed]
 
 
 def _pods_of(statefulset: StatefulSet, members: Sequence[KnownMember]) -> set[str]:

@@ -181,7 +181,8 @@ def _hides_directories(settings: UnitSettings, report: unit.Report, script: str)
         own_text = script if settings.has_start_script else report.command
         if re.search(HIDES_DIRECTORIES, own_text, re.IGNORECASE):
             return True
-    used = re.findall(r"\$\{(\w+)\}", " ".join(re.findall(r"-(?:data|wal)-dir[= ]\S*", report.command)))
+    directory_flags = re.findall(r"-(?:data|wal)-dir[= ]\S*", report.command)  # -data-dir=${ROOT}/etcd
+    used = re.findall(r"\$\{(\w+)\}", " ".join(directory_flags))  # ROOT
     return not set(used) <= settings.environ.keys()
 
 
@@ -223,6 +224,7 @@ def _environment_files(probe: Probe, report: unit.Report) -> Iterator[str]:
 
 def _mounts(report: unit.Report) -> dict[str, str]:
     pairs = (item.lstrip("-").split(":") for item in report["BindPaths"].split() if ":" in item)
+    # Mount points have no trailing slash, so the empty string is the root directory.
     root = {"": report["RootDirectory"]} if report["RootDirectory"] else {}
     return root | {pair[1].rstrip("/"): pair[0] for pair in pairs}
 
@@ -231,6 +233,7 @@ def parse_environment(text: str) -> dict[str, str]:
     """The variables in the property `Environment`."""
     variables: dict[str, str] = {}
     name = ""
+    # systemd prints `A=1 "B=x \$y"`. Remove the backslash before `$` and a backtick, but keep a doubled backslash.
     for word in unit.words(re.sub(r"(\\\\)|\\([$`])", r"\1\2", text)):
         if re.match(r"\w+=", word.value):
             name, _, value = word.value.partition("=")

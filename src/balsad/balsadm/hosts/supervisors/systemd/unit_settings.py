@@ -1,7 +1,7 @@
 """The settings of a systemd unit.
 
 Variables, environment files and the working directory come from systemd. It does not report how arguments are quoted,
-so they are split from the text of `ExecStart=`, which `systemd.py` has compared with systemd's report.
+so they are split from the text of `ExecStart=`, which `supervisor.py` has compared with systemd's report.
 A file that a package owns or another unit reads is not edited, but overridden by a drop-in.
 """
 
@@ -25,7 +25,13 @@ _SHELLS: Final = ("sh", "bash", "dash")
 _LAUNCHERS: Final = ("env", "nice", "ionice", "chrt", "taskset", "numactl")
 """Programs that run the rest of their command line unchanged."""
 _PASSES_ARGUMENTS: Final = re.compile(r"(?mi)^(?![ \t]*#).*(\$\{?[@*]|\bargv\b)")
+"""A line of a script, other than a comment, that uses its arguments: `exec etcd "$@"`, `${*}`, `sys.argv`."""
 _SHELL_PREFIX: Final = re.compile(r"\s*(?:(?!ETCD_)\w+=(?:\$\(nproc\)|`nproc`|[\w.%]*)\s+)*(?:exec\s+)?")
+"""What precedes the program in `sh -c`: `GOMAXPROCS=$(nproc) exec `. An assignment to `ETCD_*` is a setting instead."""
+_SHELL_VARIABLE: Final = re.compile(r"\$([A-Za-z_]\w*)")
+"""`$ETCD_NAME`"""
+_SHELL_SYNTAX: Final = re.compile(r"[$`;&|<>()\\\n]")
+"""What makes a line more than one plain command: `etcd | tee log`, `etcd --name $(hostname)`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -49,8 +55,8 @@ class UnitSettings(MemberSettings):
         whole = inner = self._whole_command
         if self._uses_shell and whole[1:-1] == ["-c"]:
             text = _SHELL_PREFIX.sub("", whole[2], count=1)
-            text = re.sub(r"\$([A-Za-z_]\w*)", lambda match: self.environ.get(match[1], ""), text)
-            inner = [] if re.search(r"[$`;&|<>()\\\n]", text) else unit.split_value(text)
+            text = _SHELL_VARIABLE.sub(lambda match: self.environ.get(match[1], ""), text)
+            inner = [] if _SHELL_SYNTAX.search(text) else unit.split_value(text)
         if inner and os.path.basename(inner[0]) in _LAUNCHERS:
             while inner and server_arguments(inner) is None and not inner[0].startswith("ETCD_"):
                 inner = inner[1:]
@@ -69,6 +75,7 @@ class UnitSettings(MemberSettings):
         return "ETCD_DATA_DIR" in self.environ or (self._uses_shell and self.is_direct)
 
     def _with_variable(self, name: str, value: str | None) -> Self:
+        # A script that has `ETCD_NAME=a` overrides the unit. One that has `ETCD_NAME=${ETCD_NAME:-a}` does not.
         if self.has_start_script and re.search(rf"(?m)^[^#\n]*\b{name}=(?!.*\$\{{?{name}\b)", self.script):
             raise KeyError(name)
         holders = [path for path in self.environment_files if name in unit.variables(self.files.get(path, ""))]
@@ -104,6 +111,7 @@ class UnitSettings(MemberSettings):
     def _with_program(self, program: str) -> Self:
         def replace_program(command: str) -> str:
             if self.command != self._whole_command:
+                # Only the whole word: `etcd` in `nice etcd --data-dir=/var/lib/etcd` is replaced once.
                 return re.sub(rf"(?<![\w/=.-]){re.escape(self.program)}(?![\w/.-])", lambda _: program, command)
             start = len(command) - len(command.lstrip(unit.PREFIXES))
             return command[:start] + unit.quote(program) + command[unit.words(command)[0].end :]

@@ -1,6 +1,6 @@
 """Finds the directives that would keep systemd from starting a unit again.
 
-Only certain failures are reported. A path is not judged if the start itself may create or map it.
+Only certain failures are reported. A path is not checked if the start itself may create or map it.
 """
 
 from __future__ import annotations
@@ -65,6 +65,7 @@ def _required_paths(report: unit.Report) -> Iterator[tuple[str, str, str]]:
         return
     for name in ("ExecCondition", "ExecStartPre", "ExecStartPost"):
         for line in report.lines[name]:
+            # { path=/bin/mkdir ; argv[]=/bin/mkdir -p /data ; ignore_errors=no ; start_time=[n/a] ; ... }
             if match := re.match(r"\{ path=(.*?) ; .* ; ignore_errors=no ", line):
                 yield name, "is_program", match[1]
     if not any(report[name] for name in _CREATED):
@@ -78,6 +79,7 @@ def _condition_tests(files: str, host: MemberHost) -> Iterator[_Test]:
     """`systemctl show` does not print conditions. Of those that begin with `|`, one must hold."""
     for kind in ("Condition", "Assert"):
         lines: list[str] = []
+        # `ConditionPathExists=/data` adds a condition, and `ConditionPathExists=` removes all those before it.
         for name, value in re.findall(rf"(?m)^[ \t]*({kind}\w+)[ \t]*=(.*)", files):
             lines = [*lines, f"{name}={value.strip()}"] if value.strip() else []
         alternatives = [line for line in lines if "=|" in line]
@@ -89,6 +91,7 @@ def _condition_tests(files: str, host: MemberHost) -> Iterator[_Test]:
 def _is_decided(condition: str, host: MemberHost) -> bool:
     """Whether a condition has the same result in a shell now as in systemd at the next start."""
     name, _, value = condition.partition("=")
+    # Only systemd expands a specifier or an escape: `/data/%i`, `/my\x20data`.
     if re.search(r"[%\\]", value) or name.endswith(("Environment", "Credential", "Capability", "Pressure")):
         return False
     return name.endswith("IsMountPoint") or not _may_change(value.lstrip("|! "), host)
