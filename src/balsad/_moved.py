@@ -84,6 +84,7 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.cli.cluster_file": "balsad.balsadm.config.cluster_file",
     "balsad.balsadm.cli.columns": "balsad.balsadm.output.columns",
     "balsad.balsadm.cli.connection": "balsad.balsadm.cluster.connection",
+    "balsad.balsadm.cli.installation": "balsad.balsadm.invocation.installation",
     "balsad.balsadm.cli.frame": "balsad.balsadm.invocation.context",
     "balsad.balsadm.backup.changes.proof": "balsad.balsadm.backup.changes.verification",
     "balsad.balsadm.doctor.pages": "balsad.balsadm.doctor.http_probes",
@@ -136,7 +137,7 @@ MODULES: dict[str, str] = {
     **_moved_into(
         "balsad.balsadm.cli",
         "balsad.balsadm.cli.backup",
-        "protect installation backups backup_place changes follow schedule snapshots",
+        "protect backups backup_place changes follow schedule snapshots",
     ),
     **_moved_into(
         "balsad.balsadm.cli", "balsad.balsadm.cli.repair", "recover recover_dispatch rebuild damaged_data restore"

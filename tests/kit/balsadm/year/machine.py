@@ -28,11 +28,11 @@ from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets import objects
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.cli.backup import installation, protect
+from balsad.balsadm.cli.backup import protect
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import BACKUPS, CHECKS
 from balsad.balsadm.guard import daemon, history
-from balsad.balsadm.invocation import archiving, continuous, subcommand
+from balsad.balsadm.invocation import archiving, continuous, installation, subcommand
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.texts import Texts
 from balsad.ctl.console import Console

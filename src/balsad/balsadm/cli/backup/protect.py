@@ -1,9 +1,9 @@
 """`balsadm protect`: from the installation to a cluster whose backups were seen to restore.
 
 find the cluster -> check its credentials -> decide the policy -> plan -> test the targets
-    -> store its generation -> install and observe the guard (installation.py) -> recovery sheet -> what is unprotected
+    -> store its generation -> install and observe the guard -> recovery sheet -> what is unprotected
 
-The decisions are made in `backup/protection`.
+`backup/protection` decides; `invocation/protection.py` and `invocation/installation.py` run the steps.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ import os
 import socket
 import stat
 import sys
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -20,34 +19,24 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from balsad.balsadm.backup.access import require_backup_access
-from balsad.balsadm.backup.changes.continuity import has_diverged
-from balsad.balsadm.backup.changes.standby import is_elsewhere, refuse_live_history
-from balsad.balsadm.backup.claims import probe_target
-from balsad.balsadm.backup.generations import load_generation
-from balsad.balsadm.backup.guard_records import GuardRecord, Role, remove_guard, without_succeeded
+from balsad.balsadm.backup.guard_records import GuardRecord
 from balsad.balsadm.backup.packing import AGE
-from balsad.balsadm.backup.policy import histories_at, store_policy
-from balsad.balsadm.backup.protection.draft import Draft, begin, finish, read_catalog
-from balsad.balsadm.backup.protection.findings import load_guards
+from balsad.balsadm.backup.policy import histories_at
+from balsad.balsadm.backup.protection.draft import Draft, begin, read_catalog
 from balsad.balsadm.backup.protection.keys import backups_of_other_keys, last_expiry
-from balsad.balsadm.backup.protection.publication import Publication, plan_publications, published
+from balsad.balsadm.backup.protection.publication import Publication, plan_publications
 from balsad.balsadm.backup.protection.sheet import recovery_sheet
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.settings import FULL_BACKUP_INTERVAL, BackupSettings
-from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
-from balsad.balsadm.backup.timelines.store import newest_anchor, open_for_writing
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
-from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.cli.backup.installation import Installation, Observed
 from balsad.balsadm.cli.monitoring import guard
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.setup.clusters import ask_cluster, credentials_of, require_valid_name
-from balsad.balsadm.cluster.connection import connection_of_cluster, login_of
 from balsad.balsadm.cluster.member_records import Membership, listed_members
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
@@ -55,6 +44,14 @@ from balsad.balsadm.config.file_changes import FileChange
 from balsad.balsadm.config.target_kinds import DIRECTORY, kind_of_store
 from balsad.balsadm.guard.settings import load_settings
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.installation import Installation, Observed
+from balsad.balsadm.invocation.protection import (
+    finish_draft,
+    install_guard,
+    plan_password_file,
+    require_own_history,
+    review_guards,
+)
 
 _DEFAULT_NAME: Final = "default"
 _NOT_EMPTY: Final = ("target", "copy", "recipient", "every", "time", "metrics-file", "max-lag", "copy-keep")
@@ -72,9 +69,9 @@ def run(context: Context) -> None:
     identity = _identify(context, earlier, settings, draft)
     path = earlier.path if earlier else cluster_file.path_to_write(os.environ)
     directory = os.path.dirname(os.path.abspath(path))
-    _finish_draft(context, draft, identity, directory, earlier)
-    _require_own_history(context, draft, identity, members)
-    _save_password(context, settings, draft, os.path.join(directory, f"{identity.name}.password"))
+    finish_draft(context, draft, identity, directory, earlier)
+    require_own_history(context, draft, identity, members)
+    plan_password_file(context, settings, draft, os.path.join(directory, f"{identity.name}.password"))
     cluster = KnownCluster(name=identity.name, path=path, settings={**settings, "backup": draft.policy})
     session.connection, session.cluster_name = replace(session.connection, cluster=cluster), cluster.name
     policies = BackupSettings(session, {}).each_target()
@@ -95,7 +92,7 @@ def run(context: Context) -> None:
     else:
         output.say("protect.unchanged", name=cluster.name)
 
-    observed = _install(context, draft, policies, installation, publications)
+    observed = install_guard(context, draft, policies, installation, publications)
     if sheet.is_needed:
         sheet.apply()
     with suppress(Problem):
@@ -104,7 +101,7 @@ def run(context: Context) -> None:
         guard.test(context)
     _report(context, policies, observed, sheet.path)
     _report_old_keys(context, draft, identity, policies)
-    partners = _review_guards(context, policies, observed)
+    partners = review_guards(context, policies, observed)
     _report_gaps(context, cluster, policies, observed, members, partners, has_channels=has_channels)
 
 
@@ -118,45 +115,6 @@ def _check_flags(context: Context) -> None:
         context.reject_flags("encrypt", "recipient", "new-key", because="--unencrypted")
     if context.flags.on("new-key"):
         context.reject_flags("recipient", "identity", because="--new-key")
-
-
-def _finish_draft(
-    context: Context, draft: Draft, identity: ClusterIdentity, directory: str, earlier: KnownCluster | None
-) -> None:
-    has_guard = earlier is not None and any(own.job.kind is JobKind.GUARD for own in installed_jobs(earlier))
-    try:
-        finish(draft, identity, directory, has_guard=has_guard)
-    except Problem:
-        if len(draft.stored) == 1 and "copy" in draft.policy and not context.given("copy", "copy-option", "copy-keep"):
-            context.output.note("protect.copy-unread", url=redact(draft.policy["copy"]["target"]))
-        raise
-
-
-def _install(
-    context: Context,
-    draft: Draft,
-    policies: Sequence[BackupSettings],
-    installation: Installation,
-    publications: Sequence[Publication],
-) -> list[Observed]:
-    output, host = context.output, socket.gethostname()
-    for policy, state in zip(policies, draft.stored, strict=True):
-        target, spool = state.archive.target, spool_of(policy, state.archive)
-        target.check(is_new=spool.is_new, was_used=spool.was_used)
-        report_capabilities(output, target.url, probe_target(target, datetime.now(UTC)))
-    if draft.key is not None:
-        draft.key.apply()
-
-    def report(publication: Publication, problem: Problem) -> None:
-        reason = context.text.reason(problem.id, problem.facts)
-        output.note("protect.not-withdrawn", url=redact(publication.target.url), reason=reason)
-
-    # A guard that has been failing would report its last error, even if the cause has just been fixed.
-    is_failing = any(own.host == host and own.role == Role.FAILING for state in draft.stored for own in state.guards)
-    with published(publications, context.session.connection.name, report):
-        for policy, state in zip(policies, draft.stored, strict=True):
-            store_policy(policy, state.archive.target)  # For guards that do not read generations.
-        return installation.run(restarts=is_failing)
 
 
 # ---- the cluster
@@ -231,39 +189,6 @@ def _identify(
             raise Problem("protect-name", code=USAGE, name=name)
         require_valid_name(name)
     return replace(cluster, name=name)
-
-
-def _require_own_history(context: Context, draft: Draft, identity: ClusterIdentity, members: Membership) -> None:
-    """Raises Problem while a guard archives another cluster under this name."""
-    session, output = context.session, context.output
-    urls = addresses_of(url for member in members.members for url in member.client_urls)
-    cluster = replace(identity, addresses=(*identity.addresses, *urls))
-
-    def on_wait(host: str, seconds: float) -> None:
-        output.note("protect.awaits-other", host=host, name=cluster.name, seconds=round(seconds))
-
-    for state in draft.stored:
-        target, current = state.archive.target, state.catalog.history_of(cluster).current
-        if current is None:
-            continue
-        anchor = newest_anchor(open_for_writing(target, current), current)
-        if session.call(has_diverged(session.client, current.timeline.cluster_id, anchor, session.timeout_s)):
-            refuse_live_history(target, state.catalog, current, cluster, on_wait)
-        if is_elsewhere(current, cluster):
-            addresses = ", ".join(current.timeline.addresses)
-            output.find("protect-name-in-use", about=cluster.name, url=redact(target.url), addresses=addresses)
-
-
-def _save_password(context: Context, settings: dict[str, Any], draft: Draft, path: str) -> None:
-    connection = context.session.connection
-    in_secret = "password" in settings.get("kubernetes", ()) and not context.given("user", "password")
-    if not connection.user or in_secret:
-        return
-    password = login_of(connection, context.output.console)[1]
-    if connection.cluster is not None and password == connection_of_cluster(connection.cluster).password:
-        return
-    settings["password-file"] = path
-    draft.secrets.append(FileChange(path, f"{password}\n", PRIVATE_FILE))
 
 
 # ---- output
@@ -364,31 +289,6 @@ def _report_old_keys(
                 recipients=", ".join(sorted({key for backup in old for key in backup.manifest.recipients})),
                 until=f"{until:%Y-%m-%d}" if until else "",
             )
-
-
-def _review_guards(
-    context: Context, policies: Sequence[BackupSettings], observed: Sequence[Observed]
-) -> list[GuardRecord]:
-    """Stop expecting the guards that are lost, and name those that stand by. Returns the partners that work."""
-    output, name, here = context.output, context.session.connection.name, socket.gethostname()
-    partners, lost, outdated = [], set(), set()
-    for policy, own in zip(policies, observed, strict=True):
-        target, now = policy.target(), time.time()
-        generation, records = load_generation(target, name), load_guards(policy)
-        current = without_succeeded(records, now)
-        for record in records:
-            if record.is_lost(now) or record not in current:
-                remove_guard(target, name, record, now)
-                lost |= {record.host} - {own.host for own in current if not own.is_lost(now)}
-            elif record.host != here and generation.updates_for(record.settings):
-                outdated.add(record.host)
-            elif record.host != here and record.is_partner(now, own.active_host) and not policy.is_copy:
-                partners.append(record)
-    for host in sorted(lost):
-        output.find("protect-guard-forgotten", about=host, severity="info")
-    for host in sorted(outdated):
-        output.find("protect-guard-outdated", about=host, remedy="balsadm protect")
-    return partners
 
 
 def _report_gaps(

@@ -68,7 +68,7 @@ def set_up(context: Context, job: Job) -> None:
         context.ignore_flags("secret", "every", "time", "target", "identity", because="--remove")
         systemd.remove(job, output)
         if job.kind is JobKind.GUARD:
-            from balsad.balsadm.cli.backup.installation import forget_own_guard
+            from balsad.balsadm.invocation.installation import forget_own_guard
 
             forget_own_guard(context)
         return
@@ -87,7 +87,7 @@ def set_up(context: Context, job: Job) -> None:
 
 
 def _install(context: Context, given: Job) -> None:
-    from balsad.balsadm.cli.backup.installation import Installation
+    from balsad.balsadm.invocation.installation import Installation
 
     output, job = context.output, _with_saved_flags(given, saves_every=bool(context.given("every", "follow")))
     systemd.require_systemd()

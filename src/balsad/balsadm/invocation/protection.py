@@ -1,0 +1,132 @@
+"""The steps of `balsadm protect` that use the cluster, the targets or this host. All of them raise Problem."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import Any
+
+from balsad.balsadm.backup.changes.continuity import has_diverged
+from balsad.balsadm.backup.changes.standby import is_elsewhere, refuse_live_history
+from balsad.balsadm.backup.claims import probe_target
+from balsad.balsadm.backup.generations import load_generation
+from balsad.balsadm.backup.guard_records import GuardRecord, Role, remove_guard, without_succeeded
+from balsad.balsadm.backup.policy import store_policy
+from balsad.balsadm.backup.protection.draft import Draft, finish
+from balsad.balsadm.backup.protection.findings import load_guards
+from balsad.balsadm.backup.protection.publication import Publication, published
+from balsad.balsadm.backup.schedule.installed import installed_jobs
+from balsad.balsadm.backup.schedule.job import JobKind
+from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
+from balsad.balsadm.backup.timelines.store import newest_anchor, open_for_writing
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.base.files import PRIVATE_FILE
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.cluster.connection import connection_of_cluster, login_of
+from balsad.balsadm.cluster.member_records import Membership
+from balsad.balsadm.config.cluster_file import KnownCluster
+from balsad.balsadm.config.file_changes import FileChange
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.installation import Installation, Observed
+
+
+def finish_draft(
+    context: Context, draft: Draft, identity: ClusterIdentity, directory: str, earlier: KnownCluster | None
+) -> None:
+    has_guard = earlier is not None and any(own.job.kind is JobKind.GUARD for own in installed_jobs(earlier))
+    try:
+        finish(draft, identity, directory, has_guard=has_guard)
+    except Problem:
+        if len(draft.stored) == 1 and "copy" in draft.policy and not context.given("copy", "copy-option", "copy-keep"):
+            context.output.note("protect.copy-unread", url=redact(draft.policy["copy"]["target"]))
+        raise
+
+
+def require_own_history(context: Context, draft: Draft, identity: ClusterIdentity, members: Membership) -> None:
+    """Raises Problem while a guard archives another cluster under this name."""
+    session, output = context.session, context.output
+    urls = addresses_of(url for member in members.members for url in member.client_urls)
+    cluster = replace(identity, addresses=(*identity.addresses, *urls))
+
+    def on_wait(host: str, seconds: float) -> None:
+        output.note("protect.awaits-other", host=host, name=cluster.name, seconds=round(seconds))
+
+    for state in draft.stored:
+        target, current = state.archive.target, state.catalog.history_of(cluster).current
+        if current is None:
+            continue
+        anchor = newest_anchor(open_for_writing(target, current), current)
+        if session.call(has_diverged(session.client, current.timeline.cluster_id, anchor, session.timeout_s)):
+            refuse_live_history(target, state.catalog, current, cluster, on_wait)
+        if is_elsewhere(current, cluster):
+            addresses = ", ".join(current.timeline.addresses)
+            output.find("protect-name-in-use", about=cluster.name, url=redact(target.url), addresses=addresses)
+
+
+def plan_password_file(context: Context, settings: dict[str, Any], draft: Draft, path: str) -> None:
+    connection = context.session.connection
+    in_secret = "password" in settings.get("kubernetes", ()) and not context.given("user", "password")
+    if not connection.user or in_secret:
+        return
+    password = login_of(connection, context.output.console)[1]
+    if connection.cluster is not None and password == connection_of_cluster(connection.cluster).password:
+        return
+    settings["password-file"] = path
+    draft.secrets.append(FileChange(path, f"{password}\n", PRIVATE_FILE))
+
+
+def install_guard(
+    context: Context,
+    draft: Draft,
+    policies: Sequence[BackupSettings],
+    installation: Installation,
+    publications: Sequence[Publication],
+) -> list[Observed]:
+    output, host = context.output, socket.gethostname()
+    for policy, state in zip(policies, draft.stored, strict=True):
+        target, spool = state.archive.target, spool_of(policy, state.archive)
+        target.check(is_new=spool.is_new, was_used=spool.was_used)
+        report_capabilities(output, target.url, probe_target(target, datetime.now(UTC)))
+    if draft.key is not None:
+        draft.key.apply()
+
+    def report(publication: Publication, problem: Problem) -> None:
+        reason = context.text.reason(problem.id, problem.facts)
+        output.note("protect.not-withdrawn", url=redact(publication.target.url), reason=reason)
+
+    # A guard that has been failing would report its last error, even if the cause has just been fixed.
+    is_failing = any(own.host == host and own.role == Role.FAILING for state in draft.stored for own in state.guards)
+    with published(publications, context.session.connection.name, report):
+        for policy, state in zip(policies, draft.stored, strict=True):
+            store_policy(policy, state.archive.target)  # For guards that do not read generations.
+        return installation.run(restarts=is_failing)
+
+
+def review_guards(
+    context: Context, policies: Sequence[BackupSettings], observed: Sequence[Observed]
+) -> list[GuardRecord]:
+    """Stop expecting the guards that are lost, and name those that stand by. Returns the partners that work."""
+    output, name, here = context.output, context.session.connection.name, socket.gethostname()
+    partners, lost, outdated = [], set(), set()
+    for policy, own in zip(policies, observed, strict=True):
+        target, now = policy.target(), time.time()
+        generation, records = load_generation(target, name), load_guards(policy)
+        current = without_succeeded(records, now)
+        for record in records:
+            if record.is_lost(now) or record not in current:
+                remove_guard(target, name, record, now)
+                lost |= {record.host} - {own.host for own in current if not own.is_lost(now)}
+            elif record.host != here and generation.updates_for(record.settings):
+                outdated.add(record.host)
+            elif record.host != here and record.is_partner(now, own.active_host) and not policy.is_copy:
+                partners.append(record)
+    for host in sorted(lost):
+        output.find("protect-guard-forgotten", about=host, severity="info")
+    for host in sorted(outdated):
+        output.find("protect-guard-outdated", about=host, remedy="balsadm protect")
+    return partners
