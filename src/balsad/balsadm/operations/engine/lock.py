@@ -4,7 +4,8 @@
     host_lock.py    on each reachable host
     TargetClaim     in the backup target; it also tells the guards which restarts are planned
 
-Threads renew the locks, so all of them expire within `TIMING.lock_ttl_s` of their holder's death. One lock has these states:
+Threads renew the locks, so all of them expire within `TIMING.lock_ttl_s` of their holder's death.
+One lock has these states:
 
     lost <-- held <--> lapsed --> overtaken
 
