@@ -24,8 +24,7 @@ def require_backup_access(session: ClusterSession) -> None:
             return
         except Problem as problem:
             reason = str(problem.facts.get("reason"))
-            # etcd 3.5 has its own text for a snapshot request whose certificate names no user.
-            if problem.id in ("user-wanted", "not-permitted") or "user not found" in reason:
+            if problem.id in ("user-wanted", "not-permitted"):
                 raise Problem("backup-not-permitted", code=USAGE, reason=reason) from problem
             # A member that has not yet applied the login rejects its token, and a stream is not retried by the client.
             if "invalid auth token" not in reason or attempt == _ATTEMPTS:

@@ -9,8 +9,8 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import why_unreachable
 from balsad.errors import RequestError
 
-_USER_WANTED: Final = ("permission denied", "user name is empty", "user name not found")
-"""Refusals of a client without a user. The last one means that its certificate has a name that no user has."""
+_USER_WANTED: Final = ("permission denied", "user name is empty", "user name not found", "auth: user not found")
+"""Refusals of a client without a user. The last two mean that its certificate has a name that no user has."""
 _LOGIN_FAILED: Final = "invalid user ID or password"
 
 

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.backup.access import require_backup_access
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
@@ -39,6 +40,7 @@ _ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-memb
 _OWN_FLAGS: Final = ("gone", "from", "address")
 _PASSING: Final = ("partitioned", "lagging", "not-listening", "unexplained")
 """Situations that an election or a start also causes, for a few seconds."""
+_NEED_ROOT: Final = (("recover", "member"), ("recover", "space"), ("member", "remove"), ("member", "add"))
 _HOSTS_S: Final = 120.0
 
 
@@ -233,6 +235,8 @@ class _Recovery:
         if situation.action == START:
             self._start(report, situation)
             return
+        if situation.action[:2] in _NEED_ROOT and not self.session.connection.user:
+            self._require_login()
         self._follow_hosts(report)
         if situation.id == "forced":  # a running member has no finding that says it
             self._say_way_out(replace(situation, command=""))
@@ -244,6 +248,15 @@ class _Recovery:
         self.output.adopt(step.output)
         self.steps.append({"command": step.line, "code": step.output.code, "result": step.output.result})
         self._reconnect(report)
+
+    def _require_login(self) -> None:
+        """A member's certificate may be enough for the survey, and name no user who can take a snapshot."""
+        try:
+            require_backup_access(self.session)
+        except Problem as problem:  # any other failure is for the operation to report
+            if problem.id == "backup-not-permitted" and not (self.is_interactive and self.session.ask_for_login()):
+                refusal = Problem("user-wanted", code=USAGE, reason=problem.facts["reason"])
+                raise refusal.suggest(f"{RECOVER} --user root") from problem
 
     def _follow_hosts(self, report: Report) -> None:
         """Let the operation reach what the survey has reached: hosts at other addresses, and the members of a rival."""
