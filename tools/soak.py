@@ -111,6 +111,9 @@ PARTS: Final = (
         "tests/interop/balsadm/performance/test_interop_slow_cluster.py",
         "tests/unit/balsadm/performance/test_performance_store.py",
     ), workers=1),
+    Part("busy", "an hour of a busy, healthy cluster, in which no resource may be called short", 62, (
+        "tests/interop/balsadm/performance/test_interop_busy_hour.py",
+    ), workers=1),
     Part("differential", "100,000 random requests to each kind of mixed cluster; the etcd bugs that they avoid", 15, (
         "tests/interop/server/core/test_interop_apply_differential.py",
         "tests/interop/server/core/test_interop_etcd_bugs.py",

@@ -481,6 +481,10 @@ class SmallTransport:
         self._out += data
         self._flush()
 
+    def get_extra_info(self, name: str) -> Any:
+        """Only `sockname`."""
+        return self._sock.getsockname() if name == "sockname" and not self._lost else None
+
     def close(self) -> None:
         """Close once the write buffer is flushed."""
         if not self._closing:

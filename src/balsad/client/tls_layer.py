@@ -77,6 +77,9 @@ class TlsLayer:
             self._fail(error)
         self._flush()
 
+    def get_extra_info(self, name: str) -> Any:
+        return self._transport.get_extra_info(name)
+
     def close(self) -> None:
         self._transport.close()
 

@@ -3,7 +3,9 @@
 import math
 from dataclasses import replace
 
+from balsad.balsadm.hosts.model.usage import HostUsage, Volume
 from balsad.balsadm.performance.samples import ClusterSample, Latency, MemberSample
+from balsad.balsadm.performance.traffic import Traffic
 from balsad.base.load import Load
 
 NAMES = ("etcd01", "etcd02", "etcd03")
@@ -56,4 +58,26 @@ SLOW = {
     "heavy-reader": sample(load=Load(reads=10, read_bytes=900e6, read_s=3), slow_requests=10),
     "heavy-writer": sample(load=Load(writes=200, write_bytes=20e6), slow_requests=1),
     "watch-leak": sample(load=Load(watches=40_000), watches=40_100),
+}
+
+VOLUME = Volume(path="/var/lib/etcd", used=600_000_000, free=2_000_000_000, parts={"wal": 508_000_000, "other": 1})
+USAGE = HostUsage(cores=4, host_memory=8_000_000_000, host_available=4_000_000_000, volumes=(VOLUME,))
+ADDRESSES = {
+    "10.0.0.5": Traffic(connections=2, packets_per_s=20, sent_per_s=50_000),
+    "10.0.0.9": Traffic(connections=3200, new_per_s=200, packets_per_s=200),
+}
+
+
+def using(*, cpu_s=1.0, memory=200_000_000, logins=0, new_watches=0, **usage):
+    """A sample in which the third member uses this much of its host."""
+    third = {"cpu_s": cpu_s, "memory": memory, "logins": logins, "new_watches": new_watches, "addresses": ADDRESSES}
+    return sample(every={"usage": USAGE, "started_at": 1.6e9}, usage=replace(USAGE, **usage), **third)
+
+
+SHORT = {
+    "cpu-short": using(cpu_s=4.9, quota_cores=0.5),
+    "memory-short": using(memory_limit=220_000_000, memory_used=200_000_000),
+    "volume-short": using(volumes=(replace(VOLUME, free=50_000_000),)),
+    "frequent-logins": using(cpu_s=10, logins=150),
+    "many-connections": using(memory=1_400_000_000, new_watches=2000),
 }

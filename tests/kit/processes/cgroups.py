@@ -1,4 +1,4 @@
-"""Real memory limits for servers under test. Each is a new cgroup below this process's own."""
+"""Real memory limits and CPU quotas for servers under test. Each is a new cgroup below this process's own."""
 
 from __future__ import annotations
 
@@ -43,11 +43,11 @@ class MemoryGroup:
         return int(dict(line.split() for line in (self.path / file).read_text().splitlines())[name])
 
 
-def _own_group() -> Path:
+def _own_group(controller: str = "memory") -> Path:
     entries = [line.split(":", 2) for line in Path("/proc/self/cgroup").read_text().splitlines()]
     for _, controllers, group in entries:
-        if "memory" in controllers.split(","):
-            return MOUNT / "memory" / group.lstrip("/")
+        if controller in controllers.split(","):
+            return MOUNT / controller / group.lstrip("/")
     return MOUNT / entries[-1][2].lstrip("/")
 
 
@@ -63,6 +63,27 @@ def memory_group(limit_bytes: int) -> Iterator[MemoryGroup]:
         except OSError as error:
             pytest.skip(f"cannot create a cgroup with a memory limit: {error}")
         yield group
+
+
+@contextlib.contextmanager
+def cpu_quota(pid: int, cores: float) -> Iterator[None]:
+    """Limit a running process during the block, or skip the test."""
+    parent = _own_group("cpu")
+    with contextlib.ExitStack() as stack:
+        try:
+            path = Path(tempfile.mkdtemp(prefix="balsad-test-", dir=parent))
+            stack.callback(wait_for_success, path.rmdir, (OSError,), f"{path} has no processes")
+            quota = path / ("cpu.max" if (path / "cpu.max").exists() else "cpu.cfs_quota_us")
+            quota.write_text(str(round(100_000 * cores)))
+            (path / "cgroup.procs").write_text(str(pid))
+        except OSError as error:
+            pytest.skip(f"cannot create a cgroup with a CPU quota: {error}")
+        try:
+            yield
+        finally:
+            for process in (path / "cgroup.procs").read_text().split():
+                with contextlib.suppress(ProcessLookupError):
+                    (parent / "cgroup.procs").write_text(process)
 
 
 @contextlib.contextmanager

@@ -15,6 +15,7 @@ from balsad.balsadm.commands.flags import (
     unlisted,
 )
 from balsad.balsadm.commands.shapes import (
+    ADDRESS,
     CHANGES,
     DISK,
     LOAD,
@@ -25,6 +26,7 @@ from balsad.balsadm.commands.shapes import (
     TARGET,
     TEXT,
     TOP_MEMBER,
+    VOLUME,
     Maybe,
 )
 from balsad.ctl.command import Command
@@ -84,6 +86,7 @@ def commands() -> list[Command]:
                 "leases_per_s": dict.fromkeys(("granted", "renewed", "expired"), float),
                 "prefixes": [LOAD],
                 "clients": [LOAD],
+                "addresses": [ADDRESS],
                 "logged_prefixes": [LOGGED],
                 "logged_clients": [LOGGED],
                 "notes": [str],
@@ -124,6 +127,9 @@ def commands() -> list[Command]:
                 "complete": bool,
                 "responsible": RESPONSIBLE,
                 "prefixes": [{"prefix": TEXT, "keys": int, "size": int, "written": int}],
+                "members": [{"name": str, "size": int, "in_use": int}],
+                "volumes": [{"member": str, **VOLUME}],
+                "v2": {"keys": int, "size": int, "prefixes": [str]},
             },
         ),
         Subcommand(

@@ -31,6 +31,7 @@ MEMBER: Final = {
     "applied": Maybe(int),
     "error": Maybe(str),
 }
+VOLUME: Final = {"path": str, "size": int, "free": int, "parts": {str: int}}
 TOP_MEMBER: Final = {
     "name": str,
     "leader": bool,
@@ -43,6 +44,14 @@ TOP_MEMBER: Final = {
     "slow_requests": Maybe(int),
     **dict.fromkeys(("watches", "slow_watchers", "memory", "db_size"), Maybe(int)),
     **dict.fromkeys(("cpu", "quorum_wait_p99_s"), Maybe(float)),
+    **dict.fromkeys(("calls_per_s", "logins_per_s", "new_watches_per_s", "cpu_limit", "throttled"), Maybe(float)),
+    **dict.fromkeys(("connections", "keys", "raft_log_bytes", "memory_limit"), Maybe(int)),
+    "volumes": Maybe([VOLUME]),
+}
+ADDRESS: Final = {
+    "address": str,
+    "connections": int,
+    **dict.fromkeys(("new_connections_per_s", "packets_per_s", "received_bytes_per_s", "sent_bytes_per_s"), float),
 }
 LOAD: Final = {
     "name": str,

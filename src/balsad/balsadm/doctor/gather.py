@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.members import call_endpoint, why_unreachable
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.evidence import HostAccess
 from balsad.balsadm.doctor.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
+from balsad.base.load import PROBE_KEY
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
@@ -18,6 +20,7 @@ if TYPE_CHECKING:
 
     from balsad.balsadm.backup.archive import Backup
     from balsad.balsadm.cluster.members import MemberStatus
+    from balsad.balsadm.texts import Texts
     from balsad.client.client import Client
     from balsad.client.loops import SmallLoop
 
@@ -28,7 +31,6 @@ HASHED_BYTES_MAX: Final = 256 << 20
 BACKUPS_READ: Final = 48
 _CLIENT_PORT: Final = ":2379"
 _PEER_PORT: Final = ":2380"
-_PROBE_KEY: Final = "balsadm/doctor"
 
 
 def members_of(statuses: Sequence[MemberStatus]) -> tuple[MemberFacts, ...]:
@@ -88,7 +90,7 @@ class Gatherer:
         has_users = bool(self.client.channel.token)
         if not has_users:
             try:
-                self.loop.run(self.client.kv.get(_PROBE_KEY, serializable=True, timeout=REQUEST_S))
+                self.loop.run(self.client.kv.get(PROBE_KEY, serializable=True, timeout=REQUEST_S))
             except RequestError as error:
                 has_users = "user name is empty" in error.text
         self.facts = replace(self.facts, has_users=has_users)
@@ -123,14 +125,14 @@ class Gatherer:
 
     # ---- pages, certificates, backups
 
-    def metrics(self, tls: SSLContext | None, url_of: Callable[[str, str], str]) -> None:
-        """Read each member's metrics and clock. `url_of` takes its name and endpoint."""
+    def metrics(self, connection: Connection, texts: Texts, *, uses_ssh: bool) -> None:
+        """Read each member's metrics and clock."""
         from balsad.balsadm.doctor import http_probes
 
-        read = {}
+        read, tls = {}, page_tls(connection)
         for member, result in http_probes.map_concurrently(
             self.facts.responding,
-            lambda member: http_probes.read_metrics(member, url_of(member.name, member.endpoint), tls),
+            lambda member: http_probes.read_metrics(member, connection, tls, texts, uses_ssh=uses_ssh),
         ):
             if isinstance(result, str):
                 self.unread("metrics", member.name, result)

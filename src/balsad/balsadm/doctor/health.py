@@ -15,7 +15,6 @@ from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
-from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import (
     BACKUPS,
     CERTIFICATES,
@@ -44,10 +43,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
     from balsad.balsadm.doctor.host_evidence import Visit
     from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-    from balsad.balsadm.performance.samples import ClusterSample
 
-_SAMPLE_S: Final = 1.1
-"""Long enough to notice a client that acts once a second. Anything suspicious extends it."""
 _NO_SHELL: Final = "no-ssh"
 """balsad's image has no shell, and no member to find with one. A guard there must still check the cluster."""
 
@@ -78,33 +74,15 @@ def examine(
     survey = take_survey(sources, depth)
     facts = survey.facts
     if SAMPLE in needs(ids):  # first, so that it does not measure the load of the other checks
-        facts = replace(
-            facts, sample=_take_sample(sources, survey.members, uses_ssh=inspects_hosts, is_requested=bool(ids))
-        )
-    facts = gather(sources, facts, needs(ids), ids, root)
+        from balsad.balsadm.doctor.sampling import with_sample
+
+        facts = with_sample(sources, survey, uses_ssh=inspects_hosts, ids=ids)
+    facts = gather(sources, facts, needs(ids), ids, root, uses_ssh=inspects_hosts)
     if checks_hosts:
         from balsad.balsadm.doctor.hosts import with_host_findings
 
         facts = with_host_findings(facts, survey.visits, sources.output, is_requested=bool(ids))
     return Report(facts, survey.members, diagnose(facts, ids), survey.failure, survey.visits)
-
-
-def _take_sample(
-    sources: Sources, statuses: Sequence[MemberStatus], *, uses_ssh: bool, is_requested: bool
-) -> ClusterSample | None:
-    """Of the members that respond or hang: one with a stalled disk may still serve its metrics."""
-    from balsad.balsadm.performance.sampler import TAIL_PROBES, WINDOW_S, Sampler, reachable_members
-
-    members = reachable_members([status for status in statuses if status.is_alive or status.health is Health.HUNG])
-    if not members:
-        return None
-    session = sources.session
-    sampler = Sampler(session.client, session.connection, sources.output.text, uses_ssh=uses_ssh, probes=TAIL_PROBES)
-    try:
-        session.call(sampler.start(members))
-        return session.call(sampler.observe(WINDOW_S if is_requested else _SAMPLE_S))
-    finally:
-        session.call(sampler.close())
 
 
 def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:
@@ -121,7 +99,15 @@ def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:
     return Report(facts, survey.members, diagnose(facts, () if is_thorough else STATUS_CHECKS), survey.failure)
 
 
-def gather(sources: Sources, facts: Facts, wanted: frozenset[str], ids: Sequence[str] = (), root: str = "/") -> Facts:
+def gather(
+    sources: Sources,
+    facts: Facts,
+    wanted: frozenset[str],
+    ids: Sequence[str] = (),
+    root: str = "/",
+    *,
+    uses_ssh: bool = False,
+) -> Facts:
     """Add the `wanted` sources to the facts. `ids` are the checks that were requested by name."""
     connection = sources.session.connection
     gatherer = Gatherer(facts, sources.session.client, sources.session.loop)
@@ -132,7 +118,7 @@ def gather(sources: Sources, facts: Facts, wanted: frozenset[str], ids: Sequence
             gatherer.ca_file(connection.cacert)
     if facts.responding:
         if METRICS in wanted:
-            gatherer.metrics(page_tls(connection), connection.metrics_url)
+            gatherer.metrics(connection, sources.output.text, uses_ssh=uses_ssh)
         if PEER_PORTS in wanted:
             gatherer.peer_ports()
         if USERS in wanted:
@@ -192,7 +178,7 @@ def report_removed_pods(sources: Sources) -> None:
 
 def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     from balsad.balsadm.backup.schedule.installed import job_findings
-    from balsad.balsadm.backup.timelines.health import backup_health
+    from balsad.balsadm.backup.timelines.health import backup_health, cluster_revision
     from balsad.balsadm.doctor.gather import BACKUPS_READ
 
     connection = sources.session.connection
@@ -200,6 +186,9 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
         gatherer.unread("backups", connection.label, sources.output.text("doctor.no-cluster"), is_fault=False)
         return
     revision = max((member.revision for member in gatherer.facts.members if member.is_alive), default=0)
+    if gatherer.facts.sample is not None and gatherer.facts.has_quorum:
+        # A backup that was taken during the sample would seem to be ahead of the cluster.
+        revision = max(revision, cluster_revision(sources.session))
     gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
     if (second := sources.backups.for_copy()) is not None:
         gatherer.facts = _with_copy(sources, gatherer.facts, second, revision)

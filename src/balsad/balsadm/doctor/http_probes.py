@@ -10,11 +10,15 @@ from ssl import SSLContext
 from typing import TypeVar
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.connection import Connection
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import why_unreachable
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.doctor.facts import CertificateFacts, MemberFacts
 from balsad.balsadm.doctor.gather import REQUEST_S
+from balsad.balsadm.texts import Texts
 from balsad.base.tls.names import is_for_host
 
 S = TypeVar("S")
@@ -34,9 +38,25 @@ def map_concurrently(items: Sequence[S], function: Callable[[S], T]) -> list[tup
         return list(zip(items, threads.map(attempt, items), strict=True))
 
 
-def read_metrics(member: MemberFacts, url: str, tls: SSLContext | None) -> MemberFacts:
+def read_metrics(
+    member: MemberFacts, connection: Connection, tls: SSLContext | None, texts: Texts, *, uses_ssh: bool
+) -> MemberFacts:
     """The member with its metrics, clock and quota. Raises like `fetch_metrics`."""
-    metrics, clock = fetch_metrics(url, tls)
+    try:
+        metrics, clock = fetch_metrics(connection.metrics_url(member.name, member.endpoint), tls)
+    except (OSError, HTTPException, ValueError) as error:
+        if isinstance(error, TimeoutError):
+            raise
+        # Imported late: `status` rarely needs it.
+        from balsad.balsadm.performance.host_probe import probe_of, why_no_metrics
+
+        known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
+        try:
+            if (probe := probe_of(known, connection, uses_ssh=uses_ssh)) is None:
+                raise Problem("top-host-skipped") from error
+            metrics, clock = probe.read_metrics()
+        except Problem as problem:
+            raise ValueError(why_no_metrics(texts, why_unreachable(error), problem)) from problem
     quota = member.quota or max(0, int(metrics.value("etcd_server_quota_backend_bytes") or 0))
     return replace(member, metrics=metrics, clock=clock, quota=quota)
 

@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
+from balsad.balsadm.doctor.application_messages import SYMPTOMS
 from balsad.balsadm.doctor.messages import GENERIC, SHOWN_MAX, Message, found
 
 _PAST_AFTER: Final = timedelta(hours=1)
@@ -57,6 +58,7 @@ _RANKS: Final = {
     **dict.fromkeys(("no-leader", "leader-changed", "not-published", "health-false", "endpoint-unhealthy"), 4),
     **dict.fromkeys(("deadline-exceeded", "request-timed-out", "canceled", "stopped", "unit-timeout"), 4),
     **dict.fromkeys(("timeout-due-to-leader-fail", "timeout-due-to-connection-lost", "timeout-wait-applied-index"), 4),
+    **dict.fromkeys(SYMPTOMS, 4),
     **dict.fromkeys(("invalid-auth-token", "key-not-found", "watch-canceled", "watch-compacted"), 5),
     **dict.fromkeys(("apply-slow", "read-slow", "many-watches", "compacted", "lease-not-found"), 5),
 }

@@ -16,11 +16,12 @@ from functools import cache
 from typing import Final
 
 from balsad import errors
+from balsad.balsadm.doctor.application_messages import APPLICATION_PHRASES
 from balsad.errors import RequestError
 
 SHOWN_MAX: Final = 3
-_NEAR_ENOUGH: Final = 0.35
-_NEAR_WORDS_MAX: Final = 100
+_WORD_LIKENESS: Final = 0.8
+_NEAR_CHARACTERS_MAX: Final = 200
 
 _WRAPPERS: Final = frozenset({"write-failed", "log-broken", "log-missing", "database-broken"})
 _ENVIRONMENT: Final = frozenset(
@@ -36,6 +37,13 @@ _DENIALS: Final = (
     "permission-denied",
 )
 """All of these describe a denied access. Only the first one that a text has is explained."""
+_SUPERSEDED: Final = {
+    "certificate-names": ("certificate-refused",),
+    "duplicate-name": ("advertised-urls-differ",),
+    "v2-api-off": ("patroni-no-etcd", "cluster-unavailable"),
+    "gateway-off": ("patroni-no-etcd",),
+}
+"""By message, those that only repeat it less exactly if the same text has them."""
 GENERIC: Final = frozenset({"start-failed", "internal-error"})
 """Explained only if the text has no other known message."""
 
@@ -67,6 +75,12 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "advertised-urls-differ": (
         "but missing from --initial-advertise-peer-urls",
         "but missing from --initial-cluster=",
+    ),
+    "duplicate-name": (
+        "two member with same name found",
+        "two members with the given name * exist",
+        "--initial-cluster has *,* but missing from --initial-advertise-peer-urls",
+        "but missing from --initial-advertise-peer-urls=* (len(*) != len(*))",
     ),
     "duplicate-url": ("has duplicate url",),
     "no-cluster-information": (
@@ -169,6 +183,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "a valid meta page in page 0 or 1",
         # Records that etcd cannot decode.
         "failed to unmarshal mvccpb.KeyValue",
+        "mvcc: cannot unmarshal event",
         "failed to Unmarshal lease proto item",
         "lease ID must be 8-byte",
         "invalid revision length",
@@ -226,6 +241,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "pwrite: wrote * of * bytes",
     ),
     "read-only-disk": ("read-only file system",),
+    "entry-undecodable": ("unmarshal should never fail", "panic: proto:"),
     "file-system-damaged": ("structure needs cleaning",),
     "out-of-memory": (
         "killed by the OOM killer",
@@ -251,7 +267,6 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "membership-broken": (
         "failed to update; member unknown",
         "failed to find local ID in cluster members",
-        "two member with same name found",
         "got different member ID",
         "unexpected removal of unknown remote peer",
         "failed to nodeToMember",
@@ -276,7 +291,8 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "disk-slow": (
         "slow fdatasync",
         "sync duration of * expected less than",
-        "leader failed to send out heartbeat on time",
+        "failed to send out heartbeat on time",
+        "server is likely overloaded",
         "leader is overloaded likely from slow disk",
     ),
     "apply-slow": ("apply request took too long", "took too long (*) to execute", "request stats"),
@@ -317,7 +333,12 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "cluster-unavailable": ("etcd cluster is unavailable or misconfigured",),
     "authority-unknown": ("certificate signed by unknown authority", "unknown certificate authority"),
     "certificate-expired": ("certificate has expired or is not yet valid", "tls: expired certificate"),
-    "certificate-names": ("certificate is valid for * not *", "doesn't contain any IP SANs"),
+    "certificate-names": (
+        "certificate is valid for * not *",
+        "doesn't contain any IP SANs",
+        "certificate is not valid for any names",
+        "does not match any of DNSNames",
+    ),
     "certificate-key-mismatch": ("private key does not match public key",),
     "plain-for-tls": (
         "first record does not look like a TLS handshake",
@@ -368,10 +389,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "failed to assign already-used simple token",
         "panic: runtime error",
     ),
-    # APISIX.
-    "watch-compacted": ("waitdir * err: compacted", "err: compacted", "watch canceled by etcd"),
-    # Kubernetes.
-    "namespace-terminating": ("Terminating", "has finalizers remaining", "has resource instances"),
+    **APPLICATION_PHRASES,
 }
 """Phrases by id. None is a part of another id's phrase, unless that one is more specific."""
 
@@ -426,7 +444,8 @@ def found(text: str) -> list[Message]:
         if word in plain and (match := pattern.search(plain))
     ]
     ids = {message.id for _, _, message in hits}
-    less_specific = [id for id in _DENIALS if id in ids][1:]
+    denials = [id for id in _DENIALS if id in ids]
+    less_specific = {*denials[1:], *(other for id in ids for other in _SUPERSEDED.get(id, ()))}
     hits = [hit for hit in hits if hit[2].id not in less_specific]
     hits.sort(key=lambda hit: (hit[0] - hit[1], hit[0]))
     kept: list[tuple[int, int, Message]] = []
@@ -446,26 +465,23 @@ def by_id(id: str) -> Message | None:
 
 
 def nearest(text: str) -> Message | None:
-    """The known message that is most similar to a text; None if none is close.
-
-    Also None for a long text, where something is always close and the search would take minutes.
-    """
-    words = _words(text)
-    if len(words) > _NEAR_WORDS_MAX:
-        return None
-    best, score = None, _NEAR_ENOUGH
+    """The known message of which a text is a misspelling. One that merely shares words with it would mislead."""
+    words = _words(text) if len(text) <= _NEAR_CHARACTERS_MAX else []
     for id, phrases in catalogue().items():
-        for phrase in phrases:
-            wanted = _words(phrase)
-            likeness = sum(bool(difflib.get_close_matches(word, words, 1, 0.8)) for word in wanted) / (len(wanted) + 1)
-            if likeness > score:
-                best, score = Message(id, phrases[0]), likeness
-    return best
+        for wanted in (_words(_without_prefix(phrase)) for phrase in phrases):
+            if len(words) == len(wanted) > 1 and all(map(_is_alike, words, wanted)):
+                return Message(id, phrases[0])
+    return None
+
+
+def _is_alike(word: str, other: str) -> bool:
+    return difflib.SequenceMatcher(None, word, other).ratio() >= _WORD_LIKENESS
 
 
 def _plain(text: str) -> str:
     r"""Collapsed whitespace, and no quotation marks or backslashes: JSON puts \" where a log has "."""
-    return re.sub(r"\s+", " ", re.sub(r"[\\\"'`“”‘’]", "", text)).lower()
+    unescaped = re.sub(r"\\+[nt]", " ", text)
+    return re.sub(r"\s+", " ", re.sub(r"[\\\"'`“”‘’]", "", unescaped)).lower()
 
 
 @cache
@@ -492,4 +508,4 @@ def _pattern(phrase: str) -> re.Pattern[str]:
 
 
 def _words(text: str) -> list[str]:
-    return [word for word in re.findall(r"[a-z0-9-]+", text.lower()) if len(word) > 2 and word != "etcdserver"]
+    return [word for word in re.findall(r"[a-z0-9-]+", text.lower()) if word not in ("etcdserver", "mvcc")]

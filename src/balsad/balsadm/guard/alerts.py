@@ -67,6 +67,8 @@ class CheckResult:
     """Problems that persist, but are now explained by another one."""
     unchecked: frozenset[str] = frozenset()
     """IDs of findings whose data could not be read."""
+    unexamined: frozenset[Key] = frozenset()
+    """Findings that could not be checked for one member."""
     silent: frozenset[str] = frozenset()
     """Members that did not respond."""
     is_blind: bool = False
@@ -74,7 +76,8 @@ class CheckResult:
 
     def may_hide(self, alert: Alert) -> bool:
         """Whether the alert may still apply although this check did not find it."""
-        return self.is_blind or alert.key in self.symptoms or alert.id in self.unchecked or alert.about in self.silent
+        is_unchecked = self.is_blind or alert.id in self.unchecked or alert.key in self.unexamined
+        return is_unchecked or alert.key in self.symptoms or alert.about in self.silent
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.session import of_cluster
-from balsad.balsadm.doctor.checks import CHECKS, Alerting, with_alerting
+from balsad.balsadm.doctor.checks import CHECKS, RESOURCES, Alerting, with_alerting
 from balsad.balsadm.guard.alerts import Alert, CheckResult, Key, alert_key
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.invocation.context import Context
@@ -31,12 +31,16 @@ def run_check(context: Context) -> CheckResult:
     news, silent = with_alerting(Alerting.ALSO_AS_INFO), with_alerting(Alerting.SILENT_MEMBER)
     findings = [finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in news]
     causes = [_to_alert(context, finding) for finding in findings if "cause" not in finding]
-    unread = {source["source"] for source in report["result"].get("unread", ())}
+    sources = report["result"].get("unread", ())
+    # A guard without ssh never reads the other hosts, which must not keep the alerts about its own open.
+    unread = {source["source"] for source in sources} - {RESOURCES}
+    unread_hosts = [source["about"] for source in sources if source["source"] == RESOURCES]
     return CheckResult(
         now=now,
         found=for_cluster(context, causes),
         symptoms=frozenset(alert_key(finding["id"], finding["about"]) for finding in findings if "cause" in finding),
         unchecked=frozenset(id for id, check in CHECKS.items() if unread.intersection(check.needs)),
+        unexamined=frozenset((id, name) for id in CHECKS if RESOURCES in CHECKS[id].needs for name in unread_hosts),
         silent=frozenset(finding["about"] for finding in findings if finding["id"] in silent),
         # An ID that is not a check's is an error that ended `doctor` itself.
         is_blind=any(finding["id"] in OUTAGES or finding["id"] not in CHECKS for finding in findings),

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.paging import PAGE_KEYS_MAX, PrefixScan, is_too_large
-from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.history.descent import Descent, Subtree, descend
 from balsad.balsadm.history.objects import kind_name
 from balsad.client.encoding import decode
@@ -137,25 +136,6 @@ async def measure_cluster(
             return usage
     usage.responsible = descent.finish()
     return usage
-
-
-async def measure_largest_file(client: Client, timeout_s: float) -> FileUsage:
-    """The largest database among the endpoints that respond. Raises RequestError if none does."""
-    files: list[FileUsage] = []
-    errors: list[RequestError] = []
-    for endpoint in client.endpoints:
-        member = client.only(endpoint)
-        try:
-            await reach(member, timeout_s)
-            status = await member.maintenance.status(timeout=timeout_s)
-            files.append(FileUsage(status.dbSize, free=status.dbSize - status.dbSizeInUse))
-        except RequestError as error:
-            errors.append(error)
-        finally:
-            await member.close()
-    if not files:
-        raise errors[0]
-    return max(files, key=lambda file: file.size)
 
 
 async def _add_recent_writes(client: Client, usage: Usage, deadline: float) -> None:

@@ -12,6 +12,7 @@ Only this package runs scripts on a host, and only `supervisors` knows the kinds
     data_transfer.py, placement.py    fetch a member's data, and put new data in its place
     files.py, directories.py, programs.py, processes.py, pki.py, network.py, diagnostics.py
                                       questions and changes that are the same for every kind of host
+    usage.py                          the CPU, memory, volumes and sockets of a member's process
     mounts.py                         whether the disks of a member's data and WAL are mounted
     defragmentation.py                the space for a defragmentation, and the files that a failed one leaves
     owner_records.py                  the user that a member with a start command was last seen running as

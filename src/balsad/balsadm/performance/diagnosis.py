@@ -6,15 +6,17 @@ compared with the others, medians are preferred to tails, and what another cause
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from statistics import median_low
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.performance.loads import Loads, dominant, parent_client, parent_prefix
+from balsad.balsadm.performance.loads import OTHER, Loads, dominant, parent_client, parent_prefix
 from balsad.balsadm.performance.samples import SLOW_PROBE_S, ClusterSample, Latency, MemberSample
+from balsad.balsadm.performance.shortages import describe_client, find_shortages, may_be_throttled
+from balsad.balsadm.performance.traffic import Traffic, total_traffic
 from balsad.balsadm.texts import Note
 from balsad.base.load import Load
 
@@ -48,6 +50,9 @@ _NOTICEABLE_READ_S: Final = 0.25
 _DELAYED_READS_MIN: Final = 4
 _DELAYED_SHARE: Final = 0.1
 _BUSY_CORES: Final = 0.2
+_OF_CLIENTS: Final = (
+    *("cpu-short", "memory-short", "frequent-logins", "many-connections", "heavy-reader", "heavy-writer", "watch-leak"),
+)
 _IOSTAT: Final = "iostat -x 5 3"
 
 
@@ -59,6 +64,7 @@ def find_causes(sample: ClusterSample, round_trip_s_max: float = ROUND_TRIP_S_MA
     if all(finding.severity == "info" for finding in findings):
         findings += list(_slow_network(sample, round_trip_s_max)) or _lossy_network(sample)
     findings += _leaked_watches(sample)
+    findings[len(stalls) : len(stalls)] = find_shortages(sample)
     return sorted(findings, key=lambda finding: finding.severity == "info")
 
 
@@ -88,6 +94,7 @@ def is_suspicious(sample: ClusterSample) -> bool:
     return bool(find_causes(sample)) or any(
         member.stalled_s
         or member.pending
+        or may_be_throttled(member)
         or member.slow_requests
         or member.quorum_waits.count_above(SLOW_PROBE_S)
         or member.sync.median_s > _SYNC_S_OUTLIER
@@ -103,6 +110,18 @@ def awaits_round_trips(sample: ClusterSample) -> bool:
         return False
     is_explained = any(finding.severity != "info" for finding in find_causes(sample))
     return not is_explained and not all(member.round_trips_s for member in serving)
+
+
+def needs_sockets(sample: ClusterSample) -> bool:
+    """Whether a finding should name a client."""
+    return any(finding.id in _OF_CLIENTS for finding in find_causes(sample))
+
+
+def awaits_sockets(sample: ClusterSample) -> bool:
+    """Whether a host that can be read has yet to supply the clients of a finding."""
+    unread = {gap.about for gap in sample.gaps if gap.source == "sockets"}
+    waiting = [member for member in sample.measured if member.usage and member.addresses is None]
+    return any(member.name not in unread for member in waiting) and needs_sockets(sample)
 
 
 def needs_log(sample: ClusterSample, member: MemberSample) -> bool:
@@ -287,7 +306,7 @@ def _heavy_readers(sample: ClusterSample) -> Iterator[Finding]:
             for table in (sample.logged_prefixes, sample.logged_clients)
         )
     amount = estimated + sum(load.read_bytes for load in sample.prefixes.values() if _bulk_reads(load))
-    names = _names(prefixes, clients, _bulk_reads)
+    names = _names(prefixes, clients, _bulk_reads, _address(sample.members, lambda traffic: traffic.sent_per_s))
     if not names["prefix"]:
         names["member"] = max(sample.members, key=lambda member: member.sent_bytes).name
     yield _heavy("heavy-reader", sample, names, **_throughput(amount / sample.seconds))
@@ -321,9 +340,11 @@ def _heavy_writers(sample: ClusterSample) -> Iterator[Finding]:
     )
     bulky = [load for load in sample.prefixes.values() if _bulk_writes(load)] or [applied]
     if sum(map(_bulk_writes, bulky)) > _BULK_WRITE_BYTES_PER_S * sample.seconds:
-        names = _names(sample.prefixes, sample.clients or sample.logged_clients, _bulk_writes)
+        address = _address(sample.members, lambda traffic: traffic.received_per_s)
+        names = _names(sample.prefixes, sample.clients or sample.logged_clients, _bulk_writes, address)
     elif applied.writes > _FLOOD_WRITES_PER_S * sample.seconds and _is_backlogged(sample):
-        names = _names(sample.prefixes, sample.clients, lambda load: load.writes)
+        address = _address(sample.members, lambda traffic: traffic.received_per_s)
+        names = _names(sample.prefixes, sample.clients, lambda load: load.writes, address)
         if not names["prefix"]:
             return
         bulky = [load for name, load in sample.prefixes.items() if name.startswith(names["prefix"])]
@@ -351,13 +372,28 @@ def _leaked_watches(sample: ClusterSample) -> Iterator[Finding]:
         prefixes, clients = (sample.prefixes, sample.clients) if member.has_counters else ({}, {})
         names = _names(prefixes, clients, lambda load: load.watches)
         facts = {"count": member.watches, "state": "open", **names}
+        if not names["client"]:
+            facts["details"] = list(describe_client(sample, member, lambda traffic: traffic.holdings))
         yield Finding(id="watch-leak", about=member.name, remedy="balsadm top", facts=facts)
 
 
-def _names(prefixes: Loads, clients: Loads, measure: Callable[[Load], float]) -> dict[str, str]:
-    """The prefix and client behind a load, each empty if unknown, and the variant of the text that names them."""
-    names = {"prefix": dominant(prefixes, parent_prefix, measure), "client": dominant(clients, parent_client, measure)}
+def _names(prefixes: Loads, clients: Loads, measure: Callable[[Load], float], address: str = "") -> dict[str, str]:
+    """The prefix and client behind a load, each empty if unknown, and the variant of the text that names them.
+
+    `address` is the client according to the socket tables, which know no user.
+    """
+    client = dominant(clients, parent_client, measure) or address
+    names = {"prefix": dominant(prefixes, parent_prefix, measure), "client": client}
     return {**names, "variant": "-".join(kind for kind, name in names.items() if name)}
+
+
+def _address(members: Iterable[MemberSample], measure: Callable[[Traffic], float]) -> str:
+    """The one with most of a measure; empty if that is spread out, or if a member's clients are unknown."""
+    tables = [member.addresses for member in members if member.seconds]
+    if None in tables:
+        return ""
+    amounts = {address: Load(reads=measure(row)) for address, row in total_traffic(filter(None, tables)).items()}
+    return dominant(amounts, lambda _: OTHER, lambda load: load.reads)
 
 
 def _throughput(bytes_per_s: float) -> dict[str, object]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping
@@ -21,11 +20,14 @@ from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import reach, read_linearizably, why_unreachable
 from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.hosts.model.host import hostname_of
+from balsad.balsadm.hosts.usage import socket_name
 from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.calls import MethodCalls
-from balsad.balsadm.performance.host_probe import HUNG_S, HostProbe, HostReport
+from balsad.balsadm.performance.host_probe import HUNG_S, RETRY_S, HostProbe, HostReport, in_thread, why_no_metrics
 from balsad.balsadm.performance.readings import MemberSeries, Reading
 from balsad.balsadm.performance.samples import Gap, MemberSample
+from balsad.balsadm.performance.usage_monitor import UsageMonitor
+from balsad.balsadm.texts import Texts
 from balsad.base.load import LOAD_METHOD, Load
 from balsad.client.client import Client
 from balsad.client.codec import BYTES, Message, field
@@ -40,7 +42,8 @@ _HOST_WAIT_S: Final = 15.0
 _LOG_PAUSE_S_MAX: Final = 30.0
 _PROBLEM_GAP_S: Final = 8.0
 """A problem that returns within this time is the same one, such as a client that lists every few seconds."""
-_HOST_RETRY_S: Final = 300.0
+_METRICS_RETRY_S: Final = 30.0
+_OWN_SOCKETS_MAX: Final = 200
 _POLL_S: Final = 0.02
 _SLOW_REQUESTS_MIN: Final = 10
 
@@ -74,7 +77,12 @@ class MemberReader:
         self.counters_error = ""
         self.host_error = None if host else Problem("top-host-skipped")
         self._metrics_url, self._tls, self._host = metrics_url, tls, host
-        self._serves_only_grpc = False
+        self.monitor = UsageMonitor(host) if host else None
+        self._serves_only_grpc = self._scrapes_at_host = False
+        self._metrics_error: Problem | None = self.host_error
+        self._metrics_retry_at = self._started_at = 0.0
+        self._reading: Reading | None = None
+        self._own_sockets: deque[str] = deque(maxlen=_OWN_SOCKETS_MAX)
         self._series = MemberSeries(member.name, hostname_of(next(iter(member.peer_urls), "")))
         self._counters: tuple[loads.Loads, loads.Loads] | None = None
         self._host_call: Future[HostReport] | None = None
@@ -92,29 +100,90 @@ class MemberReader:
         self.prefixes, self.clients, self.counters_error, self.serves_reads = {}, {}, "", False
         before, self._counters = self._counters, None
         try:
-            metrics = await self._result(_in_thread(self._scrape), _SCRAPE_S)
+            metrics = await self._read_metrics()
         except (OSError, HTTPException, ValueError) as error:
             self.sample, self.is_blocked = self._series.fail(why_unreachable(error)), isinstance(error, TimeoutError)
-            self._serves_only_grpc = not self.is_blocked and await self._responds()
             return
-        reading = Reading(metrics, time.monotonic())
+        reading, token = Reading(metrics, time.monotonic()), self.client.channel.token
         self.is_balsad = metrics.value("balsad_memory_budget_bytes") is not None
         self.has_been_slow = reading.gauge("etcd_server_slow_apply_total") >= _SLOW_REQUESTS_MIN
         if self.is_balsad:
             await self._read_counters()
         with suppress(RequestError):
             reading = await self._with_timed_read(reading)
+        if self.client.channel.token != token:
+            reading = replace(reading, own_calls={**reading.own_calls, "Authenticate": 1})
         self.sample, self.is_blocked = self._series.add(reading, peer_names), reading.is_blocked
+        self._reading = reading
+        if self.monitor is not None and self._started_at not in (0, self.sample.started_at):
+            self.monitor.forget_process()
+        self._started_at = self.sample.started_at
         self.serves_reads = reading.quorum_s is not None
         if before is not None and self._counters is not None and self.sample.seconds:
             self.prefixes, self.clients = map(loads.increase, before, self._counters)
             self.sample = replace(self.sample, has_counters=True)
 
-    def gaps(self) -> Iterator[Gap]:
+    def add_usage(self, other_client: Client) -> None:
+        """Add the host's latest reading to `sample`. The connections of `other_client` are balsadm's as well."""
+        usage = addresses = None
+        if self.monitor is not None:
+            self.monitor.collect({*self._own_sockets, *_sockets_of(self.client), *_sockets_of(other_client)})
+            usage, addresses = self.monitor.usage, self.monitor.addresses
+        if self._reading is not None and not self.sample.error:
+            log_bytes = self._reading.log_bytes(usage.snapshot_index if usage and usage.volumes else None)
+            self.sample = replace(
+                self.sample, usage=usage, addresses=addresses, log_bytes=log_bytes, is_balsad=self.is_balsad
+            )
+
+    def usage_gaps(self, texts: Texts) -> Iterator[Gap]:
+        monitor, name = self.monitor, self.member.name
+        if self.sample.error:
+            return
+        if problem := (self.host_error if monitor is None else monitor.error):
+            yield Gap("resources", name, texts.reason(problem.id, problem.facts))
+        elif monitor is not None and monitor.usage is not None:
+            if not monitor.usage.has_cgroup:
+                yield Gap("resources", name, texts("top.no-cgroup"))
+            elif not monitor.usage.volumes:
+                yield Gap("resources", name, texts("problem.top-no-data-dir"))
+            if monitor.sockets_error:
+                yield Gap("sockets", name, monitor.sockets_error)
+
+    def gaps(self, texts: Texts) -> Iterator[Gap]:
         if self.counters_error:
             yield Gap("counters", self.member.name, self.counters_error)
         if self.sample.error and self._serves_only_grpc:
-            yield Gap("metrics", self.member.name, self.sample.error)
+            yield Gap("metrics", self.member.name, why_no_metrics(texts, self.sample.error, self._metrics_error))
+
+    async def _read_metrics(self) -> Metrics:
+        """Through its host, if its client URL serves only gRPC. Raises like `fetch_metrics`."""
+        if self._scrapes_at_host and (metrics := await self._scrape_at_host()) is not None:
+            return metrics
+        self._serves_only_grpc = False
+        try:
+            return await self._result(in_thread(self._scrape), _SCRAPE_S)
+        except (OSError, HTTPException, ValueError) as error:
+            self._serves_only_grpc = not isinstance(error, TimeoutError) and await self._responds()
+            if self._serves_only_grpc and (metrics := await self._scrape_at_host()) is not None:
+                return metrics
+            raise
+
+    async def _scrape_at_host(self) -> Metrics | None:
+        if self._host is None or time.monotonic() < self._metrics_retry_at:
+            return None
+        try:
+            metrics, _ = await self._result(in_thread(self._host.read_metrics), _HOST_WAIT_S)
+        except Problem as problem:
+            self._metrics_error = problem
+        except TimeoutError:
+            self._metrics_error = Problem("top-host-slow", seconds=int(_HOST_WAIT_S))
+        else:
+            self._scrapes_at_host = True
+            return metrics
+        if not self._scrapes_at_host:  # otherwise the member is probably restarting
+            self._metrics_retry_at = time.monotonic() + _METRICS_RETRY_S
+        self._scrapes_at_host = False
+        return None
 
     async def _responds(self) -> bool:
         try:
@@ -124,7 +193,7 @@ class MemberReader:
             return False
 
     def _scrape(self) -> Metrics:
-        metrics = fetch_metrics(self._metrics_url, self._tls)[0]
+        metrics, _ = fetch_metrics(self._metrics_url, self._tls, lambda own: self._own_sockets.append(_name_of(own)))
         if self.member.id not in metrics.by_label("etcd_server_id", "server_id"):
             raise ValueError("another server responds at its address")
         return metrics
@@ -199,11 +268,11 @@ class MemberReader:
     async def _call_host(self, call: Callable[[], HostReport]) -> HostReport:
         """A host with a stalled disk may never respond, so it gets one call at a time."""
         if self._host_call is None or self._host_call.done():
-            self._host_call, self.host_error = _in_thread(call), None
+            self._host_call, self.host_error = in_thread(call), None
             try:
                 return await self._result(self._host_call, _HOST_WAIT_S)
             except Problem as problem:
-                self.host_error, self._host_retry_at = problem, time.monotonic() + _HOST_RETRY_S
+                self.host_error, self._host_retry_at = problem, time.monotonic() + RETRY_S
             except TimeoutError:
                 self.host_error = Problem("top-host-slow", seconds=int(_HOST_WAIT_S))
         return HostReport()
@@ -222,15 +291,13 @@ def _table(rows: Mapping[str, Any]) -> loads.Loads:
     return {name: Load(*values[:width]) for name, values in rows.items()}
 
 
-def _in_thread(function: Callable[[], T]) -> Future[T]:
-    """Unlike an executor's thread, this one does not delay the program's exit."""
-    future: Future[T] = Future()
+def _name_of(address: Any) -> str:
+    return socket_name(f"{address[0]}:{address[1]}") if isinstance(address, tuple) else ""
 
-    def run() -> None:
-        try:
-            future.set_result(function())
-        except Exception as error:
-            future.set_exception(error)
 
-    threading.Thread(target=run, daemon=True).start()
-    return future
+def _sockets_of(client: Client) -> Iterator[str]:
+    """A channel returns its connections in turn."""
+    for _ in client.endpoints:
+        transport = getattr(client.channel.ready_wire(), "transport", None)
+        if transport is not None:
+            yield _name_of(transport.get_extra_info("sockname"))

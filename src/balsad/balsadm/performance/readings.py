@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
@@ -15,6 +16,10 @@ _ROUND_TRIP: Final = "etcd_network_peer_round_trip_time_seconds"
 _PENDING: Final = "etcd_server_proposals_pending"
 _CPU: Final = "process_cpu_seconds_total"
 _START_TIME: Final = "process_start_time_seconds"
+_WATCHERS: Final = "etcd_debugging_mvcc_watcher_total"
+_KEPT_ENTRIES: Final = 5000
+"""What etcd keeps of its log after a snapshot. From 3.6 on, it takes one in memory every 100 entries."""
+_ENTRY_BYTES: Final = 150
 _SNAPSHOT_MESSAGE_BYTES: Final = 32 << 10
 _IDLE_LINK_BYTES_PER_S: Final = 20
 """Above a link's own keep-alive messages, and below raft's heartbeats."""
@@ -41,6 +46,24 @@ class Reading:
     def gauge(self, name: str) -> int:
         return int(self.metrics.value(name) or 0)
 
+    def log_bytes(self, snapshot_index: int | None) -> int | None:
+        """An estimate of the Raft log in memory. `snapshot_index` is that of the newest .snap file, if it is known."""
+        budgets = self.metrics.by_label("balsad_memory_budget_used_bytes", "budget")
+        if budgets:
+            return int(budgets.get("raft_log", 0))
+        committed = self.gauge("etcd_server_proposals_committed_total")
+        entries = _KEPT_ENTRIES
+        if any(
+            re.match(r"3\.[0-5]\.", text) for text in self.metrics.by_label("etcd_server_version", "server_version")
+        ):
+            if snapshot_index is None:
+                return None
+            entries += max(0, committed - snapshot_index)
+        put_bytes = self.gauge("etcd_debugging_mvcc_total_put_size_in_bytes")
+        puts = max(1, self.gauge("etcd_mvcc_put_total"))
+        entries = min(entries, committed)
+        return entries * _ENTRY_BYTES + min(entries, puts) * put_bytes // puts
+
 
 class MemberSeries:
     """Turns each reading of one member into the sample since the previous one."""
@@ -63,7 +86,10 @@ class MemberSeries:
         if before is None or _has_restarted(before, reading):
             self._round_trips_s, self._stalled_s, self.calls = {}, 0.0, {}
             return MemberSample(
-                name=self._name, host=self._host, is_leader=bool(reading.gauge("etcd_server_is_leader"))
+                name=self._name,
+                host=self._host,
+                is_leader=bool(reading.gauge("etcd_server_is_leader")),
+                started_at=reading.gauge(_START_TIME),
             )
         change = _Change(before, reading)
         self._stalled_s = self._stalled_s + change.seconds if change.is_stalled() else 0.0
@@ -73,6 +99,7 @@ class MemberSeries:
         snapshot_messages = change.by_label("grpc_server_msg_sent_total", "grpc_method").get("Snapshot", 0)
         sent_bytes = change.count("etcd_network_client_grpc_sent_bytes_total")
         self.calls = count_calls(before.metrics, reading.metrics, before.own_calls)
+        granted = reading.gauge("etcd_debugging_lease_granted_total")
         own_reads = before.own_calls.get("Range", 0)
         return MemberSample(
             name=self._name,
@@ -92,6 +119,9 @@ class MemberSeries:
             slow_requests=change.count("etcd_server_slow_apply_total"),
             leader_changes=change.count("etcd_server_leader_changes_seen_total"),
             cpu_s=round(max(0.0, reading.metrics.total(_CPU) - before.metrics.total(_CPU)), 3),
+            calls=sum(method.count for method in self.calls.values()),
+            logins=self.calls.get("Authenticate", MethodCalls()).count,
+            new_watches=change.new_watches(),
             leases_granted=change.count("etcd_debugging_lease_granted_total"),
             leases_renewed=change.count("etcd_debugging_lease_renewed_total"),
             leases_expired=change.count("etcd_debugging_server_lease_expired_total"),
@@ -111,11 +141,14 @@ class MemberSeries:
             },
             is_leader=bool(reading.gauge("etcd_server_is_leader")) and not self._stalled_s,
             has_leader=bool(reading.gauge("etcd_server_has_leader")),
-            watches=reading.gauge("etcd_debugging_mvcc_watcher_total"),
+            watches=reading.gauge(_WATCHERS),
             open_files=reading.gauge("process_open_fds"),
             size=reading.gauge("etcd_mvcc_db_total_size_in_bytes"),
             in_use=reading.gauge("etcd_mvcc_db_total_size_in_use_in_bytes"),
             quota=reading.gauge("etcd_server_quota_backend_bytes"),
+            keys=reading.gauge("etcd_debugging_mvcc_keys_total"),
+            leases=max(0, granted - reading.gauge("etcd_debugging_lease_revoked_total")),
+            started_at=reading.gauge(_START_TIME),
         )
 
 
@@ -138,8 +171,15 @@ class _Change:
         return min(self._before.gauge(name), self._after.gauge(name))
 
     def by_label(self, name: str, label: str) -> dict[str, float]:
-        old = self._before.metrics.by_label(name, label)
-        return {key: value - old.get(key, 0) for key, value in self._after.metrics.by_label(name, label).items()}
+        old = self._before.metrics.sums_by_label(name, label)
+        return {key: value - old.get(key, 0) for key, value in self._after.metrics.sums_by_label(name, label).items()}
+
+    def new_watches(self) -> int:
+        """A watch has its own stream, or shares one and is created and canceled by a request each."""
+        streams = self.by_label("grpc_server_started_total", "grpc_method").get("Watch", 0)
+        requests = self.by_label("grpc_server_msg_received_total", "grpc_method").get("Watch", 0)
+        growth = self._after.gauge(_WATCHERS) - self._before.gauge(_WATCHERS)
+        return round(max(streams, (requests + growth) / 2))
 
     def latency(self, name: str) -> Latency:
         before, after = self._before.metrics, self._after.metrics

@@ -12,8 +12,10 @@ from dataclasses import dataclass, field, replace
 from statistics import median_high, median_low
 from typing import Any, Final
 
+from balsad.balsadm.hosts.model.usage import HostUsage
 from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.calls import MethodCalls, total_calls
+from balsad.balsadm.performance.traffic import Traffic, mean_traffic
 from balsad.base.load import Load
 
 INTERVAL_S: Final = 10.0
@@ -87,6 +89,9 @@ class MemberSample:
     slow_requests: int = 0
     leader_changes: int = 0
     cpu_s: float = 0.0
+    calls: int = 0
+    logins: int = 0
+    new_watches: int = 0
     leases_granted: int = 0
     leases_renewed: int = 0
     leases_expired: int = 0
@@ -123,6 +128,25 @@ class MemberSample:
     size: int = 0
     in_use: int = 0
     quota: int = 0
+    keys: int = 0
+    leases: int = 0
+    """A lower bound: the metrics do not count those that it loaded at its start."""
+    log_bytes: int | None = None
+    """An estimate of the Raft log in its memory."""
+    is_balsad: bool = False
+    started_at: float = 0.0
+
+    usage: HostUsage | None = None
+    """The latest reading of its host, which may precede the interval."""
+    addresses: Mapping[str, Traffic] | None = None
+    """Its clients according to the latest socket tables of its host."""
+
+    @property
+    def connections(self) -> int:
+        """Without a socket table, its open files, of which a few are no connections."""
+        if self.addresses is None:
+            return self.open_files
+        return sum(traffic.connections for traffic in self.addresses.values())
 
     def rate(self, amount: float) -> float:
         return amount / self.seconds if self.seconds else 0.0
@@ -131,13 +155,13 @@ class MemberSample:
 _LATENCIES: Final = ("sync", "wal_write", "commit", "apply", "quorum_waits")
 _SUMS: Final = (
     *("seconds", "reads", "puts", "deletes", "put_bytes", "sent_bytes", "events", "slow_requests", "leader_changes"),
-    *("cpu_s", "leases_granted", "leases_renewed", "leases_expired", "slow_statuses"),
+    *("cpu_s", "leases_granted", "leases_renewed", "leases_expired", "slow_statuses", "calls", "logins", "new_watches"),
 )
 
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A source that could not be read: `metrics`, `counters`, `watch` or `host`."""
+    """A source that could not be read: `metrics`, `counters`, `watch`, `host`, `resources` or `sockets`."""
 
     source: str
     about: str
@@ -195,8 +219,10 @@ def _merge_member(samples: Sequence[MemberSample]) -> MemberSample:
     sums: dict[str, Any] = {name: sum(getattr(sample, name) for sample in measured) for name in _SUMS}
     sums |= {name: sum((getattr(sample, name) for sample in measured), Latency()) for name in _LATENCIES}
     waits_s = [sample.quorum_s for sample in measured if sample.quorum_s is not None]
+    tables = [sample.addresses for sample in measured if sample.addresses is not None]
     return replace(
         measured[-1],
+        addresses=mean_traffic(tables) if tables else None,
         error=samples[-1].error,
         stalled_s=max(sample.stalled_s for sample in samples),
         read_s=max((sample.read_s for sample in measured if sample.read_s is not None), default=None),

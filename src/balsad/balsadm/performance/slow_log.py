@@ -19,12 +19,14 @@ from typing import Any, Final
 
 from balsad.balsadm.performance.loads import total
 from balsad.base.go.durations import parse_duration
-from balsad.base.load import NAME_BYTES_MAX, Load, LoadTable, prefix_of
+from balsad.base.load import NAME_BYTES_MAX, PROBE_KEY, Load, LoadTable, prefix_of
 
 PERIOD_S: Final = 60.0
 """How far back the sampler reads a log."""
 LINE_PATTERN: Final = "request stats|took too long|range_begin"
 _KEY: Final = re.compile(r'\bkey: ?"((?:[^"\\]|\\[0-3][0-7]{2}|\\x[0-9a-f]{2}|\\[nrt"\'\\])*)"')
+_PROBE: Final = re.compile(rf'key: ?"{PROBE_KEY}"|\{{range_begin:{PROBE_KEY};')
+"""balsadm's own reads."""
 _WRITE: Final = re.compile(r"\b(?:request_)?(?:put|delete_range): ?[<{]")
 _READ_STEP: Final = re.compile(r"'(?:range keys|count revisions|filter and sort)[^']*'.*\(duration: ([^)]+)\)")
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?")
@@ -56,6 +58,8 @@ class SlowLog:
         return total([rows, {name: load for name, load in self._traced.rows.items() if name in rows}])
 
     def _add(self, entry: dict[str, Any]) -> None:
+        if any(_PROBE.match(str(entry.get(field, ""))) for field in ("request content", "request", "detail")):
+            return
         if entry["msg"] == "request stats":
             request = entry["request content"]
             load = Load(reads=1, read_bytes=float(int(entry["response size"])))

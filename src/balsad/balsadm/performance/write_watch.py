@@ -26,6 +26,7 @@ class WriteWatch:
         """It watches while the client's loop runs."""
         self.client = client
         self.error = ""
+        self.is_open = False
         self._seen = LoadTable()
         self._requests = 0
         self._task = client.loop.create_task(self._run())
@@ -65,7 +66,7 @@ class WriteWatch:
         filters = [WatchCreateRequest.NODELETE]
         watcher = self.client.watch.watch(b"", prefix=True, filters=filters, require_leader=False, verify_history=False)
         events, total_bytes = 0, 0
-        self._requests += 1
+        self._requests, self.is_open = self._requests + 1, True
         try:
             async for response in watcher:
                 self.error = ""
@@ -77,4 +78,4 @@ class WriteWatch:
                     return
         finally:
             watcher.cancel()
-            self._requests += 1
+            self._requests, self.is_open = self._requests + 1, False

@@ -60,7 +60,8 @@ class Texts:
         candidates = (f"{by_state}.{facts.get('variant')}", by_state, f"finding.{id}")
         text_id = next((candidate for candidate in candidates if candidate in self), f"problem.{id}")
         sentences = [self(text_id, **{"about": about, **facts})]
-        for kind in ("evidence", "situation"):  # what the member's host shows, and the way out
+        sentences += (self(f"detail.{fields['id']}", **fields) for fields in facts.get("details", ()))
+        for kind in ("evidence", "situation", "advice"):  # what the member's host shows, and the way out
             if isinstance(fields := facts.get(kind), Mapping):
                 sentences.append(self(f"{kind}.{fields['id']}", **fields))
         return ("" if self.language == "zh" else " ").join(sentences)

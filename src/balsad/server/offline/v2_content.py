@@ -23,6 +23,7 @@ from balsad.server.storage.wal import WalNotFoundError, read_log
 from balsad.server.v2store import (
     CLUSTER_NAMESPACE,
     KEYS_NAMESPACE,
+    NodeView,
     Request,
     SavedStoreError,
     apply_request,
@@ -43,6 +44,9 @@ class V2Content:
     """The top-level keys and directories that exist at the end of the log, such as `/coreos.com`."""
     accounts: tuple[str, ...] = ()
     """The users and roles that exist there, such as `/users/alice`."""
+    key_count: int = 0
+    key_bytes: int = 0
+    """Of all keys below `keys`, with their values."""
 
     @property
     def problem(self) -> str:
@@ -78,14 +82,29 @@ def find_v2_content(data_dir: str, wal_dir: str = "", *, disk: Disk | None = Non
     requests = [request for request in map(_client_request, entries) if request is not None]
     for request in requests:
         apply_request(tree, request, 0)
-    keys, accounts = [], []
+    keys, accounts, sizes = [], [], []
     for namespace in tree.get("/", recursive=True, in_order=True).node.nodes or ():
         for node in namespace.nodes or ():
             if namespace.key == KEYS_NAMESPACE:
                 keys.append(node.key.removeprefix(namespace.key))
+                sizes += _sizes(node)
             elif namespace.key != CLUSTER_NAMESPACE:
                 accounts += [account.key.removeprefix(namespace.key) for account in node.nodes or ()]
-    return V2Content(in_snapshot=in_snapshot, in_log=bool(requests), keys=tuple(keys), accounts=tuple(accounts))
+    return V2Content(
+        in_snapshot=in_snapshot,
+        in_log=bool(requests),
+        keys=tuple(keys),
+        accounts=tuple(accounts),
+        key_count=len(sizes),
+        key_bytes=sum(sizes),
+    )
+
+
+def _sizes(node: NodeView) -> list[int]:
+    """Of each key at or below a node, with its value."""
+    if node.is_dir:
+        return [size for child in node.nodes or () for size in _sizes(child)]
+    return [len(f"{node.key.removeprefix(KEYS_NAMESPACE)}{node.value or ''}".encode(errors="surrogateescape"))]
 
 
 def _client_request(entry: Entry) -> Request | None:

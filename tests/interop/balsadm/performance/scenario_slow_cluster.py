@@ -56,6 +56,11 @@ def causes(*arguments):
     return findings
 
 
+def only_causes(keys):
+    """A heavy client may also exhaust the CPU."""
+    return [key for key in keys if key[0] != "cpu-short"]
+
+
 def await_cause(expected, timeout_s, *arguments):
     """Returns its facts. No other cause may be named meanwhile; the subject may be unknown at first."""
 
@@ -73,7 +78,7 @@ def await_recorded(expected, since):
 
     def check():
         output = balsadm("top", "--at=now", "-w", "json").json
-        if [(finding["id"], finding["about"]) for finding in output["findings"]] != expected:
+        if only_causes((finding["id"], finding["about"]) for finding in output["findings"]) != expected:
             return None
         start, end = (datetime.fromisoformat(output["result"][name]) for name in ("from", "to"))
         return start >= since and (start + (end - start) / 2).isoformat()
@@ -136,7 +141,7 @@ def main():
     for name in MEMBERS:
         cluster.stop(name)
     for at, expected in history:
-        assert list(causes("top", "--at", at)) == expected
+        assert only_causes(causes("top", "--at", at)) == expected
 
 
 if __name__ == "__main__":

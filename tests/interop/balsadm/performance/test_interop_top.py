@@ -32,7 +32,7 @@ def test_a_mixed_cluster_is_measured_and_a_stopped_member_fails_the_command(tmp_
         assert [finding["id"] for finding in output["findings"] if finding["about"] == "m3"] == ["member-unavailable"]
 
 
-def test_metrics_on_a_port_of_their_own_are_read_from_the_configured_url(tmp_path, monkeypatch):
+def test_metrics_on_a_port_of_their_own_are_found_or_read_from_the_configured_url(tmp_path, monkeypatch):
     config, port = tmp_path / "clusters.toml", HeldPort()
     monkeypatch.setenv("BALSAD_CONFIG", str(config))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
@@ -40,12 +40,15 @@ def test_metrics_on_a_port_of_their_own_are_read_from_the_configured_url(tmp_pat
     with start(newest("3.6"), tmp_path / "data", f"--listen-client-http-urls={url}", healthy=False) as member:
         config.write_text(f'[clusters.prod]\nendpoints = ["{member.client_url}"]\n')
         wait_until(lambda: balsadm("du").code == 0)
-        output = balsadm("top", "--window=1s", "-w", "json").json
+        assert balsadm("top", "--window=1s").code == 0
+        config.write_text(f'{config.read_text()}hosts.default.ssh = "localhost"\n')
+        output = balsadm("top", "--window=1s", "--skip-hosts", "-w", "json").json
         assert (output["code"], [gap["source"] for gap in output["result"]["unread"]]) == (1, ["metrics"])
 
         config.write_text(f'{config.read_text()}hosts.default.metrics-url = "{url}"\n')
 
-        assert balsadm("top", "--window=1s").code == 0
+        assert balsadm("top", "--window=1s", "--skip-hosts").code == 0
+        config.write_text(config.read_text().replace('hosts.default.ssh = "localhost"', ""))
         started = time.monotonic()
         assert balsadm("doctor", "heavy-reader", "-w", "json").json["findings"] == []
         assert time.monotonic() - started >= WINDOW_S, "a named check must not fall between two heavy requests"

@@ -62,7 +62,7 @@ def test_ui_explains_a_missing_key_or_time(asked: tuple[Member, Pages, str], pat
 
 def test_ui_lists_skipped_checks(asked: tuple[Member, Pages, str]) -> None:
     """Endpoints alone name no place for backups."""
-    until(asked[1], "/", asked[2], "Not checked: backups")
+    until(asked[1], "/", asked[2], "Not checked: [^:]*backups")
 
 
 def test_ui_finds_names_that_contain_a_word_with_their_sizes(asked: tuple[Member, Pages, str]) -> None:

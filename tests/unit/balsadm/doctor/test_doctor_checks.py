@@ -28,7 +28,7 @@ from balsad.balsadm.doctor.facts import (
 )
 from balsad.balsadm.doctor.machine import inspect_machine
 from balsad.balsadm.texts import LANGUAGES, Texts
-from tests.kit.balsadm.sample_builder import SLOW
+from tests.kit.balsadm.sample_builder import SHORT, SLOW
 from tests.kit.certs.pki import Pki
 
 NOW = float(int(time.time()))  # `Pki` dates its certificates by the real clock.
@@ -193,6 +193,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     "heavy-reader": (replace(HEALTHY, sample=SLOW["heavy-reader"]), "balsadm top"),
     "heavy-writer": (replace(HEALTHY, sample=SLOW["heavy-writer"]), "balsadm top"),
     "watch-leak": (replace(HEALTHY, sample=SLOW["watch-leak"]), "balsadm top"),
+    **{id: (replace(HEALTHY, sample=sample), "balsadm ") for id, sample in SHORT.items()},
     "leader-changes": (with_member(2, metrics=page(changes=40)), "balsadm doctor disk-slow peer-slow"),
     "clock-differs": (with_member(3, clock=(NOW - 5.1, NOW - 4)), "timedatectl"),
     "learner-stuck": (with_member(3, is_learner=True, role="learner"), "etcdctl member promote 3"),

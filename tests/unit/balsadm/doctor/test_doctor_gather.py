@@ -5,8 +5,10 @@ from __future__ import annotations
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
+from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.doctor.facts import Facts, MemberFacts
 from balsad.balsadm.doctor.gather import Gatherer
+from balsad.balsadm.texts import Texts
 from balsad.client import Client
 from balsad.client.loops import SmallLoop
 
@@ -29,7 +31,7 @@ def test_http_endpoints_are_queried_for_a_member_address_without_a_scheme() -> N
     member = MemberFacts(name="m1", id="1", role="leader", endpoint=endpoint)
     gatherer = Gatherer(Facts(now=0.0, members=(member,)), Client([endpoint], loop=loop), loop)
     try:
-        gatherer.metrics(None, lambda _name, endpoint: endpoint)
+        gatherer.metrics(Connection(endpoints=(endpoint,)), Texts("en"), uses_ssh=False)
     finally:
         server.shutdown()
         server.server_close()

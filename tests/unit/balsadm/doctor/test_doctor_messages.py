@@ -199,11 +199,9 @@ def test_the_tail_of_a_log_file_is_searched(tmp_path: Path, monkeypatch: pytest.
     assert [message["id"] for message in messages] == ["no-space"]
 
 
-def test_a_log_without_a_known_message_gets_no_suggestion() -> None:
-    text = "failed to publish member to cluster"
-
-    assert nearest(text) is not None
-    assert nearest(f"{text}\n" * 50) is None
+@pytest.mark.parametrize("text", ["404 page not found", "failed to read URL", "user failed to open the database"])
+def test_a_text_that_only_shares_words_with_a_message_gets_no_suggestion(text: str) -> None:
+    assert nearest(text) is None
 
 
 def test_each_command_of_balsadm_that_is_advised_exists() -> None:
@@ -300,3 +298,36 @@ def test_a_cause_of_days_ago_is_past_unless_it_is_an_alarm() -> None:
 
     assert [logged.message.id for logged in messages] == ["no-space", "disk-slow", "authority-unknown"]
     assert (messages[1].count, str(messages[1].last_seen)) == (60, "2026-03-05 10:59:00")
+
+
+POSTED = [
+    ("W | etcdserver: failed to send out heartbeat on time (exceeded the 100ms timeout for 1.2s)", "disk-slow"),
+    ("code = ResourceExhausted desc = grpc: received message larger than max (5 vs. 4)", "message-too-large"),
+    ("[lua] config_etcd.lua:568: no healthy etcd endpoint available, next retry after 2s", "apisix-no-endpoint"),
+    ('Failed to get list of machines from http://a:2379/v2: EtcdException("Bad response : 404 page not found")',
+     "v2-api-off"),
+    ('http://a:2379 "GET /v2/machines HTTP/1.1" 404 19', "v2-api-off"),
+    ("Failed to get list of machines from http://a:2379/v3: <Unknown error: '404 page not found'>", "gateway-off"),
+    ("INFO: demoting self because DCS is not accessible and I was a leader", "patroni-demoted"),
+    ('[ERROR] ["Proxy disconnected from etcd, process will exit"]', "milvus-session-lost"),
+    ("etcd cluster join failed: duplicate node name found, please use a unique name", "k3s-duplicate-node"),
+    ("[-]etcd failed: reason withheld", "apiserver-no-etcd"),
+    ("panic: unmarshal should never fail (proto: wrong wireType = 6 for field Sorted)", "entry-undecodable"),
+    ('{"level":"panic","msg":"two member with same name found"}', "duplicate-name"),
+    ('rejected connection from "10.0.0.2:4" (tls: "10.0.0.2" does not match any of DNSNames ["a"])',
+     "certificate-names"),
+    ('"msg":"rejected connection","error":"x509: certificate is valid for 10.0.0.1, not 10.0.0.2"',
+     "certificate-names"),
+]  # fmt: skip
+
+
+@pytest.mark.parametrize(("text", "id"), POSTED)
+def test_a_posted_line_is_explained_by_its_cause_alone(text: str, id: str) -> None:
+    assert ranked(text) == [id]
+
+
+def test_the_cause_precedes_an_application_that_cannot_reach_etcd() -> None:
+    assert ranked("Unable to create storage backend: x509: certificate has expired or is not yet valid") == [
+        "certificate-expired",
+        "apiserver-no-etcd",
+    ]

@@ -105,3 +105,11 @@ def test_alerts_and_resolutions_alternate(steps):
                 tracker.delivered(notification)
                 sent.append(notification.is_resolved)
     assert sent == [bool(at % 2) for at in range(len(sent))]
+
+
+@pytest.mark.parametrize(("unread", "expected"), [("a", []), ("b", ["pager resolved"])])
+def test_an_unread_host_keeps_only_its_own_alert_open(unread, expected):
+    tracker, unexamined = opened("pager"), frozenset({(SPACE.id, unread)})
+    times = (40, 60 + RESOLVE_AFTER_S)
+
+    assert [sent for now in times for sent in check(tracker, now, unexamined=unexamined)] == expected

@@ -66,3 +66,12 @@ def test_each_log_format_has_the_prefix_and_the_time(name):
 @pytest.mark.parametrize("text", [LOGIN["request"], json.dumps(LOGIN)])
 def test_the_token_of_a_slow_login_is_masked(text):
     assert redact(text) == text.replace("SecretToken", "***")
+
+
+def test_the_probes_of_balsadm_are_not_counted():
+    stats = {"msg": "request stats", "response type": "/etcdserverpb.KV/Range", "response size": 9, "remote": "a:1"}
+    lines = [json.dumps({**stats, "request content": f'key:"{key}" count_only:true'}) for key in ("balsadm", "/app/")]
+
+    log = SlowLog("\n".join(lines))
+
+    assert (list(log.prefixes), log.clients["a:1"].reads) == (["/app/"], 1)

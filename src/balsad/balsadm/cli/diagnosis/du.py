@@ -6,7 +6,9 @@ from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cli.diagnosis.du_members import report_hosts, report_sizes
 from balsad.balsadm.cli.diagnosis.space import advising_if_stopped, report_responsible
+from balsad.balsadm.cluster.members import MemberStatus, probe_cluster
 from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.history.usage import (
     FileUsage,
@@ -15,7 +17,6 @@ from balsad.balsadm.history.usage import (
     label,
     measure_cluster,
     measure_file,
-    measure_largest_file,
 )
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
@@ -31,6 +32,7 @@ def run(context: Context) -> None:
         if value < 0:
             raise Problem("du-negative", code=USAGE, flag=flag, value=value)
     usage = _measure(context, bytes_of(context.args[0] if context.args else ""), depth)
+    members = [] if context.flags.text("backup") else _add_largest_file(context, usage)
     everything = usage.largest()
     shown = everything[: limit or None]
     keys, size = sum(part.keys for part in everything), sum(part.size for part in everything)
@@ -49,6 +51,8 @@ def run(context: Context) -> None:
     output.say("du.total", keys=keys, size=humanize_bytes(size), revision=usage.revision)
     if usage.file is not None:
         _report_file(context, usage.file, size if usage.is_complete and not usage.root else None)
+    if members:
+        report_sizes(context, members)
     if usage.is_mostly_history():
         _report_history(context, usage)
     else:
@@ -57,6 +61,26 @@ def run(context: Context) -> None:
         output.line(growth)
     if not usage.is_complete:
         output.note("du.partial")
+    if members and not usage.root:
+        report_hosts(context, members)
+
+
+def _add_largest_file(context: Context, usage: Usage) -> list[MemberStatus]:
+    """Returns the members that report their size. Newer releases report it only to an administrator."""
+    session = context.session
+    try:
+        members = session.loop.run(probe_cluster(session.client, session.timeout_s))
+    except RequestError as error:
+        context.output.note("du.no-file-size", reason=str(error))
+        return []
+    alive = [member for member in members if member.is_alive]
+    statuses = [member.status for member in alive if member.status is not None]
+    if largest := max(statuses, key=lambda status: status.dbSize, default=None):
+        usage.file = FileUsage(largest.dbSize, free=largest.dbSize - largest.dbSizeInUse)
+    for member in members:
+        if not member.is_alive:
+            context.output.note("du.no-file-size", reason=f"{member.name}: {member.error or member.role}")
+    return alive
 
 
 def _report_file(context: Context, file: FileUsage, current: int | None) -> None:
@@ -91,14 +115,7 @@ def _measure(context: Context, root: bytes, depth: int) -> Usage:
     if not point and not backup:
         with advising_if_stopped(context.session, context.output):
             context.session.call(reach(context.session.client, context.session.timeout_s))
-            usage = context.session.call(measure_cluster(context.session.client, root, depth))
-        try:
-            usage.file = context.session.loop.run(
-                measure_largest_file(context.session.client, context.session.timeout_s)
-            )
-        except RequestError as error:  # newer releases report the size only to an administrator
-            context.output.note("du.no-file-size", reason=str(error))
-        return usage
+            return context.session.call(measure_cluster(context.session.client, root, depth))
     from balsad.balsadm.history.file import reading
     from balsad.balsadm.history.sources import names_source, snapshot_file
 

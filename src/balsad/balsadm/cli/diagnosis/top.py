@@ -39,7 +39,9 @@ def run(context: Context) -> None:
     members = session.probe()
     session.check_cluster(f"{members[0].cluster_id:x}")
     uses_ssh = not context.flags.on("skip-hosts")
-    sampler = Sampler(session.client, session.connection, context.text, uses_ssh=uses_ssh, probes=TAIL_PROBES)
+    sampler = Sampler(
+        session.client, session.connection, context.text, uses_ssh=uses_ssh, lists_clients=True, probes=TAIL_PROBES
+    )
     try:
         session.call(sampler.start(reachable_members(members)))
         is_screen = output.console.is_terminal and os.environ.get("TERM") != "dumb"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from functools import partial
@@ -13,6 +13,7 @@ from balsad.balsadm.base.problem import FAILED
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.cli.diagnosis.top_limits import describe_largest, describe_limits, usage_fields
 from balsad.balsadm.output.columns import columns, terminal_width, width, wrap
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import Color, printable
@@ -20,6 +21,8 @@ from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.calls import MethodCalls
 from balsad.balsadm.performance.diagnosis import awaits_round_trips, find_causes, find_symptoms
 from balsad.balsadm.performance.samples import ClusterSample, Latency, MemberSample
+from balsad.balsadm.performance.shortages import SHORTAGES
+from balsad.balsadm.performance.traffic import Traffic, ranked_addresses, total_traffic
 from balsad.balsadm.texts import Texts
 from balsad.base.load import Load
 
@@ -35,6 +38,7 @@ _WIDE_MEMBER_COLUMNS: Final = ("top-reads", "top-peer")
 _WIDE_CELLS: Final = 105
 _METHOD_COLUMNS: Final = ("method", "top-calls", "top-failed", "top-latency", "top-time")
 _LOAD_COLUMNS: Final = ("top-reads", "top-writes", "top-bytes", "top-latency", "top-watches")
+_ADDRESS_COLUMNS: Final = ("address", "top-connections", "top-new", "top-packets", "top-received", "top-sent")
 LOGGED_COLUMNS: Final = ("top-logged-reads", "top-logged-writes", "bytes")
 
 Cell = tuple[str, float]
@@ -111,15 +115,20 @@ def _findings(sample: ClusterSample) -> list[Finding]:
     """The causes, and the unavailable members that they do not explain."""
     findings = find_causes(sample)
     stalled = {finding.about for finding in findings if finding.id == "disk-stalled"}
+    only_grpc = {gap.about: gap.reason for gap in sample.gaps if gap.source == "metrics"}
     for member in sample.members:
-        if member.name not in stalled and (member.error or not member.has_leader):
+        if member.error and member.name in only_grpc:
+            facts = {"reason": only_grpc[member.name], "state": "only-grpc"}
+            findings.append(Finding(id="member-unavailable", about=member.name, remedy="", facts=facts))
+        elif member.name not in stalled and (member.error or not member.has_leader):
             facts = {"reason": member.error, "state": "unread" if member.error else "no-leader"}
             findings.append(Finding(id="member-unavailable", about=member.name, remedy="balsadm status", facts=facts))
     return [replace(finding, remedy="") if finding.remedy == "balsadm top" else finding for finding in findings]
 
 
 def _sentence(texts: Texts, finding: Finding) -> str:
-    return without_advice(redact(texts.finding(finding.id, finding.about, finding.facts)))
+    facts = {name: value for name, value in finding.facts.items() if name != "advice"}
+    return without_advice(redact(texts.finding(finding.id, finding.about, facts)))
 
 
 def _summary(texts: Texts, sample: ClusterSample) -> str:
@@ -158,10 +167,19 @@ class View:
         findings = _findings(sample)
         if not findings:
             return self.wrap(" ".join([_summary(texts, sample), *_checked(texts, sample)]))
-        lines = []
+        lines, first = [], findings[0]
         for finding in findings:
-            lines += self.wrap(_sentence(texts, finding), Color.ERROR if finding.severity == "error" else Color.WARNING)
-        first = findings[0]
+            # A shortage takes several lines, so only its worst member has them.
+            alike = [other for other in findings if other.id == finding.id and other.id in SHORTAGES] or [finding]
+            if finding is alike[0]:
+                text = _sentence(texts, finding)
+                if others := ", ".join(other.about for other in alike[1:]):
+                    text += " " + texts("top.also", about=others)
+                lines += self.wrap(text, Color.ERROR if finding.severity == "error" else Color.WARNING)
+        if isinstance(advice := first.facts.get("advice"), Mapping):
+            return lines + self.wrap(texts(f"advice.{advice['id']}"))
+        if first.facts.get("state") == "only-grpc":
+            return lines
         return lines + self.wrap(texts(f"top.advice.{first.id}", about=first.about, command=first.remedy))
 
     def heading(self) -> list[Line]:
@@ -172,6 +190,7 @@ class View:
         slow = sum(member.slow_watchers for member in sample.members)
         return [
             *self.wrap(texts("top.heading", writes=_number(writes), **fields)),
+            *(self.wrap(limits) if (limits := " ".join(describe_limits(texts, sample))) else ()),
             *self.wrap(texts("top.leases", **leases, slow=slow)),
         ]
 
@@ -190,6 +209,7 @@ class View:
         logged = {**sample.logged_clients, **sample.logged_prefixes}
         others = [
             Table(_METHOD_COLUMNS, [_method_row(name, calls, sample.seconds) for name, calls in sample.calls.items()]),
+            Table(_ADDRESS_COLUMNS, [self._address_row(name, row) for name, row in _addresses(sample).items()]),
             self._load_table(("prefix", *_LOAD_COLUMNS), sample.prefixes, partial(_load_cells, sample.seconds)),
             self._load_table(("who", *_LOAD_COLUMNS), clients, partial(_load_cells, sample.seconds)),
             self._load_table(("top-logged", *LOGGED_COLUMNS), logged, _logged_cells),
@@ -235,6 +255,11 @@ class View:
             *(_amount(member.rate(member.reads)), _duration(min(member.round_trips_s.values(), default=None))),
         )
 
+    def _address_row(self, address: str, traffic: Traffic) -> Sequence[Cell]:
+        counts = map(_amount, (traffic.connections, traffic.new_per_s, traffic.packets_per_s))
+        name = address or self._texts("top.other")
+        return (name, 0.0), *counts, _bytes(traffic.received_per_s), _bytes(traffic.sent_per_s)
+
     def _load_table(self, names: Sequence[str], table: loads.Loads, cells: Callable[[Load], Sequence[Cell]]) -> Table:
         other = self._texts("top.other")
         return Table(names, [((name or other, 0.0), *cells(table[name])) for name in loads.ranked(table)])
@@ -248,6 +273,13 @@ def _checked(texts: Texts, sample: ClusterSample) -> Iterator[str]:
         busiest = max(sample.measured or sample.members, key=lambda member: member.rate(member.cpu_s))
         fields = {"about": busiest.name, "percent": round(100 * busiest.rate(busiest.cpu_s))}
         yield texts("top.stands-out", method=method, rate=_number(calls.count / sample.seconds), **fields)
+    yield from describe_largest(texts, sample)
+
+
+def _addresses(sample: ClusterSample) -> dict[str, Traffic]:
+    """Of all members, the busiest first."""
+    table = total_traffic(member.addresses or {} for member in sample.members)
+    return {address: table[address] for address in ranked_addresses(table)}
 
 
 def _lease_rates(sample: ClusterSample) -> dict[str, float]:
@@ -333,6 +365,7 @@ def _result(texts: Texts, sample: ClusterSample, limit: int) -> dict[str, object
         "leases_per_s": _lease_rates(sample),
         "prefixes": rates(sample.prefixes),
         "clients": rates(sample.clients),
+        "addresses": [_address_fields(*row) for row in _addresses(sample).items()][: limit or None],
         "logged_prefixes": loads.totals_by_rank(sample.logged_prefixes)[: limit or None],
         "logged_clients": loads.totals_by_rank(sample.logged_clients)[: limit or None],
         "notes": list(_notes(texts, sample)),
@@ -366,8 +399,20 @@ def _member_fields(member: MemberSample) -> dict[str, object]:
             "memory": member.memory or None,
             "db_size": member.size,
             "quorum_wait_p99_s": member.quorum_waits.quantile(0.99),
+            **usage_fields(member),
         }
     return {name: value for name, value in fields.items() if value is not None}
+
+
+def _address_fields(address: str, traffic: Traffic) -> dict[str, object]:
+    return {
+        "address": address,
+        "connections": traffic.connections,
+        "new_connections_per_s": traffic.new_per_s,
+        "packets_per_s": traffic.packets_per_s,
+        "received_bytes_per_s": traffic.received_per_s,
+        "sent_bytes_per_s": traffic.sent_per_s,
+    }
 
 
 def _method_fields(name: str, calls: MethodCalls, seconds: float) -> dict[str, object]:

@@ -20,6 +20,8 @@ from balsad.balsadm.doctor.situations import situation_of
 
 METRICS: Final = "metrics"
 SAMPLE: Final = "sample"
+RESOURCES: Final = "resources"
+"""The limits of the members' hosts, which are read for the sample."""
 HASHES: Final = "hashes"
 CERTIFICATES: Final = "certificates"
 BACKUPS: Final = "backups"
@@ -174,6 +176,11 @@ CHECKS: Final[dict[str, Check]] = {
     "applied-behind": Check(resources.applied_behind, severity=WARNING, alerting=Alerting.EXPECTED_OF_RESTART),
     **_from_sample("disk-stalled", explains=("leader-changes",), explains_of_member=("member-down", "applied-behind")),
     **_from_sample("disk-slow", explains=("leader-changes",), explains_of_member=("applied-behind",)),
+    **_from_sample("cpu-short", RESOURCES, alerting=Alerting.EXPECTED_OF_RESTART),
+    **_from_sample("memory-short", RESOURCES),
+    **_from_sample("volume-short", RESOURCES),
+    **_from_sample("frequent-logins"),
+    **_from_sample("many-connections"),
     **_from_sample("heavy-reader"),
     **_from_sample("heavy-writer"),
     **_from_sample("watch-leak"),

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "help.top": "Show why the cluster is slow: latencies, and the busiest prefixes and clients",
+    "help.top": "Show why the cluster is slow, and what uses the members' CPU, memory and disk",
     "example.top": "balsadm top --at 03:15",
     "flag.top.at": "Show an earlier time from the guard's samples, such as 03:15 or 2h",
     "flag.top.window": "The period to summarize, if not the last few seconds",
     "flag.top.limit": "Maximum number of rows in each table of calls when printing once; 0 for all",
     "flag.top.once": "Print once, also on a terminal",
-    "flag.top.skip-hosts": "Do not use ssh to read the members' logs",
+    "flag.top.skip-hosts": "Do not use ssh to read the members' limits, clients and logs",
     "top.measuring": "Measuring...",
     "top.heading": "{name}, {seconds} s until {time}: {writes} writes/s (* leader)",
     "top.no-cause": "No cause of slowness found.",
@@ -21,7 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "top.keys": "q quit  ? help  Tab next table  arrows scroll and sort  Enter enlarge",
     "top.keys-and-notes": "q quit  ? help and notes  Tab next table  arrows scroll and sort  Enter enlarge",
     "top.keys-help": "q quit  ? back  arrows scroll",
-    "top.help": "Tab: select the next table. Enter: enlarge the selected table, or return.\nUp, Down, PgUp, PgDn, Home, End: scroll it. [1-3/12] means that it is cut.\nLeft, Right, <, >: sort it by another column, which is marked with *.\n\nCPU: 100 % is one core. memory: resident. db: the size of the database file.\nsync p99, commit: the 99th percentiles of WAL syncs and of database commits.\npeer p99: how long a linearizable read at this member waits for the others.\npeer RTT: the round trip to the nearest peer; shown on a wide terminal.\nmean: the duration of one call. time/s: of all calls in one second.\nSlow watchers have not yet been sent all events. -: nothing was measured.",
+    "top.help": "Tab: select the next table. Enter: enlarge the selected table, or return.\nUp, Down, PgUp, PgDn, Home, End: scroll it. [1-3/12] means that it is cut.\nLeft, Right, <, >: sort it by another column, which is marked with *.\n\nCPU: 100 % is one core. memory: resident. db: the size of the database file.\nsync p99, commit: the 99th percentiles of WAL syncs and of database commits.\npeer p99: how long a linearizable read at this member waits for the others.\npeer RTT: the round trip to the nearest peer; shown on a wide terminal.\nmean: the duration of one call. time/s: of all calls in one second.\naddress: clients by the socket tables of the hosts. new/s: new connections. packets/s: about one for each small request.\nSlow watchers have not yet been sent all events. -: nothing was measured.",
     "top.symptom.slow-watchers": "{count} watchers on {about} are behind: their clients read too slowly, or are catching up from old revisions.",
     "top.symptom.quorum-wait": "Reads at {about} waited up to {ms} ms for the leader or for entries to be applied, although it responded promptly otherwise.",
     "column.method": "method",
@@ -41,7 +41,7 @@ TEXTS: Final[dict[str, str]] = {
     "top.etcd-hides": "etcd does not reveal who holds watches. It logs a read's prefix only after 100 ms, and a request's client only after 300 ms.",
     "top.no-syncs": "Nothing was written, so the disks were not measured. `balsadm check-disk` measures them.",
     "top.gap.counters": "Not read: the prefixes and clients of {about}, which need the root role if authentication is enabled: {reason}",
-    "top.gap.metrics": "Not read: the metrics of {about}, although gRPC responds: {reason}. If they have a port of their own (--listen-client-http-urls, --listen-metrics-urls), set `metrics-url` under `hosts` in the cluster file.",
+    "top.gap.metrics": "Not read: the metrics of {about}, although gRPC responds: {reason}.",
     "top.gap.watch": "Not read: the written prefixes, from a watch of all keys at {about}: {reason}",
     "top.gap.host": "Not read: the log and process of {about}: {reason}",
     "top.episodes": "Causes recorded around that time:",
@@ -97,6 +97,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.heavy-writer.bulk.prefix": "Heavy writes: {rate}/s are written to {prefix} at {writes_per_s} writes/s.",
     "finding.heavy-writer.bulk.prefix-client": "Heavy writes: {rate}/s are written to {prefix} at {writes_per_s} writes/s, mostly by {client}.",
     "finding.member-unavailable": "The metrics of {about} cannot be read: {reason}.",
+    "finding.member-unavailable.only-grpc": "{about} responds, but its metrics cannot be read: {reason}.",
     "finding.member-unavailable.no-leader": "{about} has no leader, so it cannot serve requests.",
     "finding.peer-slow": "The network of {about} is slow: a round trip to {peer} takes {ms} ms. To measure it, run on the host of {about}:",
     "finding.peer-slow.lossy": "The peer link of {about} probably loses packets: {percent} % of its reads waited for the leader {peer}, for up to {ms} ms. To measure it, run on the host of {about}:",
@@ -138,5 +139,5 @@ TEXTS: Final[dict[str, str]] = {
     "guard.why.also-slow": "the disk of {member} is slow as well",
     "guard.why.moved-before": "since the last move, the leader's disk has never been fast for {hours} hours",
     "guard.why.slow-briefly": "the leadership is moved only after the disk has been slow for {minutes} minutes",
-    "problem.top-pod": "The threads in the pod {pod} are not inspected.",
+    "problem.top-pod": "The process in the pod {pod} is not inspected.",
 }

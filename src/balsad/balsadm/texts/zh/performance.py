@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "help.top": "显示集群变慢的原因：延迟，以及最繁忙的前缀和客户端",
+    "help.top": "显示集群变慢的原因，以及什么占用了成员的 CPU、内存和磁盘",
     "example.top": "balsadm top --at 03:15",
     "flag.top.at": "根据 guard 的采样显示过去某一时刻，例如 03:15 或 2h",
     "flag.top.window": "汇总的时长；默认为最近几秒",
     "flag.top.limit": "只输出一次时，每个调用表格的最大行数；0 表示全部",
     "flag.top.once": "在终端上也只输出一次",
-    "flag.top.skip-hosts": "不通过 ssh 读取成员的日志",
+    "flag.top.skip-hosts": "不通过 ssh 读取成员的资源上限、客户端和日志",
     "top.measuring": "正在测量……",
     "top.heading": "{name}，截至 {time} 的 {seconds} 秒：每秒写入 {writes} 次（* 为 leader）",
     "top.no-cause": "未发现导致变慢的原因。",
@@ -21,7 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "top.keys": "q 退出  ? 帮助  Tab 下一个表格  方向键 滚动和排序  Enter 放大",
     "top.keys-and-notes": "q 退出  ? 帮助和说明  Tab 下一个表格  方向键 滚动和排序  Enter 放大",
     "top.keys-help": "q 退出  ? 返回  方向键 滚动",
-    "top.help": "Tab：选择下一个表格。Enter：放大选中的表格，或返回。\n上、下、PgUp、PgDn、Home、End：滚动。[1-3/12] 表示表格未完整显示。\n左、右、<、>：按另一列排序，该列标有 *。\n\nCPU：100% 为一个核。内存：常驻内存。数据库：数据库文件的大小。\n同步、提交：WAL 同步和数据库提交耗时的第 99 百分位数。\n等待 P99：该成员上的线性一致读等待其他成员的时间。\n往返：到最近成员的往返时间；仅在较宽的终端上显示。\n平均：一次调用的耗时。每秒耗时：一秒内所有调用的总耗时。\n慢 watcher 尚未收到全部事件。-：没有测量值。",
+    "top.help": "Tab：选择下一个表格。Enter：放大选中的表格，或返回。\n上、下、PgUp、PgDn、Home、End：滚动。[1-3/12] 表示表格未完整显示。\n左、右、<、>：按另一列排序，该列标有 *。\n\nCPU：100% 为一个核。内存：常驻内存。数据库：数据库文件的大小。\n同步、提交：WAL 同步和数据库提交耗时的第 99 百分位数。\n等待 P99：该成员上的线性一致读等待其他成员的时间。\n往返：到最近成员的往返时间；仅在较宽的终端上显示。\n平均：一次调用的耗时。每秒耗时：一秒内所有调用的总耗时。\n地址：主机套接字表中的客户端。新建/秒：新建的连接。包/秒：每个小请求约一个。\n慢 watcher 尚未收到全部事件。-：没有测量值。",
     "top.symptom.slow-watchers": "{about} 上有 {count} 个 watcher 落后：其客户端读取太慢，或正在从旧的修订版本追赶。",
     "top.symptom.quorum-wait": "{about} 上的读请求等待 leader 或日志应用的时间最长达 {ms} ms，而它对其他请求响应及时。",
     "column.method": "方法",
@@ -41,7 +41,7 @@ TEXTS: Final[dict[str, str]] = {
     "top.etcd-hides": "etcd 不提供 watch 的持有者；读请求超过 100 ms 才记录前缀，请求超过 300 ms 才记录客户端。",
     "top.no-syncs": "期间没有写入，因此未测量磁盘。可用 `balsadm check-disk` 测量。",
     "top.gap.counters": "未读取 {about} 的前缀和客户端（启用认证时需要 root 角色）：{reason}",
-    "top.gap.metrics": "gRPC 有响应，但未能读取 {about} 的指标：{reason}。如果指标使用单独的端口（--listen-client-http-urls、--listen-metrics-urls），请在集群文件的 `hosts` 中设置 `metrics-url`。",
+    "top.gap.metrics": "gRPC 有响应，但未能读取 {about} 的指标：{reason}。",
     "top.gap.watch": "未能通过在 {about} 上 watch 所有键获得写入的前缀：{reason}",
     "top.gap.host": "未读取 {about} 的日志和进程：{reason}",
     "top.episodes": "该时刻前后记录到的原因：",
@@ -97,6 +97,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.heavy-writer.bulk.prefix": "写入负载高：每秒向 {prefix} 写入 {writes_per_s} 次，共 {rate}。",
     "finding.heavy-writer.bulk.prefix-client": "写入负载高：每秒向 {prefix} 写入 {writes_per_s} 次，共 {rate}，主要来自 {client}。",
     "finding.member-unavailable": "无法读取 {about} 的指标：{reason}。",
+    "finding.member-unavailable.only-grpc": "{about} 有响应，但无法读取其指标：{reason}。",
     "finding.member-unavailable.no-leader": "{about} 没有 leader，无法处理请求。",
     "finding.peer-slow": "{about} 的网络慢：到 {peer} 的往返耗时为 {ms} ms。在 {about} 的主机上测试网络：",
     "finding.peer-slow.lossy": "{about} 的成员间链路可能在丢包：它的读请求中有 {percent}% 在等待 leader {peer}，最长达 {ms} ms。要测量该链路，请在 {about} 的主机上运行：",
@@ -138,5 +139,5 @@ TEXTS: Final[dict[str, str]] = {
     "guard.why.also-slow": "{member} 的磁盘也慢",
     "guard.why.moved-before": "上次转移之后，leader 的磁盘从未连续正常 {hours} 小时",
     "guard.why.slow-briefly": "磁盘持续慢 {minutes} 分钟后才会转移 leader",
-    "problem.top-pod": "不会检查 pod {pod} 中的线程。",
+    "problem.top-pod": "不会检查 pod {pod} 中的进程。",
 }

@@ -1,0 +1,201 @@
+"""From a sample to the resources that are short, each with what uses it. docs/guides/slow-cluster.md lists the limits.
+
+`cpu-short`, `memory-short` and `volume-short` compare a member with the limits of its host. `frequent-logins` and
+`many-connections` are waste that shows in the metrics alone, long before any limit is reached.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.hosts.model.usage import VOLUME_PARTS, HostUsage, Volume
+from balsad.balsadm.performance import loads
+from balsad.balsadm.performance.samples import ClusterSample, MemberSample
+from balsad.balsadm.performance.traffic import Traffic, ranked_addresses, total_traffic
+
+SHORTAGES: Final = ("cpu-short", "memory-short", "volume-short", "frequent-logins", "many-connections")
+
+_CPU_SHARE: Final = 0.85
+_THROTTLED_SHARE: Final = 0.25
+_MEMORY_SHARE: Final = 0.85
+_HOST_MEMORY_SHARE: Final = 0.95
+_VOLUME_SHARE: Final = 0.9
+_AMPLE_BYTES: Final = 20_000_000_000
+"""Twice the largest database that etcd recommends, with its WAL."""
+_WAL_SEGMENT_BYTES: Final = 64_000_000
+_FILLING_SHARE: Final = 0.5
+_FORECAST_S_MAX: Final = 6 * 3600
+_FORECAST_FACTOR: Final = 20
+"""A forecast reaches at most so many times further than its observation."""
+_LOGINS_PER_S: Final = 3
+_LOGIN_CORES: Final = 0.2
+_LOGIN_S: Final = 0.1
+"""The most that checking a password takes at the default cost."""
+_CONNECTIONS_MIN: Final = 1000
+_NEW_WATCHES_PER_S: Final = 20
+_EXCESS_BYTES_WITH_CHURN: Final = 100_000_000
+_EXCESS_BYTES: Final = 1_000_000_000
+_DATABASE_FACTOR: Final = 4
+"""The mapped file, the index, and the garbage collector's headroom."""
+_TOP: Final = "balsadm top"
+
+Sentence = Mapping[str, object]
+"""The ID of a text and its fields."""
+
+
+def find_shortages(sample: ClusterSample) -> list[Finding]:
+    """Of each kind, the member that uses most comes first."""
+    by_cpu = sorted(sample.measured, key=lambda member: -member.rate(member.cpu_s))
+    by_memory = sorted(sample.measured, key=lambda member: -member.memory)
+    findings = [*(_cpu(sample, member) for member in by_cpu), *(_memory(sample, member) for member in by_memory)]
+    volumes = [(member, volume) for member in sample.members if member.usage for volume in member.usage.volumes]
+    by_member: dict[str, Finding] = {}
+    for member, volume in sorted(volumes, key=lambda pair: -pair[1].share):
+        if finding := _volume(member, volume):
+            by_member.setdefault(member.name, finding)
+    return [*filter(None, findings), *by_member.values()]
+
+
+# ---- CPU
+
+
+def cpu_limit(member: MemberSample, usage: HostUsage) -> tuple[float, str]:
+    """The cores that it can use, and what limits them."""
+    limits = [(usage.quota_cores, "quota"), (float(usage.cores), "cores"), (float(member.is_balsad), "thread")]
+    return min((limit for limit in limits if limit[0]), key=lambda limit: limit[0], default=(0.0, ""))
+
+
+def may_be_throttled(member: MemberSample) -> bool:
+    """With a smaller part of the quota, other processes of the cgroup use it up."""
+    quota = member.usage.quota_cores if member.usage else 0.0
+    return member.rate(member.cpu_s) >= _THROTTLED_SHARE * quota > 0
+
+
+def _cpu(sample: ClusterSample, member: MemberSample) -> Finding | None:
+    used, logins = member.rate(member.cpu_s), member.rate(member.logins)
+    has_logins = logins >= 1 and logins * _LOGIN_S >= used / 3
+    facts: dict[str, object] = {
+        "used": round(used, 2),
+        "details": [*describe_client(sample, member, lambda traffic: traffic.activity), describe_calls(member)],
+        "advice": {"id": "logins" if has_logins else "cpu"},
+    }
+    if (usage := member.usage) is not None:
+        limit, state = cpu_limit(member, usage)
+        if used < _CPU_SHARE * limit and usage.throttled >= _THROTTLED_SHARE and may_be_throttled(member):
+            limit, state = usage.quota_cores, "throttled"
+        if used >= _CPU_SHARE * limit > 0 or state == "throttled":
+            facts |= {"state": state, "limit": round(limit, 2), "throttled": round(100 * usage.throttled)}
+            return Finding(id="cpu-short", about=member.name, remedy=_TOP, facts=facts)
+    if has_logins and logins >= _LOGINS_PER_S and used >= _LOGIN_CORES:
+        return Finding(id="frequent-logins", about=member.name, remedy=_TOP, facts=facts)
+    return None
+
+
+def describe_calls(member: MemberSample) -> Sentence:
+    opened = None if member.addresses is None else sum(traffic.new_per_s for traffic in member.addresses.values())
+    return {
+        "id": "calls",
+        "calls": round(member.rate(member.calls)),
+        "logins": round(member.rate(member.logins)),
+        "watches": round(member.rate(member.new_watches)),
+        "connections": "?" if opened is None else round(opened),
+    }
+
+
+# ---- memory
+
+
+def memory_share(usage: HostUsage) -> tuple[int, int, str]:
+    """The used bytes and the limit that they are nearest to, which is that of the `cgroup` or of the `host`."""
+    of_host = usage.host_memory - usage.host_available, usage.host_memory, "host"
+    is_host_shorter = of_host[0] >= _HOST_MEMORY_SHARE * usage.host_memory > 0
+    if usage.memory_limit and (usage.memory_used >= _MEMORY_SHARE * usage.memory_limit or not is_host_shorter):
+        return usage.memory_used, usage.memory_limit, "cgroup"
+    return of_host
+
+
+def _memory(sample: ClusterSample, member: MemberSample) -> Finding | None:
+    has_churn = member.rate(member.new_watches) >= _NEW_WATCHES_PER_S
+    has_many = member.connections >= _CONNECTIONS_MIN
+    details = [*describe_client(sample, member, lambda traffic: traffic.holdings), describe_holdings(member)]
+    facts: dict[str, object] = {
+        "memory": humanize_bytes(member.memory),
+        "details": [*details, describe_calls(member)] if has_churn else details,
+        "advice": {"id": "connections" if has_many else "memory"},
+    }
+    if (usage := member.usage) is not None:
+        used, limit, state = memory_share(usage)
+        is_near = used >= (_MEMORY_SHARE if state == "cgroup" else _HOST_MEMORY_SHARE) * limit > 0
+        if is_near or usage.was_killed:
+            facts |= {"used": humanize_bytes(used), "limit": humanize_bytes(limit), "state": state}
+            if usage.was_killed:
+                facts |= {"state": "killed", "minutes": max(1, round(usage.uptime_s / 60))}
+            return Finding(id="memory-short", about=member.name, remedy=_TOP, facts=facts)
+    excess = member.memory - _DATABASE_FACTOR * member.size - 2 * (member.log_bytes or 0)
+    if has_many and excess > (_EXCESS_BYTES_WITH_CHURN if has_churn else _EXCESS_BYTES):
+        facts["size"] = humanize_bytes(member.size)
+        return Finding(id="many-connections", about=member.name, remedy=_TOP, facts=facts)
+    return None
+
+
+def describe_holdings(member: MemberSample) -> Sentence:
+    return {
+        "id": "holdings",
+        "connections": member.connections,
+        "watches": member.watches,
+        "leases": member.leases,
+        "keys": member.keys,
+        "log": "?" if member.log_bytes is None else humanize_bytes(member.log_bytes),
+    }
+
+
+# ---- clients
+
+
+def describe_client(
+    sample: ClusterSample, member: MemberSample, measure: Callable[[Traffic], float]
+) -> Iterator[Sentence]:
+    """The client that has most of a measure, or why it is unknown. Writes load a member from any other one."""
+    table = total_traffic(other.addresses or {} for other in sample.members)
+    if member.addresses and 5 * max(map(measure, member.addresses.values())) >= max(map(measure, table.values())):
+        table = dict(member.addresses)
+    if address := next(iter(ranked_addresses(table, measure)), ""):
+        traffic = table[address]
+        yield {
+            "id": "address",
+            "address": address,
+            "connections": traffic.connections,
+            "packets": round(traffic.packets_per_s),
+            "rate": humanize_bytes(round(traffic.sent_per_s + traffic.received_per_s)),
+        }
+    elif client := loads.dominant(sample.clients, loads.parent_client, lambda load: load.weight):
+        yield {"id": "client", "client": client}
+    elif any(gap.source in ("resources", "sockets") and gap.about == member.name for gap in sample.gaps):
+        yield {"id": "no-client"}
+
+
+# ---- volumes
+
+
+def _volume(member: MemberSample, volume: Volume) -> Finding | None:
+    largest = max(volume.parts, key=volume.parts.__getitem__, default="other")
+    if largest == "other" and 2 * volume.parts.get("wal", 0) > volume.parts.get("other", 0):
+        largest = "wal"  # unlike the other files, it has a setting
+    facts: dict[str, object] = {
+        "path": volume.path,
+        "percent": round(100 * volume.share),
+        "free": humanize_bytes(volume.free),
+        "details": [{"id": "volume", **{part: humanize_bytes(volume.parts.get(part, 0)) for part in VOLUME_PARTS}}],
+        "advice": {"id": f"volume-{largest}"},
+    }
+    if volume.share >= _VOLUME_SHARE and volume.free < _AMPLE_BYTES:
+        severity = "error" if volume.free < _WAL_SEGMENT_BYTES else "warning"
+        return Finding(id="volume-short", about=member.name, severity=severity, remedy="balsadm du", facts=facts)
+    forecast_s = min(_FORECAST_S_MAX, _FORECAST_FACTOR * volume.observed_s)
+    if volume.share >= _FILLING_SHARE and volume.free < volume.growth_per_s * forecast_s:
+        facts |= {"state": "filling", "minutes": max(1, round(volume.free / volume.growth_per_s / 60))}
+        return Finding(id="volume-short", about=member.name, remedy="balsadm du", facts=facts)
+    return None

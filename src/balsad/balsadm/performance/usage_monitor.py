@@ -1,0 +1,98 @@
+"""Reads a member's host in the background, as often as a CPU budget allows, and derives rates from the readings."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict, deque
+from collections.abc import Collection
+from concurrent.futures import Future
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.model.usage import HostUsage, Volume
+from balsad.balsadm.hosts.usage import KILL_REPORTED_S, UsageQuery, UsageReport
+from balsad.balsadm.performance.host_probe import RETRY_S, HostProbe, in_thread
+from balsad.balsadm.performance.traffic import Addresses, traffic_between
+
+CORES_MAX: Final = 0.004
+"""What the readings may use on the host, on average."""
+_BURST_S: Final = 60.0
+"""The budget of this time can be spent at once."""
+_LOGIN_S: Final = 0.02
+"""The CPU time of a call that its script cannot measure."""
+_VOLUME_READINGS: Final = 30
+
+
+class UsageMonitor:
+    """Call `begin` and `collect` alternately. The public attributes describe the latest reading."""
+
+    def __init__(self, host: HostProbe) -> None:
+        self.usage: HostUsage | None = None
+        self.addresses: Addresses | None = None
+        """None until two consecutive readings have listed the sockets."""
+        self.error: Problem | None = None
+        self.sockets_error = ""
+        self._host = host
+        self._call: Future[tuple[UsageReport, float]] | None = None
+        self._last: tuple[UsageReport, float] | None = None
+        self._has_rates = False
+        self._affordable_at = self._retry_at = float("-inf")
+        self._used: dict[str, deque[tuple[float, int]]] = defaultdict(lambda: deque(maxlen=_VOLUME_READINGS))
+
+    @property
+    def is_reading(self) -> bool:
+        return self._call is not None and not self._call.done()
+
+    def forget_process(self) -> None:
+        """The member has restarted."""
+        self.usage, self.addresses, self._last, self._has_rates = None, None, None, False
+        self._retry_at = float("-inf")
+
+    def begin(self, pause_s: float, *, wants_clients: bool) -> None:
+        """Start a reading if one is due. A reading that completes a pair, and so yields the first rates, always is."""
+        now = time.monotonic()
+        if self._call is not None or now < self._retry_at:
+            return
+        last, read_at = self._last or (None, float("-inf"))
+        has_table = wants_clients and last is not None and last.sockets is not None
+        completes_pair = last is not None and (not self._has_rates or (has_table and self.addresses is None))
+        lacks_table = wants_clients and not has_table and not self.sockets_error
+        if completes_pair or (now >= self._affordable_at and (lacks_table or now >= read_at + pause_s)):
+            query = UsageQuery(last_exit=last is None, sockets=wants_clients, closed_sockets=has_table)
+            self._call = in_thread(lambda: (self._host.read_usage(query), time.monotonic()))
+
+    def collect(self, own_sockets: Collection[str]) -> None:
+        if self._call is None or not self._call.done():
+            return
+        call, self._call = self._call, None
+        try:
+            report, at = call.result()
+        except Problem as problem:
+            self.forget_process()
+            self.error, self._retry_at = problem, time.monotonic() + RETRY_S
+            return
+        self._affordable_at = max(self._affordable_at, at - _BURST_S) + (report.cost_s + _LOGIN_S) / CORES_MAX
+        usage = replace(report.usage, volumes=tuple(self._with_growth(volume, at) for volume in report.usage.volumes))
+        self.error, self.sockets_error, self.addresses = None, report.sockets_error, None
+        if self._last is not None and self.usage is not None:
+            before, seconds = self._last[0], at - self._last[1]
+            usage = replace(
+                usage,
+                throttled=min(1.0, max(0.0, report.throttled_s - before.throttled_s) / seconds),
+                was_killed=self.usage.was_killed and usage.uptime_s <= KILL_REPORTED_S,
+            )
+            if before.sockets is not None and report.sockets is not None:
+                self.addresses = traffic_between(before.sockets, report.sockets, seconds, own_sockets)
+            self._has_rates = True
+        self.usage, self._last = usage, (report, at)
+
+    def _with_growth(self, volume: Volume, at: float) -> Volume:
+        """The slower half of the recent readings counts, so that one new file is no trend."""
+        readings = self._used[volume.path]
+        readings.append((at, volume.used))
+        if len(readings) < 3:
+            return volume
+        first, middle, last = readings[0], readings[len(readings) // 2], readings[-1]
+        growth = min((end[1] - start[1]) / (end[0] - start[0]) for start, end in ((first, middle), (middle, last)))
+        return replace(volume, growth_per_s=round(growth), observed_s=round(at - first[0])) if growth > 0 else volume
