@@ -194,6 +194,8 @@ class Http1Connection:
             self._advance()
         if len(self.buffered) > AHEAD_BYTES_MAX and self.state in (RESPONDING, UPGRADED):
             self.sink.pause_reading()
+            if self.state == RESPONDING:
+                self._arm()  # nothing shows now whether the client has gone
         if self.buffered or self.head_bytes or self.overhead_bytes:
             self._count_overhead()
             self.server.check_budget()
@@ -212,7 +214,7 @@ class Http1Connection:
         elif self.closing and (self.paused or self.written_bytes > self.written_at_timer):
             self.written_at_timer = self.written_bytes
             self.timer_tick = self.server.arm(self, HALF_CLOSED_S)
-        elif self.closing:
+        elif self.closing or (len(self.buffered) > AHEAD_BYTES_MAX and self.answer and self.answer.is_endless):
             self.close()  # an idle stream: without a write, nothing would show that its client has gone
 
     # Methods for responses and the server.
@@ -249,9 +251,7 @@ class Http1Connection:
             self.mark()
 
     def send_now(self, data: bytes) -> None:
-        """Write immediately, unless the socket is full: the end of the iteration would be too late for raft's
-        streams.
-        """
+        """Write at once, unless the socket is full: the end of the iteration is too late for raft's streams."""
         if self.paused:
             self.send(data)
         elif self.state != CLOSED:

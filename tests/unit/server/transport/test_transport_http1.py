@@ -445,6 +445,14 @@ def test_pipelining_while_an_answer_is_awaited_is_bounded() -> None:
     assert client.sink.reading
 
 
+def test_a_connection_that_is_no_longer_read_does_not_wait_forever() -> None:
+    client = RawHttp1()
+    client.send(b"GET /later HTTP/1.1\r\nHost: x\r\n\r\n")
+    client.send(GET * 5000)
+    client.toy.loop.advance(1000)
+    assert client.sink.over
+
+
 def test_endless_pipelining_does_not_starve_other_clients() -> None:
     """So many are served in one turn of the loop; meanwhile no more are read."""
     client = RawHttp1()

@@ -396,6 +396,8 @@ class Archiver:
             if not self._wait_for_takeover(attempt, Standby(store, attempt.catalog, turn, self._timings), current):
                 return False
             turn = store.turn()
+            if not turn.number and not timelines.load_catalog(self._archive).timelines:
+                raise Problem("target-emptied", url=store.target.url)  # An election would make a mount point look used.
         if self._has_replaced_key(turn):
             self._needs_backup.set()
         at = format_time(datetime.fromtimestamp(self._clock.now_ms() / 1000, UTC))

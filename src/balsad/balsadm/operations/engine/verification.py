@@ -21,6 +21,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, log_in
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -91,7 +92,7 @@ def _require_service(survey: Survey, intent: Intent) -> None:
 
 def _require_free_disk(host: MemberHost) -> None:
     """A member on a full disk acknowledges the test write, because its WAL is preallocated, and exits moments later."""
-    if host.pod or not host.data_dir:  # looking at a pod's volume would start a helper
+    if not host.data_dir or not supervisor_of(host).is_data_reachable_while_running:
         return
     try:
         free = free_bytes(machine_of(host), host.data_dir)
