@@ -13,10 +13,13 @@ from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.generations import Generation, agreed_settings, publish_generation
 from balsad.balsadm.backup.packing import can_decrypt, make_packer, new_identity
 from balsad.balsadm.backup.policy import load_policy
+from balsad.balsadm.backup.protection.draft import begin, finish
 from balsad.balsadm.backup.protection.keys import choose_keys
+from balsad.balsadm.backup.protection.publication import plan_publications
 from balsad.balsadm.backup.protection.sheet import refresh_sheet
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -314,6 +317,17 @@ def test_a_host_with_a_replaced_key_stores_nothing_until_it_adopts_the_new_one(u
     assert failure("backup", "run", code=3) == "policy-outdated"
     assert "policy-outdated" in [finding["id"] for finding in run("status")["findings"]]
     assert planned() >= {f"backup.recipients = {new}", "backup.identity = (removed)"}
+
+
+def test_a_replaced_key_stays_replaced_in_a_new_target(units, config, recipient):
+    back_up("--target=one", f"--recipient={recipient}")
+    replace_policy(config, recipients=[new := new_identity()[1]])
+    cluster, draft = ClusterIdentity(name="prod"), begin({"target": "two"}, policy_in(config) | {"recipients": [new]})
+
+    finish(draft, cluster, str(config.parent), has_guard=True)
+
+    (publication,) = plan_publications(draft, cluster)
+    assert publication.generation.updates_for({"recipients": [recipient]})["recipients"] == [new]
 
 
 def test_a_host_with_replaced_retention_removes_nothing(config):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -62,6 +63,8 @@ class Draft:
     """The target whose stored settings were adopted."""
     stored: list[StoredState] = field(default_factory=list)
     """For each target that could be read."""
+    former: StoredState | None = None
+    """Of the first target that this policy leaves, if that can still be read."""
     secrets: list[FileChange] = field(default_factory=list)
     key: FileChange | None = None
     """A file with a new encryption key. It is never removed again, because a backup may already need it."""
@@ -87,8 +90,8 @@ def read_catalog(store: Mapping[str, Any]) -> Catalog:
     return Catalog()
 
 
-def _read_state(store: Mapping[str, Any], cluster: ClusterIdentity) -> StoredState:
-    state = StoredState(archive := open_store(store))
+def _read_state(store: Mapping[str, Any], cluster: ClusterIdentity, *, patient: bool = True) -> StoredState:
+    state = StoredState(archive := open_store(store, patient=patient))
     with ignored("no-folder"):
         state.catalog = load_catalog(archive)
         state.generation = load_generation(archive.target, cluster.name, archive.items)
@@ -120,6 +123,9 @@ def finish(draft: Draft, cluster: ClusterIdentity, directory: str, *, has_guard:
     is_new_target = not is_same_target(policy["target"], draft.earlier.get("target", ""))
     if is_new_target:
         _adopt_copy(draft, first)
+    if is_new_target and draft.earlier.get("target"):
+        with suppress(Problem):  # Its loss may be the reason for the change.
+            draft.former = _read_state(draft.earlier, cluster, patient=False)
     _adopt_generation(draft, first, policy, is_newcomer=is_new_target or not has_guard)
     _choose_copy(draft)
     if "copy" in policy:

@@ -41,12 +41,19 @@ def plan_publications(draft: Draft, cluster: ClusterIdentity) -> list[Publicatio
         backups = state.catalog.history_of(cluster).backups
         seen = [*map(agreed_settings, earlier), *(guard.settings for guard in state.guards)]
         seen += [{RECIPIENTS: sorted(backup.manifest.recipients) or None} for backup in backups]
+        seen += _retired_keys(draft)
         generation = state.generation.successor(table, seen)
         if generation is not state.generation:
             in_force = state.generation.settings or (earlier[0] if earlier else None)
             outdated = [guard for guard in state.guards if generation.updates_for(guard.settings)]
             publications.append(Publication(state.archive.target, generation, in_force, outdated))
     return publications
+
+
+def _retired_keys(draft: Draft) -> list[dict[str, Any]]:
+    """A key stays retired in a new target, or a host with an old cluster file would bring it back there."""
+    states = [*draft.stored, *([draft.former] if draft.former else [])]
+    return [{RECIPIENTS: keys} for state in states for keys in state.generation.replaced.get(RECIPIENTS, ()) if keys]
 
 
 def _earlier_tables(draft: Draft, state: StoredState) -> list[Mapping[str, Any]]:

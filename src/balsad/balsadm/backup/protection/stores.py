@@ -30,8 +30,8 @@ Flags = Mapping[str, Any]
 """The flags that were given, by name."""
 
 
-def open_store(store: Mapping[str, Any]) -> Archive:
-    return Archive(open_target(store["target"], store, os.environ), Scope(0.0, accepts_summary=True))
+def open_store(store: Mapping[str, Any], *, patient: bool = True) -> Archive:
+    return Archive(open_target(store["target"], store, os.environ, patient=patient), Scope(0.0, accepts_summary=True))
 
 
 def without_store(table: Mapping[str, Any]) -> Table:

@@ -354,6 +354,22 @@ def _failed_verifications(stored: StoredTimeline) -> Iterator[str]:
             return
 
 
+def _is_continued_elsewhere(history: ClusterHistory, revision: int) -> bool:
+    """Whether the newest timeline is of a cluster on other hosts, while this one has all of the timeline before it."""
+    if len(history.timelines) < 2:
+        return False
+    before, newest = history.timelines[-2:]
+    hosts, other_hosts = set(before.timeline.addresses), set(newest.timeline.addresses)
+    has_other_id = before.timeline.cluster_id != newest.timeline.cluster_id
+    is_apart = bool(hosts and other_hosts) and hosts.isdisjoint(other_hosts)
+    return (
+        has_other_id
+        and is_apart
+        and not newest.timeline.is_emptied
+        and before.reached <= revision < newest.timeline.start_revision
+    )
+
+
 def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iterator[Finding]:
     def finding(finding_id: str, severity: str, remedy: str, **facts: object) -> Finding:
         return Finding(id=finding_id, about=health.cluster, severity=severity, remedy=remedy, facts=facts)
@@ -363,7 +379,10 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
     current = history.current
     if current is None:
         return
-    if health.is_cluster_behind:
+    if health.is_cluster_behind and _is_continued_elsewhere(history, health.revision):
+        fields = {"state": "elsewhere", "addresses": ", ".join(current.timeline.addresses), "saved": current.reached}
+        yield finding("data-lost", "error", "balsadm protect", revision=health.revision, **fields)
+    elif health.is_cluster_behind:
         remedy, saved = "balsadm restore latest", current.reached
         if current.timeline.is_emptied and health.revision >= saved and len(history.timelines) > 1:
             remedy, saved = f"{remedy} --timeline {history.timelines[-2].label}", current.timeline.parent_revision
@@ -381,8 +400,9 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
         )
     if refusal is not None and not _awaits_backup(current, refusal, now):
         severity, remedy = ("warning", "list") if isinstance(refusal, EmptiedClusterError) else ("error", "run")
-        fields = {"cause": refusal.id, "last": current.reached}
-        yield finding("latest-not-restorable", severity, f"balsadm backup {remedy}", **fields)
+        yield finding(
+            "latest-not-restorable", severity, f"balsadm backup {remedy}", cause=refusal.id, last=current.reached
+        )
     for name in health.failed_verifications[:1]:
         yield finding("backup-verification-failed", "error", f"balsadm backup show {name}", name=name)
     if health.is_lagging:

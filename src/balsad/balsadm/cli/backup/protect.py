@@ -12,6 +12,7 @@ import os
 import socket
 import stat
 import sys
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -30,6 +31,7 @@ from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.settings import FULL_BACKUP_INTERVAL, BackupSettings
+from balsad.balsadm.backup.targets import is_same_target
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
@@ -101,6 +103,7 @@ def run(context: Context) -> None:
         guard.test(context)
     _report(context, policies, observed, sheet.path)
     _report_old_keys(context, draft, identity, policies)
+    _report_left_behind(context, draft)
     partners = review_guards(context, policies, observed)
     _report_gaps(context, cluster, policies, observed, members, partners, has_channels=has_channels)
 
@@ -289,6 +292,17 @@ def _report_old_keys(
                 recipients=", ".join(sorted({key for backup in old for key in backup.manifest.recipients})),
                 until=f"{until:%Y-%m-%d}" if until else "",
             )
+
+
+def _report_left_behind(context: Context, draft: Draft) -> None:
+    """A policy is stored in its target, so the guards that use the former one cannot learn of the change."""
+    former, now = draft.former, time.time()
+    if former is None or any(is_same_target(former.archive.target.url, store["target"]) for store in draft.stores):
+        return
+    moved = {record.host for record in draft.stored[0].guards} | {socket.gethostname()}
+    remedy = command_line("balsadm", "protect", "--target", redact(draft.policy["target"]))
+    for host in sorted({record.host for record in former.guards if not record.is_lost(now)} - moved):
+        context.output.find("protect-guard-left", about=host, remedy=remedy, url=redact(former.archive.target.url))
 
 
 def _report_gaps(

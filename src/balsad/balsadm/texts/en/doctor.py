@@ -92,6 +92,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.members-missing": "The cluster file lists {members}, but the cluster does not have them as members. --force-new-cluster has that effect; remove that setting if it is still set. If they were removed on purpose, take them out of {path}: endpoints = {endpoints}, and no entry under `hosts`. Otherwise add them again, one at a time:",
     "finding.alarm-space": "The database has reached its quota (NOSPACE alarm): the cluster rejects writes.",
     "finding.alarm-corrupt": "The data of {about} is inconsistent (CORRUPT alarm): the cluster rejects requests.",
+    "finding.data-lost.elsewhere": "{about} is at revision {revision}, but its newest backups, at revision {saved}, come from another cluster ({addresses}). `restore latest` would deliver that cluster's data. If that is a rehearsal, stop its guard, and then run here:",
     "finding.data-lost": "{about} is at revision {revision}, but was at revision {saved} when it was last backed up. It has lost data, or an older backup was restored.",
     "finding.no-backup": "There is no verified backup.",
     "finding.backup-unproven": "The newest backup has not passed a restore test.",

@@ -80,6 +80,7 @@ TEXTS: Final[dict[str, str]] = {
     "protect.after-restore": "No backup job of this cluster is installed here. Unless a guard runs on another of its hosts, the cluster is unprotected until `balsadm protect` has run. After a rehearsal, do not run it with production's target.",
     "install.record-remains": "Warning: the record of this host's guard could not be removed from the target ({reason}). Other guards report it as lost until `balsadm protect` has run on one of them.",
     "finding.protect-earlier-release": "The archiver on {about}, which stores the changes in {url}, is of an earlier release, so its settings cannot be checked. Upgrade balsadm there, and run `balsadm protect`.",
+    "finding.protect-guard-left": "The guard on {about} still uses the former target, {url}, so it would not take over here. Run on that host:",
     "finding.protect-guard-outdated": "The guard on {about} has the earlier policy, so it stands by and would not take over. Run on that host:",
     "finding.protect-guard-forgotten": "The guard on {about} has stopped reporting, and is no longer expected.",
     "finding.protect-old-key.expires": "Backups in {url} that need the earlier key {recipients}: {count}, from {first} to {last}. Keep that key until {until}, when they have expired.",

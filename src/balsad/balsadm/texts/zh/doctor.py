@@ -92,6 +92,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.members-missing": "集群配置文件中列有 {members}，但它们不是集群的成员。--force-new-cluster 会造成这种情况；如果仍设置了该参数，请去掉。如果是有意移除的，请将它们从 {path} 中删除：endpoints = {endpoints}，并删除 `hosts` 下的相应条目。否则请逐个重新添加：",
     "finding.alarm-space": "数据库已达到配额（NOSPACE 告警），集群拒绝写入。",
     "finding.alarm-corrupt": "{about} 的数据不一致（CORRUPT 告警），集群拒绝请求。",
+    "finding.data-lost.elsewhere": "{about} 当前的修订版本是 {revision}，但其最新的备份（修订版本 {saved}）来自另一个集群（{addresses}）。`restore latest` 会恢复那个集群的数据。如果那是演练，请停止它的 guard，然后在本机运行：",
     "finding.data-lost": "{about} 当前的修订版本是 {revision}，而上次备份时是 {saved}。它丢失了数据，或被恢复到了更早的备份。",
     "finding.no-backup": "没有已验证的备份。",
     "finding.backup-unproven": "最新的备份尚未通过恢复测试。",

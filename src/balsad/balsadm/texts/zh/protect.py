@@ -80,6 +80,7 @@ TEXTS: Final[dict[str, str]] = {
     "protect.after-restore": "本机没有安装此集群的备份任务。除非它的另一台主机上运行着 guard，否则在运行 `balsadm protect` 之前，此集群不受保护。如果这是演练，请勿对生产环境的备份目标运行该命令。",
     "install.record-remains": "警告：无法从备份目标中删除本机 guard 的记录（{reason}）。其他 guard 会报告它已失联，直到在其中一台主机上运行 `balsadm protect`。",
     "finding.protect-earlier-release": "{about} 上向 {url} 存储变更的归档进程属于较早的版本，无法检查其设置。请在该主机上升级 balsadm 并运行 `balsadm protect`。",
+    "finding.protect-guard-left": "{about} 上的 guard 仍在使用原来的备份目标 {url}，因此不会在这里接管。请在该主机上运行：",
     "finding.protect-guard-outdated": "{about} 上的 guard 仍使用旧策略，因此暂停工作，也不会接管。请在该主机上运行：",
     "finding.protect-guard-forgotten": "{about} 上的 guard 已不再报告状态，今后不再等待它。",
     "finding.protect-old-key.expires": "{url} 中有 {count} 个备份（从 {first} 到 {last}）需要以前的密钥 {recipients}。请保留该密钥至 {until}，届时这些备份已过期。",
