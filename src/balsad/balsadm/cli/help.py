@@ -71,6 +71,7 @@ def grouped(root: Command) -> dict[str, list[Command]]:
 
 def _overview(root: Command, texts: Texts, cells: int) -> Iterator[str]:
     """One screen of 24 lines and 80 columns."""
+    yield from wrap(texts("help.purpose"), cells)
     yield f"{texts('help.usage')}: balsadm COMMAND [FLAGS]\n"
     yield from _two_columns([(name, texts(f"help.{name}")) for name in FIRST], cells)
     yield ""

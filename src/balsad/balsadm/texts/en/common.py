@@ -10,6 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.part-of-recover": "`balsadm recover` runs this repair when it is the right one. Start there if you are not sure.",
     "help.part-of-protect": "To set up regular backups, use `balsadm protect`, which includes this.",
     "flag..all": "List all commands and the global flags",
+    "help.purpose": "balsadm monitors, backs up and repairs etcd clusters.",
     "help.more": "All commands and global flags: balsadm help --all\nOne command: balsadm COMMAND --help\n中文：balsadm help --lang zh",
     "help.flags": "Flags",
     "help.common-flags": "Global flags",

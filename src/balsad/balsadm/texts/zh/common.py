@@ -10,6 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.part-of-recover": "`balsadm recover` 会在适用时执行这项修复。如不确定，请先运行它。",
     "help.part-of-protect": "设置定期备份请使用 `balsadm protect`，其中已包含本命令的功能。",
     "flag..all": "列出全部命令和全局参数",
+    "help.purpose": "balsadm 用于监控、备份和修复 etcd 集群。",
     "help.more": "全部命令和全局参数：balsadm help --all\n单个命令：balsadm COMMAND --help\nEnglish: balsadm help --lang en",
     "help.flags": "参数",
     "help.common-flags": "全局参数",
