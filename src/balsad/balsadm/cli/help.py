@@ -82,7 +82,6 @@ def _overview(root: Command, texts: Texts, cells: int) -> Iterator[str]:
     yield from _two_columns([(title, names) for title, names in others.items() if names], cells)
     yield ""
     yield from wrap(texts("help.finds-cluster"), cells)
-    yield ""
     yield from wrap(texts("help.more"), cells)
 
 
