@@ -34,6 +34,8 @@ class Problem(Exception):
         self.next_commands: tuple[NextCommand, ...] = ()
         self.way_out: Mapping[str, object] = {}
         """The fields of the situation from which the next commands come; empty if they are the problem's own."""
+        self.knows_cause = False
+        """Whether its next commands rest on more than a survey sees, so that no situation replaces them."""
 
     def suggest(self, *commands: str) -> Self:
         """Name the commands to run next, best first, in place of those in `texts/commands.py`."""

@@ -21,7 +21,7 @@ _CAUSED_BY_STATE: Final = frozenset(
 def add_way_out(context: Context, problem: Problem) -> None:
     """Replaces the next commands of a refusal, unless the table has none, or has the command that was refused."""
     output = context.output
-    if not output.retry_command or problem.id not in _CAUSED_BY_STATE or problem.code == PARTLY:
+    if not output.retry_command or problem.id not in _CAUSED_BY_STATE or problem.code == PARTLY or problem.knows_cause:
         return
     from balsad.balsadm.doctor.situations import situation_of
     from balsad.balsadm.doctor.survey import Depth, take_survey

@@ -130,6 +130,7 @@ def advising_if_stopped(session: ClusterSession, output: Output) -> Iterator[Non
         fields = {"member": host.name, "host": host.place, "size": humanize_bytes(size), "quoted": quote(host.data_dir)}
         output.note("space.stopped", **fields, command=output.advice(start))
         problem.suggest(start)
+        problem.knows_cause = True
         raise
 
 
