@@ -78,29 +78,28 @@ def report_contents(session: ClusterSession, output: Output, path: str, member: 
     was_history = not is_history and 2 * total < os.path.getsize(path) - _EMPTY_FILE_BYTES
     if is_history or was_history:
         output.say("space.history" if is_history else "space.free-pages")
-    if not (tree and tree.kubernetes_root):
-        advise_on_compaction(session, output, member, is_cause=is_history or was_history)
-    elif is_history or was_history:
-        output.say("space.history.kubernetes")
+        if tree and tree.kubernetes_root:
+            output.say("space.history.kubernetes")
+        else:
+            advise_on_compaction(session, output, member)
     return found
 
 
 def advise_on_compaction(
-    session: ClusterSession, output: Output, member: MemberStatus, *, is_cause: bool = True, has_read_keys: bool = True
+    session: ClusterSession, output: Output, member: MemberStatus, *, has_read_keys: bool = True
 ) -> None:
-    """`is_cause`: whether history has filled the database. Otherwise, only a compaction that is off is reported."""
+    """For a database that history has filled."""
     with without_prompts():
         installation = inspect_member(session, known_member(member))
     server = installation.running
     if not has_read_keys and installation.installer is not Installer.NONE:
         return  # it belongs to Kubernetes, whose API server compacts
     if server is None:
-        if is_cause:
-            output.say("space.history.unknown", member=member.name)
+        output.say("space.history.unknown", member=member.name)
     elif not (retention := server.auto_compaction_retention):
         command = "balsadm restart --set auto-compaction-mode=periodic --set auto-compaction-retention=1h"
         output.say("space.history.unlimited", member=member.name, command=output.advice(command))
-    elif is_cause:
+    else:
         output.result["auto_compaction_retention"] = retention
         command = output.advice("balsadm restart --set auto-compaction-retention=VALUE")
         mode = server.flags.get("auto-compaction-mode") or "periodic"
