@@ -126,7 +126,7 @@ def missing_address_is_added(cluster: TlsCluster) -> None:
     renewed = follow(cluster, defect["remedy"])
     config.write_text(settings)
     assert host.address in renewed["result"]["plan"][0].partition("missing")[2]
-    assert "certs-verified-on-hosts" in finding_ids(renewed)
+    assert renewed["findings"] == [], "with the member's own TLS files, it has verified a write as well"
     cluster.wait_until_serving()
     assert cluster.balsadm("certs")["findings"] == []
 
