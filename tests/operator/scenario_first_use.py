@@ -105,8 +105,8 @@ def cloned_data(operator):
     data, pid = installation.data_dir, original.member_pid()
     packed = original.run(f"kill -STOP {pid} && tar -czf - -C {data} member | base64; kill -CONT {pid}")
     installation.stop(clone)
-    clone.write("/root/clone", packed)
-    clone.run(f"cd {data} && rm -r member && base64 -d /root/clone | tar -xzpf - && systemctl --no-block start etcd")
+    clone.write("/srv/clone", packed)
+    clone.run(f"cd {data} && rm -r member && base64 -d /srv/clone | tar -xzpf - && systemctl --no-block start etcd")
     wait_until(lambda: clone.run("ss -Hltn sport = 2379").strip(), "the clone listens")
     for _ in range(2):  # unless it has already crashed, the clone must be stopped by hand
         done = subprocess.run(
