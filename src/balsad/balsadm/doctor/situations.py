@@ -302,10 +302,11 @@ class _Table:
             is_minority = facts.has_quorum and source not in others and others.keys() <= set(_names(facts.members))
             action = ("recover", "member", theirs) if is_minority else ("recover", "reset", "--from", source)
         sides = {"ours": ", ".join(_names(serving or [ours])), "revision": _revision(ours)}
+        is_stray = facts.has_quorum and is_ours_first and list(others) == [theirs] and theirs in _names(facts.members)
         yield Situation(
             id="two-histories",
             members=tuple(others),
-            command=_recover("--from", first),
+            command=_recover("member", theirs) if is_stray else _recover("--from", first),
             otherwise=_recover("--from", second, "--dry-run"),
             action=action,
             question=Question.HISTORY,
