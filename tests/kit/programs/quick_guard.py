@@ -14,7 +14,6 @@ from balsad.ctl.console import Console
 PACE = Timings(
     look_s=3.0,
     second_look_s=1.0,
-    gap_s=60.0,
     member_s=10.0,
     calm_s=5.0,
     settle_s=1.0,

@@ -95,6 +95,9 @@ class Actions:
         self._stop = threading.Event()
         self._interrupted: ActionRecord | None = None
         self._last_error = ""
+        self._is_in_preflight = False
+        self._observation_lock = threading.Lock()
+        """The end of a preflight waits for an observation, because they must be recorded in order."""
         self.ended_count = 0
         """How many results of actions have been reported."""
         self.result_lock = threading.Lock()
@@ -124,6 +127,7 @@ class Actions:
         if findings is not None:
             self._findings = findings
         if self.is_busy:
+            self._observe_during_preflight()
             return
         if not self.policy.actions:
             self.failures, self.obstacles, self.is_replacing = (), (), False
@@ -132,6 +136,16 @@ class Actions:
             self._begin_due(self._decide()[2])
         except FAILURES as error:
             self._report(error)
+
+    def _observe_during_preflight(self) -> None:
+        """After a gap in the observations a member would no longer count as lost, and the action would never begin."""
+        with self._observation_lock:
+            try:
+                now = time.time()
+                if self._is_in_preflight and (facts := assess(self._context, self._findings)) is not None:
+                    self._save(history=observe(self._state.history, facts, now, self._timings))
+            except FAILURES as error:
+                self._report(error)
 
     def _begin_due(self, decisions: Sequence[Decision]) -> None:
         needed = {decision.key: decision for decision in decisions if decision.need is not None}
@@ -274,7 +288,7 @@ class Actions:
             return
         log = open_action_log(context, facts.cluster_id)
         with closing(lock_machine(log.prefix)) as lock:
-            if obstacle := preflight(context, facts, due):
+            if obstacle := self._preflight(facts, due):
                 self._obstacles[due.key] = _Obstacle(time.time(), obstacle)
                 return
             self._obstacles.pop(due.key, None)
@@ -298,6 +312,14 @@ class Actions:
             else:
                 outcome = self._run_command(_command_args(due), lock)
             self._finish(log, action, self._verify(due.about, before, outcome))
+
+    def _preflight(self, facts: Facts, due: Decision) -> str:
+        self._is_in_preflight = True
+        try:
+            return preflight(self._context, facts, due)
+        finally:
+            with self._observation_lock:
+                self._is_in_preflight = False
 
     def _resume(self, action: ActionRecord) -> None:
         before = assess(self._context)

@@ -7,14 +7,20 @@ import shutil
 import signal
 import threading
 import time
-from contextlib import suppress
-from dataclasses import dataclass, field
+from contextlib import closing, suppress
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.commands import make_root
+from balsad.balsadm.guard import actions, state
+from balsad.balsadm.guard.rules import Policy, parse_hours
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.texts import Texts
 from balsad.client import Client
 from balsad.client.loops import SmallLoop
+from balsad.ctl.console import Console
 from balsad.errors import NoSpaceError, RequestError
 from tests.interop.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -46,6 +52,42 @@ def test_a_lost_member_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         assert "m2 has not responded" in done["reason"]
         (call,) = balsadm("-w", "json", "audit", "--call", "recover").json["result"]["entries"]
         assert (call["user"], call["request"]["member"], call["result"]) == ("guard", "m2", "OK")
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_a_lost_member_is_observed_while_the_preflight_checks_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """They can take longer than the gap after which the member no longer counts as lost."""
+    began, may_end = threading.Event(), threading.Event()
+
+    def slow_preflight(*_):
+        began.set()
+        may_end.wait()
+        return "an obstacle"
+
+    def observed_at():
+        return state.read(state.ActionState, state.path_of(state.ActionState, "prod")).history.looked
+
+    monkeypatch.setattr(actions, "preflight", slow_preflight)
+    with operated(tmp_path, "3.5", monkeypatch) as cluster:
+        command, _ = make_root().find(["guard"])
+        command.merged_flags.parse([])
+        with closing(Context(command, Console(1, 2), Texts("en"), "guard")) as context:
+            policy, timings = Policy(actions={"member": parse_hours("always")}), replace(PACE, member_s=0.0)
+            guard = actions.Actions(context, policy, "host:1", lambda _: None, timings)
+            lose(cluster[1])
+            try:
+                wait_until(lambda: guard.check() or began.is_set(), "the preflight checks begin", interval_s=0.5)
+                before = observed_at()
+
+                guard.check()
+
+                assert observed_at() > before
+            finally:
+                may_end.set()
+                wait_until(lambda: not guard.is_busy, "the preflight checks end")
 
 
 @pytest.mark.slow
