@@ -30,7 +30,7 @@ def test_the_rpm_has_the_files_of_the_deb_and_nothing_of_etcd(tmp_path):
     assert [path.name for path in usr.glob("bin/*")] == ["balsadm"]
     assert not list(usr.glob("lib/systemd/system/etcd*"))
     assert (usr / "share/man/man1/balsadm.1").is_file()
-    assert "backup run" in output(str(usr / "bin/balsadm"), "help")
+    assert "backup run" in output(str(usr / "bin/balsadm"), "help", "--all")
 
 
 def etcd_state(host):

@@ -54,7 +54,7 @@ def test_installed_package_runs_and_adds_no_other_program(wheel: Path, tmp_path:
     pip(sys.executable, "--python", tmp_path / "bin/python", "install", "--no-deps", "--no-compile", wheel)
 
     (command,) = set((tmp_path / "bin").iterdir()) - before
-    assert "backup run" in subprocess.check_output([command, "help"], env=clean_environment(), text=True)
+    assert "backup run" in subprocess.check_output([command, "help", "--all"], env=clean_environment(), text=True)
     completion = tmp_path / "share/bash-completion/completions/balsadm"
     subprocess.run(["bash", "-c", 'source "$0" && complete -p balsadm', completion], check=True)
 
