@@ -19,6 +19,7 @@ from balsad.balsadm.cluster.members import (
     ALARMS,
     MemberStatus,
     call_endpoint,
+    log_in,
     probe_cluster,
     reach,
     run_concurrently,
@@ -126,12 +127,30 @@ class ClusterClient(BlockingClient):
 
     def at(self, endpoint: str, action: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
         """Ask one member. A long timeout of the action is not spent on a member that is down."""
+        return self.run(self._call(endpoint, action))
 
+    def at_each(self, endpoints: Sequence[str], action: Callable[[Client], Coroutine[Any, Any, T]]) -> list[T]:
+        """Ask members at the same time. All calls end before the first error is raised."""
+
+        async def attempt(endpoint: str) -> T | RequestError:
+            try:
+                return await self._call(endpoint, action)
+            except RequestError as error:
+                return error
+
+        results = []
+        for result in self.run(run_concurrently(self.client, map(attempt, endpoints))):
+            if isinstance(result, RequestError):
+                raise result
+            results.append(result)
+        return results
+
+    async def _call(self, endpoint: str, action: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
         async def call(client: Client) -> T:
             await reach(client, self.timeout_s)
             return await action(client)
 
-        return self.run(call_endpoint(self.client, endpoint, call))
+        return await call_endpoint(self.client, endpoint, call)
 
     @contextmanager
     def reconnected(self) -> Iterator[ClusterClient]:
@@ -291,6 +310,9 @@ class ClusterClient(BlockingClient):
             for member in self.probe():
                 if member_id == member.member.ID and member.status is not None and member.status.leader:
                     return member if member.status.raftAppliedIndex >= index else None
+                if member_id == member.member.ID and member.member.isLearner:
+                    # A snapshot carries no tokens, and a learner cannot issue one. It accepts those issued later.
+                    self.run(log_in(self.client))
             return None
 
         return self.until("catch-up", check, member=name or f"{member_id:x}")

@@ -1,14 +1,16 @@
-"""Comparison of a member's keys with the leader's, or with those of a db file.
+"""Comparison of members' keys with the leader's, or with those of a db file.
 
 Their hashes at one revision are compared, with the history. Where that history was just compacted and there are no
 writes, etcd gives the hash from before the compaction, which a new member cannot have: then all keys are read from
-both.
+each.
 """
 
 from __future__ import annotations
 
 import hashlib
 import os
+from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import Problem
@@ -31,48 +33,60 @@ _PAGE_BYTES: Final = 32 << 20
 """Pages are large, because etcd counts all remaining keys for each of them."""
 
 
-def check_same_keys(cluster: ClusterClient, one: MemberStatus) -> None:
-    """Compare a member's keys with the leader's. Raises Problem if they differ."""
+def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
+    """Compare the keys of these members with the leader's, all at the same time. Raises Problem if they differ."""
 
-    def by_hash() -> _Compared | None:
+    def compare(read: Callable[[list[MemberStatus], int], _Digests | None]) -> _Compared | None:
         leader = cluster.leader()
-        revision = min(leader.revision, one.revision)
+        compared = [leader, *members]
+        if (digests := read(compared, min(member.revision for member in compared))) is None:
+            return None
+        differing = [
+            member.name for member, own in zip(compared, digests.values, strict=True) if own != digests.values[0]
+        ]
+        return _Compared(differing, leader.name, digests.revision)
+
+    def hashes(compared: list[MemberStatus], revision: int) -> _Digests | None:
         try:
-            own, other = (_hash(cluster, member, revision) for member in (one, leader))
+            responses = _hashes(cluster, compared, revision)
         except CompactedError:
             # Nothing was written since the history was dropped: compare what there is now.
-            own, other = (_hash(cluster, member, 0) for member in (one, leader))
-            if own.header.revision != other.header.revision:
+            responses = _hashes(cluster, compared, 0)
+            revision = responses[0].header.revision
+            if any(response.header.revision != revision for response in responses):
                 return None
-            revision = own.header.revision
-        if own.compact_revision != other.compact_revision:
+        if len({response.compact_revision for response in responses}) > 1:
             return None  # one of them has just compacted
-        return _Compared(own.hash == other.hash, leader.name, revision)
+        return _Digests([response.hash for response in responses], revision)
 
-    def by_reading() -> _Compared:
-        leader = cluster.leader()
-        revision = min(leader.revision, one.revision)
-        own, other = (
-            cluster.at(member.endpoint, lambda client: read_digest(client, revision)) for member in (one, leader)
-        )
-        return _Compared(own == other, leader.name, revision)
+    def keys(compared: list[MemberStatus], revision: int) -> _Digests:
+        read = partial(read_digest, revision=revision)
+        return _Digests([cluster.at(member.endpoint, read) for member in compared], revision)
 
     try:
-        comparison = cluster.until("hash", by_hash, _QUIET_S)
+        comparison = cluster.until("hash", partial(compare, hashes), _QUIET_S)
     except Problem:
-        comparison = cluster.until("keys", by_reading)
-    if not comparison.is_same:
-        raise Problem("other-keys", member=one.name, leader=comparison.leader, revision=comparison.revision)
+        comparison = cluster.until("keys", partial(compare, keys))
+    if comparison.differing:
+        name = comparison.differing[0]
+        raise Problem("other-keys", member=name, leader=comparison.leader, revision=comparison.revision)
+
+
+class _Digests(NamedTuple):
+    values: Sequence[int | str]
+    """One for each member."""
+    revision: int
 
 
 class _Compared(NamedTuple):
-    is_same: bool
+    differing: list[str]
     leader: str
     revision: int
 
 
-def _hash(cluster: ClusterClient, seen: MemberStatus, revision: int) -> HashKVResponse:
-    return cluster.at(seen.endpoint, lambda client: client.maintenance.hash_kv(revision, timeout=LONG_S))
+def _hashes(cluster: ClusterClient, members: Sequence[MemberStatus], revision: int) -> list[HashKVResponse]:
+    endpoints = [member.endpoint for member in members]
+    return cluster.at_each(endpoints, lambda client: client.maintenance.hash_kv(revision, timeout=LONG_S))
 
 
 async def read_digest(client: Client, revision: int, advance: Advance = int) -> str:

@@ -40,9 +40,9 @@ class RebuildGoal(Goal["ClusterPlan"]):
                 survey.output.find("runs-newer-series", about=member.name, found=found, version=plan.former_version)
         leader = survey.cluster.leader()
         _require_source(survey, leader, plan)
-        for member in members:
-            if member.name != leader.name:
-                check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID, member.name))
+        if followers := [member for member in members if member.name != leader.name]:
+            caught_up = [survey.cluster.caught_up(member.member.ID, member.name) for member in followers]
+            check_same_keys(survey.cluster, *caught_up)
         for host in plan.hosts:
             if all(host.name != member.name for member in members):
                 survey.require_retired(host)
