@@ -92,7 +92,7 @@ class MembershipWorkload(Workload):
             return
         if response.code == OK and self.world.plan.is_seeded and (leader := self.world.leader()) is not None:
             added = rpc_pb2.MemberAddResponse.FromString(response.message).member.ID
-            kind = "seeded" if await hand_data(self.client, leader, machine, added, CHANGE_S_MAX) else "not seeded"
+            kind = "seeded" if hand_data(self.client, leader, machine, added) else "not seeded"
             self.world.changes[kind] = self.world.changes.get(kind, 0) + 1
         if self.random.random() < 0.2:
             await self.client.sleep(self.random.uniform(0.0, 5.0))

@@ -72,7 +72,7 @@ def _delete_cluster_file(operator, task):
 
 CASES = {
     "space": Case(SCENARIOS["space-before-alarm"], "goal-not-defragmented", "defragment"),
-    "member": Case(SCENARIOS["member-running"], "goal-member-remains", "(?!save-backup).*"),
+    "member": Case(SCENARIOS["member-running"], "goal-member-remains", ".*"),
     "leader": Case(SCENARIOS["leader"], "goal-still-leader", "move-leader"),
     "rebuild": Case(SCENARIOS["restore-single"], "goal-other-data", "stop-all|place-all|compare-all"),
     "restart": Case(

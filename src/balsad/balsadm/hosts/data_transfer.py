@@ -107,14 +107,10 @@ class HostWork:
     def fetch_data_dir(self, data_dir: str) -> None:
         """Replace a local directory with a copy of the member's data dir."""
         shutil.rmtree(data_dir, ignore_errors=True)
-        size_bytes = self._used_bytes(*filter(None, (f"{self.host.data_dir}/member/", self.host.wal_dir)))
+        size_bytes = data_bytes(self.host)
         require_space(data_dir, size_bytes)
         with stage("progress.fetch", size_bytes) as advance:
             self.fetch(".", os.path.join(data_dir, "member"), advance)
-
-    def _used_bytes(self, *directories: str) -> int:
-        sizes_kib = machine_of(self.host).run(_SCRIPT.call("used_kib", *directories), timeout_s=DISK_WORK_S).split()
-        return 1024 * sum(int(size) for size in sizes_kib if size.isdecimal())
 
     def require_space_to_replace(self, db_bytes: int) -> None:
         """`require_space` for one member of a running cluster, whose own data may be what takes the space."""
@@ -125,7 +121,7 @@ class HostWork:
             if problem.id != "disk-space":
                 raise
             path = f"{host.data_dir}/member"
-            own_bytes, free = self._used_bytes(f"{path}/"), free_bytes(machine_of(host), host.data_dir) or 0
+            own_bytes, free = _used_bytes(host, f"{path}/"), free_bytes(machine_of(host), host.data_dir) or 0
             if free + own_bytes < db_bytes + RESERVE_BYTES:
                 raise
             move = host.command_from_here(command_line("mv", path, "DIRECTORY-ON-ANOTHER-DISK"))
@@ -140,3 +136,13 @@ class HostWork:
         with suppress(FilesInUse):
             if (free := free_bytes(machine_of(self.host), self.host.data_dir)) is not None:
                 check_space(self.place, self.host.data_dir, db_bytes, free)
+
+
+def data_bytes(host: MemberHost) -> int:
+    """The disk space that the member's db and log use. Raises Problem."""
+    return _used_bytes(host, *filter(None, (f"{host.data_dir}/member/", host.wal_dir)))
+
+
+def _used_bytes(host: MemberHost, *directories: str) -> int:
+    sizes_kib = machine_of(host).run(_SCRIPT.call("used_kib", *directories), timeout_s=DISK_WORK_S).split()
+    return 1024 * sum(int(size) for size in sizes_kib if size.isdecimal())

@@ -1,10 +1,11 @@
 """Builds a data directory for a newly added member, so that it can start with its existing flags.
 
-    snapshot, taken after `member add` -> snap/db as it is
-    its index, term and voters         -> .snap with the members, log with the record of that snapshot
+    seed_empty    an empty db, and a log that has only the member's and the cluster's ID
+                  This is the state of a member that has joined, and has not heard from the leader yet.
+    seed_member   a snapshot from after `member add` as the db, and a .snap file and a log that belong to it
+                  This is the state of a follower that has fully caught up.
 
-This is the state of a follower that has fully caught up. The directory is not empty, so --initial-cluster-state is
-ignored.
+The directory has a log, so --initial-cluster and --initial-cluster-state are ignored.
 """
 
 from __future__ import annotations
@@ -21,17 +22,34 @@ from balsad.server.offline.db_store import FileBuckets, open_buckets
 from balsad.server.offline.errors import OpsError, go_error
 from balsad.server.offline.unpublished_dir import UnpublishedDir
 from balsad.server.raft.messages import ConfState, Entry, HardState, Snapshot
-from balsad.server.storage import DataDir, Snapshotter, StorageError, Wal, WalOptions, WalSnapshot, schema
+from balsad.server.storage import Backend, DataDir, Snapshotter, StorageError, Wal, WalOptions, WalSnapshot, schema
 from balsad.server.storage.wal import INLINE, encode_metadata
 from balsad.server.v2store import Store as V2Store
 from balsad.server.v2store import save as save_tree
 
 # A snapshot file has a hash after the pages of the db.
 _SECTOR_BYTES = 512
+# The member extends the segment, so its 64 MB of zeros need not be packed and sent.
+_EMPTY_SEGMENT_BYTES = 1 << 16
 
 
 class NotYetMemberError(OpsError):
     """The snapshot lacks the member, because it came from a lagging follower."""
+
+
+def seed_empty(disk: Disk, place: DataDir, member_id: int, cluster_id: int, version: Version) -> None:
+    """The member learns the addresses of the others from their first requests. Raises: StorageError, OSError.
+
+    `version` is the cluster's. A balsad member takes its level from the storage version, which exists from 3.6 on.
+    """
+    disk.makedirs(place.snap)
+    with closing(Backend.open(disk, place.db)) as backend:
+        schema.create_all_buckets(backend)
+        if version >= Version.parse("3.6.0"):
+            schema.write_storage_version(backend, str(version))
+        backend.commit()
+    options = WalOptions(sync=INLINE, segment_bytes=_EMPTY_SEGMENT_BYTES)
+    Wal.create(disk, place.wal, encode_metadata(member_id, cluster_id), options).close()
 
 
 def seed_member(

@@ -68,7 +68,7 @@ def kill_before_the_stop_and_damage_the_copies(directory: Path, *command: str) -
     program = [sys.executable, "-m", "tests.kit.programs.killed_repair", "2", "before", "recover", *command, "--yes"]
     assert subprocess.run(program, capture_output=True, timeout=300).returncode == -9
     staged = list(directory.glob("**/repair.*/db.*"))
-    local = [path for name in ("new.db", "before.db") for path in directory.glob(f"**/repairs/*/{name}")]
+    local = list(directory.glob("**/repairs/*/new.db"))
     assert staged and local
     for path in (*staged, *local):
         with path.open("r+b") as file:
@@ -80,11 +80,6 @@ def kill_before_the_stop_and_damage_the_copies(directory: Path, *command: str) -
 def test_a_resume_checks_its_copies_before_it_stops_a_member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "3.6", monkeypatch) as cluster:
         cluster.put("load/1", "kept")
-        kill_before_the_stop_and_damage_the_copies(tmp_path, *member_lost(cluster))
-
-        replaced = balsadm("recover", "resume", "--yes")
-
-        assert replaced.code == 0, replaced.error
         kill_before_the_stop_and_damage_the_copies(tmp_path, "reset")
 
         refused = balsadm("recover", "resume", "--yes", "-w", "json")

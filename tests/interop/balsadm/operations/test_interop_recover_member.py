@@ -7,18 +7,22 @@ import os
 import shutil
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.cluster.members import run_concurrently
 from tests.interop.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
-from tests.kit.hosts.recover_hosts import KINDS, operated
+from tests.kit.hosts.recover_hosts import ANSWER_S, KINDS, Hosts, operated
 from tests.kit.waiting import wait_until
 
+soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+
+@soak
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, kind, monkeypatch) as cluster:
@@ -113,7 +117,7 @@ def test_the_alarm_of_a_corrupt_member_is_cleared(tmp_path: Path, monkeypatch: p
         assert len(cluster.hashes()) == 1
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+@soak
 def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A repair may be resumed hours after its plan was made."""
     with operated(tmp_path, "mixed", monkeypatch) as cluster:
@@ -121,7 +125,7 @@ def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, mon
             sys.executable,
             "-m",
             "tests.kit.programs.killed_repair",
-            "2",
+            "1",
             "before",
             "recover",
             "member",
@@ -138,3 +142,77 @@ def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, mon
         cluster[1].start()
         cluster.wait()
         assert balsadm("recover", "resume").code == 0
+
+
+def outgrow_the_log(cluster: Hosts, value_bytes: int = 1) -> None:
+    """The members keep 5,000 entries before their snapshot, so a new member then needs the leader's database."""
+    client = cluster.client()
+
+    async def write(first: int) -> None:
+        for number in range(first, 5200, 50):
+            await client.kv.put(f"load/{number}", bytes(value_bytes), timeout=ANSWER_S)
+
+    cluster.loop.run(run_concurrently(client, map(write, range(50))))
+    cluster.loop.run(client.close())
+
+
+async def enable_authentication(cluster: Hosts) -> None:
+    client = cluster.client()
+    await client.auth.user_add("root", "secret")
+    await client.auth.user_grant_role("root", "root")
+    await client.auth.enable()
+    await client.close()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("source", ["snapshot", pytest.param("log", marks=soak)])
+def test_the_leader_sends_the_data_and_no_backup_is_taken(
+    kind: str, source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With authentication, as a voter, and then as a learner after a removal."""
+    with operated(tmp_path, kind, monkeypatch, "--snapshot-count=100", "--bcrypt-cost=4") as cluster:
+        if source == "snapshot":
+            outgrow_the_log(cluster)
+        cluster.loop.run(enable_authentication(cluster))
+        root, lost = ("--user=root:secret", "--yes", "-w", "json"), cluster[1]
+        lost.kill()
+        shutil.rmtree(lost.data_dir / "member")
+
+        voter = balsadm("recover", "member", "m2", *root)
+        with lost.ended():
+            removed = balsadm("member", "remove", "m2", *root)
+        cluster.write_config(dict.fromkeys(("m1", "m2", "m3"), ""))  # the removal has deleted its host
+        learner = balsadm("recover", "member", "m2", f"--peer-url={lost.peer_url}", *root)
+
+        errors = voter.error + voter.out + removed.error + learner.error + learner.out + cluster.logs()
+        assert (voter.code, removed.code, learner.code) == (0, 0, 0), errors
+        assert voter.json["result"]["done"] == ["stop-member", "exchange", "make-data", "place-data", "compare"]
+        assert not list(Path(voter.json["result"]["path"]).glob("*.db"))
+        assert "promote" in learner.json["result"]["done"]
+
+
+@soak
+@pytest.mark.parametrize("kind", KINDS)
+def test_another_member_supplies_the_data_if_the_leader_dies_during_the_transfer(
+    kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with operated(tmp_path, kind, monkeypatch, "--snapshot-count=100") as cluster, ThreadPoolExecutor() as pool:
+        outgrow_the_log(cluster, value_bytes=20_000)
+        leader = cluster.leader()
+        lost, other = (host for host in cluster.hosts if host is not leader)
+        lost.kill()
+        shutil.rmtree(lost.data_dir / "member")
+        leader = cluster.leader(leader, other)
+
+        repair = pool.submit(balsadm, "recover", "member", lost.name, "--yes", "-w", "json")
+        wait_until(lambda: list(lost.data_dir.glob("member/snap/tmp*")), cluster.logs, interval_s=0.002)
+        leader.kill()
+        result = repair.result()
+
+        failure = result.json["findings"][-1]
+        assert (result.code, failure["id"]) == (1, "member-unhealthy-after"), result.out + cluster.logs()
+        assert (failure["facts"]["member"], result.json["result"]["done"][-1]) == (leader.name, "compare")
+        leader.start()
+        cluster.wait()
+        assert (len(keys_of(cluster)), len(cluster.hashes())) == (5200, 1)

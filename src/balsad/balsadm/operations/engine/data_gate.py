@@ -36,6 +36,14 @@ LOST_WRITES: Final = "lost_writes"
 """The journal fact with the confirmed statement, and the field of the JSON result."""
 
 
+def rules_out_loss(journal: Journal) -> bool:
+    """Whether the journal has the statement that no write is lost."""
+    if LOST_WRITES not in journal.facts:
+        return False
+    lost = of_plain(LostWrites, journal.facts[LOST_WRITES])
+    return not (lost.members or lost.unexamined or lost.uncompared or lost.serving)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Displacement:
     """The data that an operation moves aside, and the data that survives."""

@@ -136,6 +136,7 @@ class Runner:
         cluster.output = self.output
         earlier = journal.supersedes
         cluster_lock = lock.ClusterLock(cluster, Owner.of(journal), Owner.of(earlier) if earlier else None)
+        data_gate = DataGate(cluster, journal, self.output)
 
         @surveying_once()
         def plan() -> Operation[P] | None:
@@ -144,6 +145,7 @@ class Runner:
                 return None
             title = self.session.connection.title
             journal.facts = {"kind": kind.KIND, "cluster": title, GOAL: to_plain(goal), **facts_of(planned)}
+            journal.facts = journal.facts | data_gate.facts
             operation = kind(cluster, journal)
             _check_hosts(self.output, operation.intent(), self.session.connection.endpoints)
             return operation
@@ -159,9 +161,9 @@ class Runner:
         cluster_lock.await_free_hosts(operation.intent().hosts)
         if earlier is not None:
             self.output.find("abandons-operation", about=earlier.id)
-        data_gate = DataGate(cluster, journal, self.output)
         if (displacement := operation.displacement()) is not None:
             data_gate.announce(displacement)
+            journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement
         self.confirm([self._describe(step) for step in operation.steps()])
         if is_slow:
             self.output.note("operation.checks-again")
@@ -172,7 +174,6 @@ class Runner:
             operation = plan_again(self.output, operation, plan)
             if (displacement := operation.displacement()) is not None:
                 data_gate.require_unchanged(displacement)
-            journal.facts = journal.facts | data_gate.facts
             self._begin(operation, cluster_lock, baseline)
             with self._reporting_interruption(operation):
                 self._perform(operation, cluster_lock, claim, baseline, data_gate)

@@ -27,12 +27,13 @@ from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine import peer_ports
-from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.cluster_record import record_progress
-from balsad.balsadm.operations.engine.gate import Disruption, require_healthy
+from balsad.balsadm.operations.engine.gate import require_healthy
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange, report_forced_members
+from balsad.balsadm.operations.engine.joining import free_replayed_history
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.engine.observation import await_healthy
@@ -376,14 +377,4 @@ class AddMember(MembershipChange[AddPlan]):
             await_healthy(self.cluster, MemberChange(host=host, timeout_s=self.plan.timeout_s))
         except Problem as problem:
             raise self.fail(problem) from None  # an open journal would block `member remove`
-        self._free_replayed_history()
-
-    def _free_replayed_history(self) -> None:
-        """The log has no defragmentations, so a member that replays it can exceed a quota that the others are below."""
-        cluster, member_id = self.cluster, self.plan.member_id
-        member = cluster.caught_up(member_id, self.plan.installation.host.name)
-        assert member.status is not None
-        if 0 < (cluster.quota_bytes(member) or 0) <= member.status.dbSize or (member_id, "NOSPACE") in cluster.alarms():
-            self.runtime.pass_gate(Disruption(name=member.name, member_id=member_id, may_pause=True))
-            cluster.at(member.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
-            cluster.clear_alarm("NOSPACE", member_id)
+        free_replayed_history(self.cluster, self.runtime.pass_gate, self.plan.member_id, host.name)

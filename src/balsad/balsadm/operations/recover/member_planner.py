@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
@@ -10,8 +9,8 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import defined_peer_url
-from balsad.balsadm.hosts.inspection import find_host, host_for_script, reinspect
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.inspection import host_for_script, reinspect
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
@@ -27,7 +26,6 @@ from balsad.balsadm.operations.recover.replace_member import (
     MemberGoal,
     MemberPlan,
     find_member,
-    old_version,
     reinstall_commands,
 )
 from balsad.balsadm.output.printer import Output
@@ -69,7 +67,6 @@ class MemberPlanner:
         refuse_host_of_another(host, old, others)
         report_data_dir(self._output, host)
         db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
-        require_space(journal.directory, (3 if script_dir else 1) * db_bytes)  # --print also writes archives
         if not script_dir:
             HostWork(host, journal.stamp).require_space_to_replace(db_bytes)
         plan = MemberPlan(
@@ -82,7 +79,6 @@ class MemberPlanner:
             data_version=series_name(oldest_series(others)),
             was_healthy=old.is_healthy,
             upgraded_to=upgraded_to,
-            old_hosts=self._old_hosts(),
         )
         if not script_dir:
             self._require_established_program(plan)
@@ -110,15 +106,3 @@ class MemberPlanner:
         if recorded and recorded[-1].peer_urls:
             problem.suggest(f"{self._output.retry_command} --peer-url={quote(recorded[-1].peer_urls[0])}")
         return problem
-
-    def _old_hosts(self) -> tuple[MemberHost, ...]:
-        """Hosts of members whose snapshots lack what only their logs have. Raises Problem with --print."""
-        hosts = []
-        for peer in self.others:
-            if version := old_version(peer):
-                if self._goal.script_dir:
-                    raise Problem("too-old-to-replace", code=REFUSED, name=peer.name, version=version)
-                hosts.append(
-                    find_host(peer.name, peer.member.peerURLs, self._session.connection.host_settings(peer.name))
-                )
-        return tuple(hosts)

@@ -28,12 +28,14 @@ from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.balsadm.operations.engine.positions import stored_members
 from balsad.balsadm.operations.engine.remote_db import read_db
 from balsad.balsadm.output.progress import counted_file, stage
+from balsad.server.membership import Version
 from balsad.server.offline.db_file import last_revision, open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets, open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.new_member import found_cluster, rewrite_db, verify_member, write_log
 from balsad.server.offline.restore import RestoreOptions
 from balsad.server.offline.scan_disk import SECTOR_BYTES, ScanDisk, ScratchDisk
+from balsad.server.offline.seed import seed_empty
 from balsad.server.offline.unpublished_dir import UnpublishedDir
 from balsad.server.storage import Backend, DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
@@ -150,11 +152,20 @@ def write_archives(
     return NewData(clusters[0].cluster_id, revision, db_id)
 
 
+def write_empty_archive(archive: str, member_id: int, cluster_id: int, series: str) -> None:
+    """The data dir of a member that gets all its data from the leader. Raises Problem, OSError."""
+    with packed(archive, "", "") as place:
+        try:
+            seed_empty(ScratchDisk(), place, member_id, cluster_id, Version.parse(f"{series or '3.5'}.0"))
+        except StorageError as error:
+            raise Problem("system", path=archive, reason=str(error)) from error
+
+
 @contextmanager
 def packed(archive: str, db: str, db_id: str) -> Iterator[DataDir]:
     """A data dir, in which the block writes all but the db; it is packed then, and removed.
 
-    With a `db_id`, the archive refers to the db that is staged on the host. Otherwise it contains `db`.
+    With a `db_id`, the archive refers to the db that is staged on the host. Otherwise it contains `db`, if given.
     """
     place = DataDir(f"{archive}.data")
     shutil.rmtree(place.path, ignore_errors=True)  # of a run that was killed

@@ -1,9 +1,10 @@
 """Replace one member: it comes back under its name and address, with the flags it always had.
 
-backup, sent to the host as it arrives -> stop -> member remove -> member add -> a log with the new member's ID
-    -> old data aside, new data there, start -> the same keys as the leader's
+    stop -> member remove -> member add -> an empty log with the new member's ID -> old data aside, new data there
+         -> start -> the leader sends the data -> the same keys as the leader's
 
-The backup becomes the member's db, and the leader sends it the entries since then, with its own addition.
+The data travels once, over the peer port, as for any member that joins. The other members have every write, so a
+backup comes first only if the plan cannot rule out a loss.
 
 One that no member list knows is added with its peer URL, as a learner that is promoted once it has all keys: a voter
 that does not respond yet would take the quorum from a cluster of one.
@@ -14,15 +15,12 @@ from __future__ import annotations
 import os
 import re
 import shlex
-import shutil
-import tempfile
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
-from functools import partial
 from typing import Final
 
-from balsad.balsadm.base.problem import REFUSED, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
@@ -32,27 +30,22 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.engine import gate
-from balsad.balsadm.operations.engine.data_gate import Displacement
+from balsad.balsadm.operations.engine.data_gate import Displacement, rules_out_loss
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
+from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
 from balsad.balsadm.operations.engine.member_hosts import select_member
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
-from balsad.balsadm.operations.recover.new_data import membership_in, packed
-from balsad.balsadm.operations.recover.survivors import term_at
-from balsad.balsadm.output.progress import stage
+from balsad.balsadm.operations.recover.new_data import write_empty_archive
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotFoundError, MemberNotLearnerError
-from balsad.server.env.real import real_env
-from balsad.server.offline.errors import OpsError
-from balsad.server.offline.scan_disk import CopyOnWriteDisk, ScratchDisk
-from balsad.server.offline.seed import NotYetMemberError, seed_log
-from balsad.server.storage import Backend, StorageError
 
 BACKUP: Final = "before.db"
 _SEED: Final = "seed.db"
+"""See `MemberPlan.has_own_seed`."""
 
 
 def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> tuple[MemberStatus, list[MemberStatus]]:
@@ -98,11 +91,6 @@ def _adds_only_if_all_respond(seen: MemberStatus) -> bool:
     return () < version < (3, 5, 30) or (3, 6) <= version < (3, 6, 11)
 
 
-def old_version(seen: MemberStatus) -> str:
-    """Its version, if its snapshots lack the term of their last entry, which must then be read from its log."""
-    return _version(seen) if _version(seen).startswith(("3.4.", "3.3.")) else ""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberPlan:
     """The member as it was, and its host: neither can be looked up once the old member is gone."""
@@ -115,8 +103,6 @@ class MemberPlan:
     stamp: str
     print: str = ""
     """A directory: the host's archive and script go there, for the operator to copy there."""
-    old_hosts: tuple[MemberHost, ...] = ()
-    """Hosts of members whose snapshots do not hold all that a data dir needs."""
     data_version: str = ""
     """The cluster version once the old member has left."""
     was_healthy: bool = False
@@ -125,7 +111,7 @@ class MemberPlan:
     new_id: int = 0
     """The id of the new member, once it is added."""
     db_id: str = ""
-    """Of the snapshot that becomes its db. Empty if the archive contains the db, as with --print."""
+    """Set in journals whose `make-data` builds on a snapshot: the ID of that file on the host."""
     has_own_seed: bool = False
     """Whether that is a second snapshot, and not the backup."""
 
@@ -196,10 +182,8 @@ class ReplaceMember(Operation[MemberPlan]):
             return None
         return Displacement.of_member(self.cluster, plan.host, plan.old_id)
 
-    def outdated_steps(self) -> Sequence[str]:
-        """The backup becomes the member's db, and may have been damaged during the interruption."""
-        done = self.journal.done
-        return ("save-backup",) if self.plan.db_id and "save-backup" in done and "stop-member" not in done else ()
+    def running(self) -> AbstractContextManager[None]:
+        return nullcontext() if self.plan.print else supervisor_of(self.plan.host).unlimited_start()
 
     def assumptions(self) -> object:
         return self.plan.was_healthy
@@ -232,7 +216,7 @@ class ReplaceMember(Operation[MemberPlan]):
             write = Step("print-data", lambda: host.write_files(self._archive, plan.print), places)
             return [back_up, replace(exchange, disrupts=disruption), make, write]
         return [
-            back_up,
+            *([back_up] if self._needs_backup() else []),
             Step("stop-member", self._stop, places | {"host": host.place}, disruption),
             exchange,
             make,
@@ -251,32 +235,25 @@ class ReplaceMember(Operation[MemberPlan]):
             result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.old_data_dir}, sentences=(done,)
         )
 
-    def _back_up(self) -> MemberPlan:
+    def _needs_backup(self) -> bool:
+        """Once the first step has begun, a changed statement about lost writes does not change the steps."""
+        if "save-backup" in self.journal.begun or "stop-member" in self.journal.begun:
+            return "save-backup" in self.journal.begun
+        return not rules_out_loss(self.journal)
+
+    def _back_up(self) -> None:
         plan = self.plan
         members = self.runtime.pass_gate(Disruption(name=plan.member, member_id=plan.old_id))
         others = [member for member in members if plan.old_id != member.member.ID and not member.member.isLearner]
         source = min(filter(is_in_quorum, others), key=lambda member: (not member.is_healthy, member.role != "leader"))
-        if plan.print or plan.old_hosts:
-            self.cluster.save(source, self.journal.path(BACKUP))
-            return plan
-        return replace(plan, db_id=self._save_and_stage(source, BACKUP))
-
-    def _save_and_stage(self, source: MemberStatus, name: str) -> str:
-        """Returns the ID of the file."""
-        path = self.journal.path(name)
-        with staging.uploading([self.plan.host] if self._host.can_stage() else [], self.plan.stamp) as upload:
-            self.cluster.save(source, path, upload.write)
-            upload.commit(path)
-        if upload.hosts:
-            self._host.require_space(0)  # the disk may have filled up during the transfer
-        return upload.db_id
+        self.cluster.save(source, self.journal.path(BACKUP))
 
     def _stop(self) -> None:
         """What could not be checked while the member ran is checked before it is removed."""
         was_in_use = supervisor_of(self.plan.host).has_files_in_use()
         self._host.stop()
-        if was_in_use:
-            self._host.require_space(os.path.getsize(self.journal.path(BACKUP)))
+        if was_in_use and (leader := self.cluster.leader().status) is not None:
+            self._host.require_space(leader.dbSize)
 
     def _members(self) -> list[Member]:
         cluster = self.cluster
@@ -314,65 +291,11 @@ class ReplaceMember(Operation[MemberPlan]):
         return replace(self.plan, new_id=cluster.until("member add", add))
 
     def _make_data(self) -> MemberPlan:
-        """The member's archive. A second snapshot is taken if the backup cannot be its db."""
         plan = self.plan
-
-        def from_backup() -> MemberPlan:
-            self._pack(self.cluster.leader(), BACKUP, plan.db_id)
-            return plan
-
-        def from_new_snapshot() -> MemberPlan | None:
-            leader, db_id = self.cluster.leader(), ""
-            if plan.print:
-                self.cluster.save(leader, self.journal.path(_SEED))
-            else:
-                db_id = self._save_and_stage(leader, _SEED)
-            try:
-                self._pack(leader, _SEED, db_id)
-            except NotYetMemberError:
-                return None
-            if plan.print:
-                self.journal.discard(_SEED)
-            return replace(plan, db_id=db_id, has_own_seed=True)
-
-        is_usable = bool(plan.db_id) and self.cluster.until("members", self._has_same_peers)
-        return from_backup() if is_usable else self.cluster.until("snapshot", from_new_snapshot)
-
-    def _has_same_peers(self) -> bool:
-        """Whether the backup has the other members as they are now, so that the new one knows where they are."""
-        own = (f"{self.plan.old_id:x}", f"{self.plan.new_id:x}")
-        with ignored("does-not-restore"):
-            saved = {(member.id, member.peer_urls) for member in membership_in(self.journal.path(BACKUP)).members}
-            listed = {(f"{member.ID:x}", tuple(member.peerURLs)) for member in self._members() if member.name}
-            return all(member_id in own for member_id, _ in saved ^ listed)
-        return False
-
-    def _pack(self, leader: MemberStatus, name: str, db_id: str) -> None:
-        """Raises NotYetMemberError."""
-        snapshot, term_of = self.journal.path(name), partial(self._read_term, leader.name)
-        try:
-            _check_tree(snapshot)
-            with packed(self._archive, snapshot, db_id) as place:
-                new_id, cluster_id, is_listed = self.plan.new_id, leader.cluster_id, name == _SEED
-                seed_log(ScratchDisk(), snapshot, place, new_id, cluster_id, term_of=term_of, is_listed=is_listed)
-        except NotYetMemberError:
-            raise
-        except (OpsError, StorageError) as error:
-            raise Problem("does-not-restore", member=leader.name, reason=str(error)) from error
-
-    def _read_term(self, leader: str, index: int) -> int:
-        """The term of an entry, from the log on the leader's host; 0 where that host is not known."""
-        leader_hosts = [host for host in self.plan.old_hosts if host.name == leader]
-        if not leader_hosts:
-            return 0
-        directory = self.journal.path("leader.wal")
-        try:
-            HostWork(leader_hosts[0], self.plan.stamp).fetch("wal", directory)
-            return term_at(real_env().disk, directory, index)
-        except StorageError as error:
-            raise OpsError(str(error)) from error
-        finally:
-            shutil.rmtree(directory, ignore_errors=True)
+        if plan.db_id:
+            staging.discard(plan.host, plan.stamp)
+        write_empty_archive(self._archive, plan.new_id, self.cluster.leader().cluster_id, plan.data_version)
+        return replace(plan, db_id="")
 
     def _place(self) -> None:
         displacement = self.displacement()
@@ -392,23 +315,14 @@ class ReplaceMember(Operation[MemberPlan]):
                 cluster.run(cluster.client.cluster.promote(new_id, timeout=cluster.timeout_s))
             return True
 
+        await_data(cluster, self.plan.host, new_id)
         cluster.until("promote", promote, member=self.plan.member)
 
     def _compare(self) -> None:
         """Wait until the new member has caught up. The goal then compares its keys."""
-        self.cluster.caught_up(self.plan.new_id, self.plan.member)
+        await_data(self.cluster, self.plan.host, self.plan.new_id)
+        free_replayed_history(self.cluster, self.runtime.pass_gate, self.plan.new_id, self.plan.member)
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
         self.cluster.clear_alarm("CORRUPT", 0, self.plan.old_id)
         self.journal.discard(_SEED, archive_name(self.plan.member))
-
-
-def _check_tree(path: str) -> None:
-    """Open a db file as a member does. Its checksum only proves that it is what the leader sent."""
-    with (
-        tempfile.TemporaryDirectory(dir=os.path.dirname(path)) as scratch,
-        CopyOnWriteDisk(path, os.path.join(scratch, "db")) as disk,
-        stage("progress.check-pages", os.path.getsize(path)) as advance,
-    ):
-        disk.reads.restart(advance)
-        Backend.open(disk, disk.path).close()

@@ -21,7 +21,7 @@ from balsad.balsadm.operations.engine.positions import DataPosition, read_positi
 from balsad.server.env import Disk
 from balsad.server.raft.messages import HardState
 from balsad.server.storage import Wal, WalOptions, WalSnapshot
-from balsad.server.storage.wal import INLINE, read_log, valid_snapshot_entries
+from balsad.server.storage.wal import INLINE, valid_snapshot_entries
 
 Survivor: TypeAlias = DataPosition
 COPY: Final = "copy"
@@ -32,16 +32,6 @@ SNAPSHOT: Final = "source.db"
 def survey(hosts: Sequence[HostWork], directory: str, or_ask: ClusterClient | None = None) -> list[Survivor]:
     """The end of each member's log, whether it runs or not. Raises Problem."""
     return read_positions([work.host for work in hosts], directory, or_ask=or_ask)
-
-
-def term_at(disk: Disk, wal_dir: str, index: int) -> int:
-    """The term of an entry; 0 if the log does not have it. Raises StorageError."""
-    starts = [snapshot for snapshot in valid_snapshot_entries(disk, wal_dir) if snapshot.index <= index] or [
-        WalSnapshot()
-    ]
-    if starts[-1].index == index:
-        return starts[-1].term
-    return next((entry.term for entry in read_log(disk, wal_dir, starts[-1]).entries if entry.index == index), 0)
 
 
 def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = "") -> Survivor:

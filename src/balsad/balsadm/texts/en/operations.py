@@ -38,7 +38,6 @@ TEXTS: Final[dict[str, str]] = {
     "wait.member-add": "the cluster to add the member",
     "wait.member-remove": "the cluster to remove the member",
     "wait.member-update": "the cluster to change the member's peer URL",
-    "wait.snapshot": "a snapshot of the leader that includes the new member",
     "wait.hash": "the members' hashes at one revision",
     "wait.keys": "the members' keys at one revision",
     "wait.start": "the server to start",

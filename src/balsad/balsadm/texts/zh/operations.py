@@ -38,7 +38,6 @@ TEXTS: Final[dict[str, str]] = {
     "wait.member-add": "集群添加该成员",
     "wait.member-remove": "集群移除该成员",
     "wait.member-update": "集群更改该成员的 peer URL",
-    "wait.snapshot": "包含新成员的 leader 快照",
     "wait.hash": "各成员在同一修订版本上的哈希",
     "wait.keys": "各成员在同一修订版本上的键",
     "wait.start": "服务端启动",

@@ -1,0 +1,45 @@
+"""A member that joins without data gets a snapshot from the leader, or its whole log if that is still complete."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.data_transfer import data_bytes
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient, WaitExpired
+from balsad.balsadm.operations.engine.gate import Disruption
+
+_EMPTY_BYTES: Final = 128 << 20
+"""A member that has received nothing has up to two preallocated WAL segments."""
+
+
+def await_data(cluster: ClusterClient, host: MemberHost, member_id: int) -> None:
+    """Wait until the member has caught up, and beyond the usual limit while its files grow. Raises Problem."""
+    largest = 0
+    while True:
+        try:
+            cluster.caught_up(member_id, host.name)
+        except WaitExpired:
+            size = 0
+            with suppress(Problem):  # the expired wait is reported, and can be resumed
+                size = data_bytes(host)
+            if size <= max(largest, _EMPTY_BYTES):
+                raise
+            largest = size
+        else:
+            return
+
+
+def free_replayed_history(
+    cluster: ClusterClient, pass_gate: Callable[[Disruption], object], member_id: int, name: str
+) -> None:
+    """The log has no defragmentations, so a member that replays it can exceed a quota that the others are below."""
+    member = cluster.caught_up(member_id, name)
+    assert member.status is not None
+    if 0 < (cluster.quota_bytes(member) or 0) <= member.status.dbSize or (member_id, "NOSPACE") in cluster.alarms():
+        pass_gate(Disruption(name=member.name, member_id=member_id, may_pause=True))
+        cluster.at(member.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
+        cluster.clear_alarm("NOSPACE", member_id)
