@@ -5,7 +5,7 @@ from random import Random
 
 import pytest
 
-from balsad.balsadm.operations.engine.runner import KINDS
+from balsad.balsadm.commands import operation_kinds
 from tests.kit.processes import sandbox
 from tests.kit.random_operator.goal_checks import CASES
 from tests.kit.random_operator.planted import ACTION
@@ -13,7 +13,10 @@ from tests.kit.random_operator.scenarios import SCENARIOS
 
 PROGRAM = "tests.kit.random_operator.sabotage"
 SEED = 3
-BY_KIND = {kind: [name for name, scenario in SCENARIOS.items() if scenario.kind == kind] for kind in (*KINDS, ACTION)}
+BY_KIND = {
+    kind: [name for name, scenario in SCENARIOS.items() if scenario.kind == kind]
+    for kind in (*operation_kinds(), ACTION)
+}
 
 
 @pytest.mark.parametrize("kind", BY_KIND)

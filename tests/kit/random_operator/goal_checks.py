@@ -107,7 +107,7 @@ CASES = {
     ),
     ACTION: Case(SCENARIOS["clean"]._replace(size=1), "leftover-remains", ACTION),
 }
-"""By the keys of the runner's `KINDS`."""
+"""By `Operation.KIND`."""
 
 
 def check(kind, site):

@@ -16,7 +16,7 @@ from tests.kit.waiting import wait_for_success, wait_until
 
 class Scenario(NamedTuple):
     kind: str
-    """Its key in the runner's `KINDS`."""
+    """Its `Operation.KIND`."""
     make_task: Callable
     size: int = 3
     has_tls: bool = False

@@ -48,6 +48,15 @@ def declared() -> Mapping[str, Subcommand]:
     commands = {name_of(command): command for command in subcommands_in(make_root())}
     resume = commands["recover resume"]
     for command in commands.values():
-        if command.is_resumable:
+        if command.operations:
             resume.result = command.result | resume.result
     return commands
+
+
+def operation_kinds() -> dict[str, str]:
+    """The class that resumes a journal, as "module:Class", by `Operation.KIND`."""
+    return {
+        kind: f"balsad.balsadm.operations.{name}"
+        for command in declared().values()
+        for kind, name in command.operations.items()
+    }

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from balsad.balsadm.commands.shapes import Shape
 from balsad.ctl.command import Command
@@ -20,7 +20,7 @@ class Subcommand(Command):
         changes: bool,
         result: Shape,
         part_of: str = "",
-        is_resumable: bool = False,
+        operations: Mapping[str, str] | None = None,
         commands: Sequence[Command] = (),
         persistent_flags: Sequence[Flag] = (),
     ) -> None:
@@ -30,14 +30,15 @@ class Subcommand(Command):
         changes   whether it may change a cluster, its hosts, its backups or the cluster file
         result    the fields of `result` in its JSON output; one that ended early may lack any of them
         part_of   the command that the manual teaches for the same job; its help names that one
-        is_resumable  `recover resume` can finish its operation, so these fields are added to that command's result
+        operations  by `Operation.KIND`, the "module:Class" below `operations` with which `recover resume` finishes
+                  its journal; its result fields are added to that command's. A shared kind is declared once.
         """
         run = f"balsad.balsadm.cli.{run}"
         super().__init__(use, run=run, flags=flags, commands=commands, persistent_flags=persistent_flags)
         self.changes = changes
         self.result = result
         self.part_of = part_of
-        self.is_resumable = is_resumable
+        self.operations = operations or {}
 
 
 def subcommands_in(command: Command) -> Iterator[Subcommand]:

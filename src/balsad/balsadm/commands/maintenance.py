@@ -26,7 +26,7 @@ def commands() -> list[Command]:
             text("observe"),
             *roll_flags(),
             changes=True,
-            is_resumable=True,
+            operations={"restart": "restart.restart:RollingRestart"},
             result={**REPAIR, "diffs": [{"member": str, "diff": str}], "restarted": [str], "backup": str},
         ),
         Subcommand(
@@ -36,7 +36,7 @@ def commands() -> list[Command]:
             text("observe"),
             *roll_flags(),
             changes=True,
-            is_resumable=True,
+            operations={"upgrade": "upgrade.rollout:Rollout"},
             result={
                 **REPAIR,
                 **DIFFS,
@@ -62,7 +62,7 @@ def _certs() -> list[Command]:
             text("observe"),
             *roll_flags(),
             changes=True,
-            is_resumable=True,
+            operations={"certificates": "certs.renewal:Renewal"},
             result={**REPAIR, **RENEWED, "requests": [str]},
         ),
         Subcommand(
@@ -85,7 +85,7 @@ def _member() -> list[Command]:
             *repeated("ca-key"),
             *roll_flags(),
             changes=True,
-            is_resumable=True,
+            operations={"member-add": "membership.add:AddMember"},
             result={
                 **REPAIR,
                 "member": str,
@@ -101,6 +101,7 @@ def _member() -> list[Command]:
             switch("gone"),
             *change_flags(),
             changes=True,
+            operations={"member-remove": "membership.remove:RemoveMember"},
             result={**REPAIR, "member": str, "id": str, "aside": str, "voters": int, "lost_writes": LOST_WRITES},
         ),
         Subcommand(
@@ -110,7 +111,7 @@ def _member() -> list[Command]:
             *repeated("ca-key"),
             *roll_flags(),
             changes=True,
-            is_resumable=True,
+            operations={"member-move": "membership.move:MoveMember"},
             result={**REPAIR, **DIFFS, "member": str, "id": str, "peer_urls": [str], "client_urls": [str]},
         ),
     ]

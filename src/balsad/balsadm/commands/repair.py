@@ -52,6 +52,7 @@ def _recover() -> list[Command]:
             *texts("peer-url", "print"),
             *change_flags(),
             changes=True,
+            operations={"member": "recover.replace_member:ReplaceMember"},
             result={**REPAIR, **REPLACED, "lost_writes": LOST_WRITES},
             part_of="recover",
         ),
@@ -61,6 +62,7 @@ def _recover() -> list[Command]:
             *texts("from", "print"),
             *_new_cluster_flags(),
             changes=True,
+            operations={"rebuild": "recover.new_cluster:NewCluster"},
             result={**REPAIR, **REBUILT},
             part_of="recover",
         ),
@@ -89,6 +91,7 @@ def _recover() -> list[Command]:
             text("keep"),
             *change_flags(),
             changes=True,
+            operations={"space": "recover.free_space:FreeSpace"},
             result={
                 **REPAIR,
                 "shares": [{"prefix": str, "bytes": int, "revisions": int, "keys": int}],
@@ -100,7 +103,12 @@ def _recover() -> list[Command]:
             part_of="recover",
         ),
         Subcommand(
-            "leader NAME", "repair.recover:leader", *change_flags(), changes=True, result={**REPAIR, "member": str}
+            "leader NAME",
+            "repair.recover:leader",
+            *change_flags(),
+            changes=True,
+            operations={"leader": "recover.move_leader:MoveLeader"},
+            result={**REPAIR, "member": str},
         ),
         Subcommand(
             "resume",

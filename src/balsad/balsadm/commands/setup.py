@@ -41,7 +41,7 @@ def _cluster() -> list[Command]:
             *create,
             *roll_flags(),
             changes=True,
-            is_resumable=True,
+            operations={"cluster-create": "membership.create:CreateCluster"},
             result={**REPAIR, "name": str, "id": str, "endpoints": [str], "pki": str},
         ),
         Subcommand("list", "setup.clusters:list_all", changes=False, result={"clusters": [CLUSTER]}),

@@ -18,6 +18,7 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
+from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts import data_transfer
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.staging import Upload
@@ -30,7 +31,7 @@ from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.lease_lock import LOCK_ID
 from balsad.balsadm.operations.engine.leftovers import Leftover
-from balsad.balsadm.operations.engine.runner import KINDS, Runner
+from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan
@@ -133,7 +134,7 @@ def test_every_kind_of_operation_is_refused_while_another_holds_the_lock(single,
         "member-remove": "member remove m1 --gone",
         "member-move": "member move m1 --to 127.0.0.2",
     }
-    assert {*commands, CreateCluster.KIND} == KINDS.keys()
+    assert {*commands, CreateCluster.KIND} == operation_kinds().keys()
 
     def compete():
         for command in commands.values():

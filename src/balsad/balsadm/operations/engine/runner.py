@@ -5,8 +5,8 @@
     with runner.prepared() as journal:       a working directory, removed unless the operation begins
         runner.carry_out(cluster, journal, Kind, make_plan, goal)
 
-To add a kind of operation, subclass `steps.Operation` and add a row to `KINDS`. `run_action` runs the changes
-that need no journal.
+To add a kind of operation, subclass `steps.Operation` and name it in its command's declaration. `run_action` runs
+the changes that need no journal.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
+from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import surveying_once
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -65,21 +66,6 @@ from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.output.printer import Output
 
 P = TypeVar("P")
-KINDS: Final = {
-    "space": "balsad.balsadm.operations.recover.free_space:FreeSpace",
-    "member": "balsad.balsadm.operations.recover.replace_member:ReplaceMember",
-    "leader": "balsad.balsadm.operations.recover.move_leader:MoveLeader",
-    "rebuild": "balsad.balsadm.operations.recover.new_cluster:NewCluster",
-    "restart": "balsad.balsadm.operations.restart.restart:RollingRestart",
-    "upgrade": "balsad.balsadm.operations.upgrade.rollout:Rollout",
-    "certificates": "balsad.balsadm.operations.certs.renewal:Renewal",
-    "member-add": "balsad.balsadm.operations.membership.add:AddMember",
-    "member-remove": "balsad.balsadm.operations.membership.remove:RemoveMember",
-    "member-move": "balsad.balsadm.operations.membership.move:MoveMember",
-    "cluster-create": "balsad.balsadm.operations.membership.create:CreateCluster",
-}
-"""The class that resumes a journal, by `Operation.KIND`."""
-
 _BASELINE: Final = "baseline"
 _OBSERVE_S: Final = "observe_s"
 _SLOW_PLAN_S: Final = 10.0
@@ -449,9 +435,9 @@ def _summary(operation: Operation[Any], output: Output) -> object:
 
 def kind_of(journal: Journal) -> type[Operation[Any]]:
     """Raises UnreadablePlanError."""
-    if journal.facts.get("kind") not in KINDS:
+    if (name := operation_kinds().get(journal.facts.get("kind", ""))) is None:
         raise UnreadablePlanError(journal)
-    kind: type[Operation[Any]] = resolve_name(KINDS[journal.facts["kind"]])
+    kind: type[Operation[Any]] = resolve_name(name)
     return kind
 
 

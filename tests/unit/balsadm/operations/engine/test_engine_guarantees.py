@@ -14,6 +14,7 @@ import pytest
 import balsad.balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.histories import covers_every_quorum
@@ -21,7 +22,6 @@ from balsad.balsadm.operations.engine.journal import Journal, new_stamp
 from balsad.balsadm.operations.engine.kept_data import KeptLog
 from balsad.balsadm.operations.engine.lost_writes import LostWrites
 from balsad.balsadm.operations.engine.positions import DataPosition
-from balsad.balsadm.operations.engine.runner import KINDS
 
 MEMBERS = tuple(KnownMember(name=f"m{number}", id=str(number)) for number in (1, 2, 3))
 
@@ -44,9 +44,9 @@ def log(number: int, index: int, **fields) -> DataPosition:
     return replace(position, **fields)
 
 
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", operation_kinds())
 def test_every_kind_of_operation_has_a_goal_that_the_journal_can_store(kind: str) -> None:
-    operation = resolve_name(KINDS[kind])
+    operation = resolve_name(operation_kinds()[kind])
 
     assert not inspect.isabstract(operation)
     assert is_dataclass(operation.GOAL)

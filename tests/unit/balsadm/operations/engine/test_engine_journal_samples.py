@@ -11,11 +11,12 @@ import pytest
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.intent import Baseline
 from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.operations.engine.lost_writes import Bound, LossKind, LostWrites
-from balsad.balsadm.operations.engine.runner import KINDS, Runner, kind_of
+from balsad.balsadm.operations.engine.runner import Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.add import AddPlan
@@ -37,7 +38,7 @@ def test_a_recorded_plan_has_the_same_steps(sample: Path, tmp_path: Path) -> Non
     entries = [json.loads(line) for line in sample.read_text().splitlines()]
     journal = Journal(str(directory)).read()
 
-    steps = resolve_name(KINDS[journal.facts["kind"]])(None, journal).steps()
+    steps = resolve_name(operation_kinds()[journal.facts["kind"]])(None, journal).steps()
 
     assert [PLAN, *(step.id for step in steps), END] == [entry["step"] for entry in entries if entry["state"] == "done"]
 
