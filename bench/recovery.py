@@ -32,8 +32,15 @@ from tests.judges import newest
 from tests.kit.hosts.systemd_hosts import SystemdHost
 from tests.kit.processes import sandbox
 
-ROWS: Final = ("backup", "member", "restore-backup", "restore-file", "quorum")
+ROWS: Final = ("backup", "member", "member-outage", "restore-backup", "restore-file", "quorum", "quorum-outage")
 """In the order in which they run."""
+_RECOVER_ROWS: Final = {
+    "member": ("member", 2, ("member", "m3")),
+    "member-outage": ("member", 2, ()),
+    "quorum": ("quorum", 1, ("quorum",)),
+    "quorum-outage": ("quorum", 1, ()),
+}
+"""The script's procedure, the number of members that keep their data, and the arguments of `balsadm recover`."""
 _MAIN: Final = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
 _POLL_S: Final = 0.1
 _SERVICE_S: Final = 600.0
@@ -72,10 +79,10 @@ class Benchmark:
         if row == "backup":
             self._has_backup = True
             return self._by_hand((), "backup"), self._with_balsadm((), "backup", "run", target)
-        if row == "member":
-            return self._by_hand(hosts[2:], "member"), self._with_balsadm(hosts[2:], "recover", "member", "m3", "--yes")
-        if row == "quorum":
-            return self._by_hand(hosts[1:], "quorum"), self._with_balsadm(hosts[1:], "recover", "quorum", "--yes")
+        if row in _RECOVER_ROWS:
+            procedure, survivors, arguments = _RECOVER_ROWS[row]
+            lost = hosts[survivors:]
+            return self._by_hand(lost, procedure), self._with_balsadm(lost, "recover", *arguments, "--yes")
         if row == "restore-file":
             return self._restore_by_hand, self._with_balsadm(hosts, "restore", str(self._snapshot), "--yes")
         if not self._has_backup:

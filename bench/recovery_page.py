@@ -21,7 +21,9 @@ LABELS: Final = {
     "restore-backup": "`restore` from a backup",
     "restore-file": "`restore` from a snapshot file",
     "member": "`recover member`",
+    "member-outage": "`recover` alone, after a lost member",
     "quorum": "`recover quorum`",
+    "quorum-outage": "`recover` alone, after a lost majority",
     "backup": "`backup run`",
 }
 HEADLINES: Final = {
