@@ -1,8 +1,12 @@
 """What is read from the output of usage.sh. Real cgroups are in tests/interop/balsadm/performance."""
 
+import subprocess
+
 import pytest
 
-from balsad.balsadm.hosts.usage import parse_usage, socket_name
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.usage import UsageQuery, parse_usage, read_usage, socket_name
 
 POD = "/kubepods.slice/pod7.slice"
 CGROUP_V2 = f"""
@@ -58,3 +62,11 @@ def test_a_missing_ss_is_reported():
 )
 def test_an_address_has_one_spelling(place, name):
     assert socket_name(place) == name
+
+
+def test_a_process_that_has_just_exited_is_not_running(tmp_path):
+    with subprocess.Popen(["true"]) as process:
+        server = EtcdServer(name="m1", endpoints=(), pid=str(process.pid))
+    host = MemberHost(name="m1", peer_urls=(), data_dir=str(tmp_path))
+
+    assert not read_usage(host, server, UsageQuery(last_exit=True)).is_running

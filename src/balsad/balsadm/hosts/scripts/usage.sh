@@ -77,7 +77,7 @@ probe_volumes() {
 
 # UNIT UPTIME-MAX BEFORE. Why the previous process ended, if this one is young. BEFORE is how far to look back.
 probe_last_exit() {
-    read -r stat < "/proc/$pid/stat"
+    read -r stat < "/proc/$pid/stat" || return 0
     IFS=. read -r now _ < /proc/uptime
     age=$((now - $(echo "${stat##*) }" | cut -d ' ' -f 20) / 100))
     if [ "$age" -gt "$2" ]; then return; fi
