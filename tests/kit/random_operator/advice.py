@@ -103,13 +103,13 @@ def commands_in(text):
 
 
 def read(result, facts):
-    """The causes that the output names and the commands that apply, in their order."""
+    """The causes that the output names, and then the commands that apply, in their order."""
     remedies = [finding["remedy"] for finding in result.output.get("findings", ())]
     texts, advice = (*result.printed, *remedies, *result.output.get("next", ())), []
     # A printed command is run as it is, so it must be enough.
     has_mount_command = any(re.search(r"\bmount\b", command) for text in texts for command in commands_in(text))
+    advice += [cause for cause in facts.causes if any(map(cause.is_named_in, texts)) and not has_mount_command]
     for text in texts:
-        advice += [cause for cause in facts.causes if cause.is_named_in(text) and not has_mount_command]
         advice += filter(_can_be_run, filter(None, map(facts.complete, commands_in(text))))
     return list(dict.fromkeys(advice))
 
