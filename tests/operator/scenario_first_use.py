@@ -27,7 +27,7 @@ QUOTA_BYTES = 4 << 20
 
 def on_host(host, *arguments):
     printed = host.run(f"HOME=/root {shlex.join([*BALSADM, '-w', 'json', *arguments])}", check=False, timeout_s=600)
-    print(f"{host.name}$ balsadm {' '.join(arguments)}\n{printed[:2500]}", flush=True)
+    print(f"{host.name}$ balsadm {' '.join(arguments)}\n{printed[-2500:]}", flush=True)
     return json.loads(printed)
 
 

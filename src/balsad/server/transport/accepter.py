@@ -18,6 +18,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable
+from functools import partial
 from typing import Any, Final
 
 from balsad.base.tls.context import ACCEPTED
@@ -112,7 +113,12 @@ class Accepter:
                 return
             task = self._loop.create_task(self._set_up_connection(client, address), name="client")
             self.under_way.add(task)
-            task.add_done_callback(self.under_way.discard)
+            task.add_done_callback(partial(self._end_set_up, client))
+
+    def _end_set_up(self, client: socket.socket, task: asyncio.Task[None]) -> None:
+        self.under_way.discard(task)
+        if task.cancelled():  # possibly before its first line
+            client.close()
 
     async def _set_up_connection(self, client: socket.socket, address: Any) -> None:
         try:
@@ -132,9 +138,6 @@ class Accepter:
                 # No warning for clients that only check the port, such as load balancers.
                 level = logging.DEBUG if reason == "EOF" else logging.WARNING
                 log.log(level, f"rejected connection on {self._serves} endpoint", extra=fields)
-        except asyncio.CancelledError:
-            client.close()
-            raise
 
     def _pause(self, seconds: float) -> None:
         self._loop.remove_reader(self._socket.fileno())
