@@ -8,6 +8,7 @@ the others  one disaster each, repaired by `balsadm recover` from another machin
 import json
 import os
 import shlex
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -23,6 +24,7 @@ from tests.operator.scenario_installations import Operator
 
 BALSADM = (sys.executable, "-c", "from balsad.balsadm.cli import main; main()")
 QUOTA_BYTES = 4 << 20
+UNIT = "/usr/lib/systemd/system/etcd.service"
 
 
 def on_host(host, *arguments):
@@ -162,6 +164,82 @@ def other_data_dir(operator):
     assert finding["facts"]["evidence"]["other"] == os.path.dirname(data)
     host.run(f"mv {data}/../member {data}")
     assert subcommands(recover(operator)) == [""]
+
+
+def copied_settings(operator):
+    """A host has the unit of another member. That looks like a changed address."""
+    original, host = operator.cluster.members[1:]
+    own = host.run(f"cat {UNIT}")
+    operator.installation.stop(host)
+    host.write(UNIT, original.run(f"cat {UNIT}"))
+    host.run("systemctl daemon-reload")
+    (finding,) = (item for item in on_host(host, "recover")["findings"] if item["id"] == "member-down")
+    assert finding["facts"]["evidence"]["id"] == "other-settings"
+    host.write(UNIT, own)
+    host.run("systemctl daemon-reload")
+    assert subcommands(recover(operator)) == [""]
+
+
+def mistyped_peer_port(operator):
+    cluster = operator.cluster
+    first, host = cluster.members[0], cluster.members[-1]
+    (old,) = (line for line in cluster.etcdctl(first, "member", "list").splitlines() if host.address in line)
+    operator.installation.stop(host)
+    host.run(f"rm -r {operator.installation.data_dir}/member")
+    for words in (("remove", old.partition(",")[0]), ("add", host.name, f"--peer-urls=https://{host.address}:2830")):
+        wait_until(lambda words=words: cluster.etcdctl(first, "member", *words, check=False), f"member {words[0]}")
+    for command in recover(operator, code=3)["next"][0].split(" && "):
+        subprocess.run([*BALSADM, *shlex.split(command)[1:], "--yes"], check=True)
+
+
+def second_failure(operator):
+    """Another member stops while a replacement is interrupted, and takes the quorum with it."""
+    first, other, lost = operator.cluster.members
+    operator.damage(lost)
+    killed = [
+        sys.executable,
+        "-m",
+        "tests.kit.programs.killed_repair",
+        "3",
+        "before",
+        f"--endpoints={client_url(first)}",
+    ]
+    assert subprocess.run([*killed, "recover", "member", lost.name, "--yes"]).returncode == -signal.SIGKILL
+    operator.installation.stop(other)
+    assert subcommands(recover(operator)) == ["", "recover resume"]
+
+
+def all_on_empty_directories(operator):
+    """They found a healthy cluster without keys."""
+    cluster, data = operator.cluster, operator.installation.data_dir
+    for host in cluster.members:
+        operator.installation.stop(host)
+        host.run(f"mv {data}/member {data}/..")
+    for host in cluster.members:
+        host.run("systemctl --no-block start etcd")
+    wait_until(lambda: cluster.etcdctl(cluster.members[0], "get", "ready", "-w", "json", check=False), "a leader")
+    output = on_host(cluster.members[0], "recover")
+    assert (output["code"], output["findings"][0]["id"]) == (1, "data-elsewhere")
+    for host in cluster.members:
+        operator.installation.stop(host)
+        host.run(f"rm -r {data}/member && mv {data}/../member {data}")
+    recover(operator)
+
+
+def forced_new_cluster(operator):
+    """The cluster is healthy, and only the host of its last member shows the cause."""
+    cluster = operator.cluster
+    first, *removed = cluster.members
+    for host in cluster.members:
+        operator.installation.stop(host)
+    first.run(
+        f"sed -i 's/--name/--force-new-cluster --name/' {UNIT} && systemctl daemon-reload && systemctl start etcd"
+    )
+    output = on_host(removed[0], "recover", "--yes")
+    assert (subcommands(output), output["result"]["situation"]) == (["restart m1"], "removed")
+    for host in removed:
+        command = on_host(host, "recover", "--yes")["next"][0]
+        assert on_host(host, *shlex.split(command)[1:], "--yes")["code"] == 0
 
 
 def full_database(operator):

@@ -123,6 +123,7 @@ class Compose(InContainer):
     def configure(self, host, settings):
         service = {
             "image": etcd_image(self.series),
+            "container_name": "etcd_etcd_1",  # the versions of Compose would name it differently
             "network_mode": "host",
             "restart": "unless-stopped",
             "environment": {variable(name): value for name, value in {**settings, "data-dir": "/etcd-data"}.items()},

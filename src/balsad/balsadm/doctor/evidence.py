@@ -64,7 +64,11 @@ class HostEvidence:
     data: DataState = DataState.UNKNOWN
     data_dir: str = ""
     other_data_dir: str = ""
-    """A directory nearby that has a member's data, if its own has none."""
+    """A directory nearby that has a member's data, if its own has none, or has later revisions of a serving member."""
+    other_revision: int = 0
+    """Of that directory, only for a serving member."""
+    installed_name: str = ""
+    """The name in its settings. The member list has it only once the member has joined."""
     revision: int = 0
     """Of its data; 0 if unknown."""
     data_of: str = ""

@@ -159,6 +159,8 @@ class MachineFacts:
 class OpenRepair:
     id: str
     is_running: bool
+    changed_members: frozenset[str] | None = None
+    """The members that it may have stopped on purpose; None for all."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -36,9 +36,11 @@ from balsad.balsadm.hosts.network import assigned_addresses
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_rejoins
 from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing, machine_of
 from balsad.balsadm.operations.engine.installed_program import require_program
-from balsad.balsadm.operations.engine.positions import read_positions
+from balsad.balsadm.operations.engine.positions import read_positions, stored_members
+from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_in
+from balsad.server.storage.bolt import View
 
 _CHANGED_KEY: Final = re.compile(r"has changed|HAS CHANGED|Offending")
 _HOST_IS_UP: Final = re.compile(r"(?i)permission denied|host key|connection refused|authentication|password")
@@ -70,7 +72,8 @@ class HostExaminer:
     texts: Texts
     cluster_id: str
     """Empty if unknown."""
-    peer_hosts: frozenset[str]
+    peer_urls: frozenset[str]
+    """Of all members."""
     reads_data: bool
     """Whether to read the log and the database of a stopped member, which takes seconds."""
 
@@ -99,15 +102,20 @@ class HostExaminer:
         diagnosis = None
         if not is_serving and (installation.server is not None or installation.problem is None):
             diagnosis = diagnose_member(host, self.texts)
-            if is_about_other_certificate(diagnosis, self.peer_hosts):
+            if is_about_other_certificate(diagnosis, frozenset(map(hostname_of, self.peer_urls))):
                 diagnosis = replace(diagnosis, log_line="", message_id="")
         if installation.problem is not None:
             evidence = self._unexamined(installation, installation.problem)
+            if evidence.access is HostAccess.UNCLEAR and member.health is Health.UNSTARTED and not host.pod:
+                evidence = replace(evidence, obstacle=self._other_peer_url(member, host))
             return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
         evidence = HostEvidence(access=HostAccess.EXAMINED, host=host.place, is_pod=bool(host.pod))
         evidence = replace(evidence, data_dir=host.data_dir, obstacle=_unmounted(installation))
         evidence = replace(evidence, forces_new_cluster=forces_new_cluster(installation))
+        evidence = replace(evidence, installed_name="" if installation.server is None else installation.server.name)
         if diagnosis is None:
+            if self.reads_data and not host.pod:
+                evidence = _with_later_data(evidence, member, host)
             return Visit(evidence=replace(evidence, is_running=True), installation=installation)
         if diagnosis.error and not diagnosis.state:
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
@@ -160,6 +168,8 @@ class HostExaminer:
         obstacle = None if is_repairable else _full_disk(host, is_logged=message == "disk-full")
         if obstacle is None and not evidence.is_running:
             if addresses := self._lost_address(installation):
+                if any(hostname_of(url) in addresses for url in member.peer_urls):  # the host has not moved
+                    return replace(evidence, obstacle=_other_settings(member, installation))
                 return replace(evidence, addresses=addresses)
             obstacle = (
                 _taken_port(installation, message) or _foreign_owner(host, message) or self._setting(installation)
@@ -211,6 +221,17 @@ class HostExaminer:
         listened = [address for address, _ in listen_addresses(server) if _is_global(address)]
         assigned = assigned_addresses(machine_of(host)) if listened else []
         return () if set(listened) <= set(assigned) else tuple(filter(_is_global, assigned))
+
+    def _other_peer_url(self, member: MemberFacts, host: MemberHost) -> Obstacle | None:
+        """A server on the host that is set up for this cluster, at another peer URL than the member was added with."""
+        for installed in find_installed(host):
+            server, initial = installed.server, {url for _, url in installed.initial_peers}
+            if server.peer_urls and self.peer_urls.isdisjoint(server.peer_urls) and initial & self.peer_urls:
+                remove = command_line("balsadm", "member", "remove", member.id, "--gone")
+                add = command_line("balsadm", "recover", "member", server.name, "--peer-url", server.peer_urls[0])
+                facts = {"listed": member.peer_urls[0], "name": server.name, "url": server.peer_urls[0]}
+                return Obstacle(id="other-peer-url", command=f"{remove} && {add}", facts=facts)
+        return None
 
     def _setting(self, installation: Installation) -> Obstacle | None:
         """What the repairs, too, require of a member that they start."""
@@ -265,6 +286,28 @@ def _data_nearby(host: MemberHost) -> str:
     places = [posixpath.dirname(own), f"{own}/default", f"{own}/default.etcd", "/var/lib/etcd"]
     logs = [f"{place}/member/wal" for place in dict.fromkeys(places) if place != own]
     return "".join(nonempty_directories(machine_of(host), logs)[:1]).removesuffix("/member/wal")
+
+
+def _with_later_data(evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+    """If all members are pointed at empty directories, they found a healthy cluster with the same IDs and no keys."""
+
+    def revision_of_member(view: View) -> int:
+        return plausible_revision(view) if any(known.id == member.id for known in stored_members(view).members) else 0
+
+    with suppress(Problem):  # the directory is no part of the member
+        if member.revision and (other := _data_nearby(host)):
+            revision = read_db(replace(host, data_dir=other), revision_of_member) or 0
+            if revision > member.revision:
+                return replace(evidence, other_data_dir=other, other_revision=revision)
+    return evidence
+
+
+def _other_settings(member: MemberFacts, installation: Installation) -> Obstacle:
+    server, host = installation.server, installation.host
+    assert server is not None
+    listened = dict.fromkeys(address for address, _ in listen_addresses(server) if _is_global(address))
+    facts = {"name": server.name, "listened": ", ".join(listened), "url": member.peer_urls[0], "source": server.source}
+    return Obstacle(id="other-settings", command=supervisor_of(host).log_command(), facts=facts)
 
 
 def _unmounted(installation: Installation) -> Obstacle | None:

@@ -1,11 +1,12 @@
 """The table of situations: from the facts of a survey to the way out. It is pure, and the only source of repair advice.
 
 `status`, `doctor`, the guard, the web UI and refusals print a situation's commands; `balsadm recover` runs its action.
-Each member first gets one `Condition`. The rows that match are returned in this order, and the first is the way out:
+Each member first gets one `Condition` (conditions.py).
+The rows that match are returned in this order, and the first is the way out:
 
     situation            when                                                       way out
     operation-running    an operation holds its journal                             wait
-    interrupted          an operation has not finished                              recover resume
+    interrupted          an operation has not finished                              recover resume, given a quorum
     not-found            no member is known                                         run on a member's host
     two-histories        a rival, or an absent member, has writes that we lack      --from MEMBER
     clone                a member has run on a copy of another's data               stop it, restart the other
@@ -38,12 +39,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from enum import Enum, StrEnum, auto
+from enum import StrEnum
 from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cluster.verdict import Health, quorum_of
+from balsad.balsadm.doctor.conditions import Answers as Answers
+from balsad.balsadm.doctor.conditions import Condition, condition_of, has_new_address
 from balsad.balsadm.doctor.evidence import DataState, HostAccess
 from balsad.balsadm.doctor.facts import Facts, MemberFacts
 
@@ -51,28 +54,6 @@ RECOVER: Final = "balsadm recover"
 START: Final = ("start",)
 """The one action that is no balsadm command."""
 _ADDRESS: Final = "ADDRESS"
-
-
-class Condition(Enum):
-    SERVING = auto()
-    WAITING = auto()
-    """It runs, and cannot reach a leader."""
-    LAGGING = auto()
-    REJECTING = auto()
-    NOT_LISTENING = auto()
-    """It has a process, but its client URL does not lead to it."""
-    STOPPED = auto()
-    HUNG = auto()
-    BLOCKED = auto()
-    MOVED = auto()
-    WITHOUT_DATA = auto()
-    ABSENT = auto()
-    BLANK = auto()
-    UNVISITED = auto()
-    UNEXAMINED = auto()
-    UNMANAGED = auto()
-    UNSTARTED = auto()
-    ZOMBIE = auto()
 
 
 class Question(StrEnum):
@@ -85,16 +66,6 @@ class Question(StrEnum):
     SOURCE = "source"
     AGREE = "agree"
     """Whether the condition of the situation's command holds."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Answers:
-    """What the operator has said: `--gone`, `--address` and `--from`."""
-
-    gone: frozenset[str] = frozenset()
-    addresses: Mapping[str, str] = field(default_factory=dict)
-    """By member: the new address of its host or, if that is lost, the host that replaces it."""
-    source: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,60 +97,6 @@ _RUNNING: Final = (
 )
 _STARTABLE: Final = (Condition.STOPPED, Condition.HUNG)
 _NOT_EXAMINED: Final = (Condition.UNVISITED, Condition.UNEXAMINED, Condition.UNMANAGED)
-_BY_HEALTH: Final = {
-    Health.TLS_REJECTED: Condition.REJECTING,
-    Health.ACCESS_DENIED: Condition.REJECTING,
-    Health.LAGGING: Condition.LAGGING,
-    Health.NO_QUORUM: Condition.WAITING,
-    Health.PARTITIONED: Condition.WAITING,
-}
-
-
-def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Condition:
-    host, health = member.host, member.health
-    if member.is_zombie:
-        return Condition.ZOMBIE
-    if member.name in answers.gone and not member.is_alive:
-        return Condition.ABSENT
-    if host.obstacle is not None:
-        return Condition.BLOCKED
-    if host.addresses or _has_new_address(member, answers):
-        return Condition.MOVED
-    is_corrupt = health is Health.CORRUPT or facts.alarms.get(member.id) == "CORRUPT" or member.name in facts.divergent
-    if is_corrupt or health is Health.FOREIGN or (host.is_running and host.data is DataState.OUTDATED):
-        return Condition.WITHOUT_DATA
-    if health in (Health.HEALTHY, Health.UNREACHABLE):
-        return Condition.SERVING
-    if health is Health.UNSTARTED:
-        return Condition.UNSTARTED
-    return _BY_HEALTH.get(health) or _condition_on_host(member)
-
-
-def _has_new_address(member: MemberFacts, answers: Answers) -> bool:
-    address = answers.addresses.get(member.name, "").rpartition("@")[2]
-    is_other = bool(address) and all(urlsplit(url).hostname != address for url in member.peer_urls)
-    return is_other and member.host.access is HostAccess.EXAMINED and member.name not in answers.gone
-
-
-def _condition_on_host(member: MemberFacts) -> Condition:
-    """Of a member that does not respond."""
-    host, is_hung = member.host, member.health is Health.HUNG
-    match host.access:
-        case HostAccess.EXAMINED if host.is_pod and host.data is DataState.UNKNOWN:
-            return Condition.UNEXAMINED
-        case HostAccess.EXAMINED if host.is_running:
-            return Condition.HUNG if is_hung else Condition.NOT_LISTENING
-        case HostAccess.EXAMINED:
-            return Condition.STOPPED if host.data is DataState.PRESENT else Condition.WITHOUT_DATA
-        case HostAccess.NOT_VISITED:
-            return Condition.ABSENT if member.health is Health.DOWN and not member.crashes else Condition.UNVISITED
-        case HostAccess.UNREACHABLE if not is_hung:
-            return Condition.ABSENT
-        case HostAccess.BLANK if not is_hung:
-            return Condition.BLANK
-        case HostAccess.UNMANAGED:
-            return Condition.UNMANAGED
-    return Condition.UNEXAMINED
 
 
 def situations(facts: Facts, answers: Answers | None = None) -> list[Situation]:
@@ -239,6 +156,7 @@ class _Table:
 
     def rows(self) -> Iterator[Situation]:
         if self.facts.repair is not None:
+            yield from self.stopped_bystanders()
             yield self.open_operation()
             return
         if not self.facts.members:
@@ -258,6 +176,13 @@ class _Table:
         yield from self.with_quorum() if self.facts.has_quorum else self.without_quorum()
 
     # ---- with or without a quorum
+
+    def stopped_bystanders(self) -> Iterator[Situation]:
+        """An interrupted operation needs a quorum, and does not start members that it has not changed."""
+        repair = self.facts.repair
+        if repair is not None and not repair.is_running and not self.facts.has_quorum and not self.answers.gone:
+            changed = repair.changed_members
+            yield from (item for item in self.stopped() if changed is not None and changed.isdisjoint(item.members))
 
     def open_operation(self) -> Situation:
         assert self.facts.repair is not None
@@ -325,12 +250,12 @@ class _Table:
         moved, given = self.having(Condition.MOVED), self.answers.addresses
         if self.facts.has_quorum:
             for member in moved:
-                is_known = _has_new_address(member, self.answers)
+                is_known = has_new_address(member, self.answers)
                 action = ("member", "move", member.name, "--to", given[member.name]) if is_known else ()
                 yield self.ask_addresses([member], action)
         elif moved and not self.have_quorum(*_RUNNING, *_STARTABLE):
             unknown = [member for member in self.having(Condition.ABSENT) if member.name not in self.answers.gone]
-            is_known = not unknown and all(_has_new_address(member, self.answers) for member in moved)
+            is_known = not unknown and all(has_new_address(member, self.answers) for member in moved)
             yield self.ask_addresses([*moved, *unknown], self.new_members() if is_known else ())
 
     def ask_addresses(self, members: Sequence[MemberFacts], action: tuple[str, ...]) -> Situation:
@@ -543,12 +468,18 @@ class _Table:
             elif condition in _RUNNING and condition is not Condition.SERVING:
                 yield self.running_but_failing(member, condition)
             elif condition is Condition.UNSTARTED:
-                action = ("member", "remove", member.id, "--gone")  # --gone refuses it if it has started since
-                yield self.conditional("unstarted", member.name, action)
+                yield self.unstarted(member)
             elif condition is Condition.ZOMBIE:  # recovering it would overwrite the member that took its place
                 command = self.facts.etcdctl("member", "remove", member.id)
                 yield Situation(id="zombie", members=(member.id,), command=command)
         yield from self.unlisted()
+
+    def unstarted(self, member: MemberFacts) -> Situation:
+        if member.host.installed_name and member.host.data in (DataState.DAMAGED, DataState.OUTDATED):
+            action = ("recover", "member", member.host.installed_name, "--peer-url", member.peer_urls[0])
+            return Situation(id="without-data", members=(member.name,), command=_recover(*action[1:]), action=action)
+        # --gone refuses it if it has started since.
+        return self.conditional("unstarted", member.name, ("member", "remove", member.id, "--gone"))
 
     def lost_host(self, member: MemberFacts, condition: Condition) -> Situation:
         is_blank = condition is Condition.BLANK

@@ -29,7 +29,7 @@ from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, Unread, 
 from balsad.balsadm.doctor.gather import members_of
 from balsad.balsadm.doctor.missing_members import LOWERED_STATES, find_missing_members
 from balsad.balsadm.doctor.rivals import with_members_ahead, with_rivals
-from balsad.balsadm.operations.engine.journal import unfinished
+from balsad.balsadm.operations.engine.journal import CHANGED_MEMBERS, unfinished
 from balsad.balsadm.output.printer import Output
 from balsad.client.messages import Member
 
@@ -95,7 +95,7 @@ def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
     is_serving = failure is None and all(member.health in _SERVING for member in members)
     if is_serving and not depth.is_thorough:
         return ClusterSurvey(_facts_of(sources, members, depth), members)
-    if is_serving and session.connection.cluster is None and not depth.expects_ssh:
+    if is_serving and session.connection.cluster is None and not (depth.expects_ssh or _has_shrunk(session, members)):
         depth = replace(depth, uses_ssh=False)
     with visiting_hosts(depth) as renew_deadline:
         if failure is not None and failure.id in _NO_MEMBER_LIST:
@@ -104,6 +104,13 @@ def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
         renew_deadline()
         visits = _visit_hosts(sources, facts, members, depth)
     return ClusterSurvey(_with_visits(facts, visits), members, failure, visits)
+
+
+def _has_shrunk(session: ClusterSession, members: Sequence[MemberStatus]) -> bool:
+    """Whether members seem to have been removed. If force-new-cluster did that, only a host shows it."""
+    detected = session.connection.detected
+    is_unlisted = detected is not None and detected.has_data and all(detected.member != item.name for item in members)
+    return is_unlisted or len(members) == 2
 
 
 def visiting_hosts(depth: Depth) -> AbstractContextManager[Callable[[], None]]:
@@ -224,7 +231,11 @@ def _open_repair(sources: Sources) -> OpenRepair | None:
         known = unfinished(state_dir(os.environ, "repairs"), sources.session.connection.title)
     except (OSError, Problem):
         return None  # a user who cannot read the journals has started no repair
-    return OpenRepair(id=known[0].id, is_running=known[0].is_held) if known else None
+    if not known:
+        return None
+    names = known[0].facts.get(CHANGED_MEMBERS)
+    changed = frozenset(map(str, names)) if isinstance(names, list) else None
+    return OpenRepair(id=known[0].id, is_running=known[0].is_held, changed_members=changed)
 
 
 def _facts_of(sources: Sources, members: Sequence[MemberStatus], depth: Depth) -> Facts:
@@ -292,15 +303,14 @@ def _with_replicas(sources: Sources, facts: Facts) -> Facts:
 def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus], depth: Depth) -> dict[str, Visit]:
     from balsad.balsadm.doctor.host_evidence import HostExaminer, closed_peer_port
     from balsad.balsadm.hosts.inspection import start_of, surveying_once
-    from balsad.balsadm.hosts.model.host import hostname_of
     from balsad.balsadm.hosts.transport.machine import on_all
     from balsad.balsadm.hosts.transport.ssh import ssh_to
 
     session = sources.session
     cluster_id = next((f"{status.cluster_id:x}" for status in statuses if status.cluster_id), "")
-    peer_hosts = frozenset(hostname_of(url) for member in facts.members for url in member.peer_urls)
+    peer_urls = frozenset(url for member in facts.members for url in member.peer_urls)
     examiner = HostExaminer(
-        texts=sources.output.text, cluster_id=cluster_id, peer_hosts=peer_hosts, reads_data=depth.is_thorough
+        texts=sources.output.text, cluster_id=cluster_id, peer_urls=peer_urls, reads_data=depth.is_thorough
     )
     # A member that has never started has no name in the member list.
     recorded = {known.peer_urls: known.name for record in session.recorded for known in record.members}

@@ -42,6 +42,11 @@ class InstalledMember:
         return any(name.endswith("-urls") for name in self.server.flags)
 
     @property
+    def is_in_container(self) -> bool:
+        """Also if the containers were not surveyed, so that only its process shows it. A static pod does not count."""
+        return bool(self.server.container or (self.server.container_id and not self.server.manifest))
+
+    @property
     def initial_peers(self) -> list[tuple[str, str]]:
         """The names and peer URLs in its `initial-cluster`."""
         pairs = (item.strip().partition("=") for item in self.server.flags.get("initial-cluster", "").split(","))
@@ -133,7 +138,7 @@ def _are_peers(first: InstalledMember, second: InstalledMember) -> bool:
 
 def port_conflicts(members: Sequence[InstalledMember]) -> Iterator[PortConflict]:
     """A container may have a network of its own, so it is not compared."""
-    on_host = [member for member in members if not member.server.container]
+    on_host = [member for member in members if not member.is_in_container]
     for member in (member for member in on_host if not member.is_running):
         for holder in (other for other in on_host if other.is_running and not _are_peers(member, other)):
             if address := _shared_address(member.server, holder.server):

@@ -45,6 +45,8 @@ OTHER_STATES = {
     "rekeyed": (Health.STOPPED, HostEvidence(access=HostAccess.CHANGED_KEY, command="ssh-keygen -R host")),
     "k3s": (Health.STOPPED, HostEvidence(access=HostAccess.UNMANAGED, reason="k3s")),
     "cut-off": (Health.PARTITIONED, replace(EXAMINED, is_running=True)),
+    "unstarted": (Health.UNSTARTED, replace(EXAMINED, data=DataState.MISSING, installed_name="n3")),
+    "readded": (Health.UNSTARTED, replace(EXAMINED, data=DataState.DAMAGED, installed_name="n3")),
     "ahead": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, revision=500)),
 }
 
@@ -181,6 +183,10 @@ def hashes(*values):
     return tuple(KeyHash(member=f"m{at}", revision=1, hash=value, compacted=0) for at, value in enumerate(values, 1))
 
 
+def replacing(name):
+    return OpenRepair(id="r", is_running=False, changed_members=frozenset({name}))
+
+
 RIVAL = Rival(name="m2", endpoint="https://10.0.0.2:2379", cluster_id="c2", revision=50)
 EXPIRED = (CertificateFacts(about="m1", expires_at=1.0),)
 
@@ -190,6 +196,11 @@ EXPIRED = (CertificateFacts(about="m1", expires_at=1.0),)
     [
         (survey("up", "up", "off", repair=OpenRepair(id="r", is_running=True)), "operation-running", "status --watch"),
         (survey("up", "up", "empty", repair=OpenRepair(id="r", is_running=False)), "interrupted", "recover resume"),
+        (survey("up", "stopped", "empty", repair=replacing("m3")), "stopped", "recover"),
+        (survey("up", "stopped", "empty", repair=replacing("m2")), "interrupted", "recover resume"),
+        (survey("up", "stopped", "up", repair=replacing("m3")), "interrupted", "recover resume"),
+        (survey("up", "up", "unstarted"), "unstarted", "member remove 3 --gone"),
+        (survey("up", "up", "readded"), "without-data", "recover member n3 --peer-url https://10.0.0.3:2380"),
         (survey("up", rivals=(RIVAL,)), "two-histories", "recover --from m1"),
         (survey("up", "up", "ahead"), "two-histories", "recover --from m3"),
         (survey("up", "up", "moved"), "address-changed", "recover --address m3=10.1.0.9"),

@@ -27,6 +27,7 @@ from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.gate import is_in_quorum
@@ -112,7 +113,7 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
             if (diagnosis := diagnose_member(host, context.text)).is_fatal:
                 context.output.say("member.exited")
                 diagnosis.say(context.output)
-            else:
+            elif not isinstance(context, DelegatedContext):  # its survey has found the data unusable
                 context.output.say("member.startable", command=supervisor_of(host).start_command())
     else:
         context.output.say("member.answers", name=old.name)

@@ -35,7 +35,7 @@ from balsad.balsadm.operations.membership.addresses import parse_destination, wi
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
-_ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-member", "member-hidden")
+_ALSO_REPORTED: Final = ("data-lost", "data-elsewhere", "port-taken", "scaled-down", "pod-not-member", "member-hidden")
 """Findings that the table has no row for. The cluster is not healthy while one of them is an error."""
 _OWN_FLAGS: Final = ("gone", "from", "address")
 _PASSING: Final = ("partitioned", "lagging", "not-listening", "unexplained")

@@ -134,6 +134,7 @@ CHECKS: Final[dict[str, Check]] = {
     "cluster-mismatch": Check(members.cluster_mismatch, is_advised=True, in_status=True),
     "hash-differs": Check(members.hash_differs, (HASHES,), is_advised=True, severity=ERROR),
     "disk-not-mounted": Check(availability.disk_not_mounted, (HOSTS,), severity=ERROR, is_advised=True),
+    "data-elsewhere": Check(availability.data_elsewhere, (HOSTS,), severity=ERROR),
     "port-taken": Check(lambda facts: facts.machine.port_findings if facts.machine else (), (MACHINE,), severity=ERROR),
     # ---- certificates
     "cert-expiry": Check(setup.cert_expiry, (CERTIFICATES,), in_status=True),

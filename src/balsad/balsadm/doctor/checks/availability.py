@@ -97,6 +97,14 @@ def disk_not_mounted(facts: Facts) -> Iterator[Finding]:
             yield Finding(id="disk-not-mounted", about=member.name, remedy="", facts=host_fields(member))
 
 
+def data_elsewhere(facts: Facts) -> Iterator[Finding]:
+    for member in facts.members:
+        if (host := member.host).other_revision:
+            fields = {"host": host.host, "path": host.data_dir, "other": host.other_data_dir}
+            revisions = {"revision": member.revision, "other_revision": host.other_revision}
+            yield Finding(id="data-elsewhere", about=member.name, remedy="", facts={**fields, **revisions})
+
+
 def members_missing(facts: Facts) -> Iterator[Finding]:
     if facts.missing_members is not None and not facts.rivals:
         yield facts.missing_members

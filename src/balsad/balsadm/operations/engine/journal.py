@@ -24,6 +24,8 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.state_dir import new_dir, remove_stale, state_dir
 
 FILE: Final = "journal.jsonl"
+CHANGED_MEMBERS: Final = "changed_members"
+"""The fact with the names of the members whose hosts the operation changes. It is null or absent for all."""
 PLAN: Final = "plan"
 END: Final = "end"
 STAMP: Final = r"\d{8}-\d{6}(?:_[0-9a-f]{8})?"

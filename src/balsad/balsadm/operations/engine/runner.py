@@ -45,7 +45,15 @@ from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.host_checks import check_disks, check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
-from balsad.balsadm.operations.engine.journal import END, PLAN, Journal, OutdatedError, refuse_second, unfinished
+from balsad.balsadm.operations.engine.journal import (
+    CHANGED_MEMBERS,
+    END,
+    PLAN,
+    Journal,
+    OutdatedError,
+    refuse_second,
+    unfinished,
+)
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.steps import (
     COMMAND_LINE,
@@ -92,7 +100,7 @@ class Runner:
     @property
     def interrupted(self) -> Journal | None:
         """The cluster's unfinished operation on this machine."""
-        return next(iter(unfinished(state_dir(os.environ, "repairs"), self.session.connection.title)), None)
+        return interrupted_operation(self.session)
 
     @contextmanager
     def prepared(self, *, supersedes: bool = False) -> Iterator[Journal]:
@@ -263,11 +271,13 @@ class Runner:
             with closing(journal.supersedes) as earlier:
                 earlier.resume(accepts_damage=True)
                 earlier.abandon()
+        intent = operation.intent()
         recorded = {
             "command": list(self.command),
             COMMAND_LINE: self.output.retry_command,
             _BASELINE: to_plain(baseline),
             _OBSERVE_S: self.observation_s(journal),
+            CHANGED_MEMBERS: None if intent.is_new_cluster else [host.name for host in intent.hosts],
             LOCKED: [to_plain(host) for host in cluster_lock.hosts],
         }
         journal.begin(**journal.facts, **recorded)
@@ -372,6 +382,10 @@ class Runner:
                 else:
                     problem.suggest("balsadm recover resume", "balsadm recover abandon")
             raise problem from problem.__cause__
+
+
+def interrupted_operation(session: ClusterSession) -> Journal | None:
+    return next(iter(unfinished(state_dir(os.environ, "repairs"), session.connection.title)), None)
 
 
 def run_action(session: ClusterSession, action: Action, interrupted: Journal | None = None) -> None:

@@ -294,7 +294,9 @@ class ReplaceMember(Operation[MemberPlan]):
         plan = self.plan
         if plan.db_id:
             staging.discard(plan.host, plan.stamp)
-        write_empty_archive(self._archive, plan.new_id, self.cluster.leader().cluster_id, plan.data_version)
+        # The new member may be needed to elect a leader, if another one has failed since the exchange.
+        cluster_id = int(self.runtime.baseline.cluster_id or "0", 16) or self.cluster.leader().cluster_id
+        write_empty_archive(self._archive, plan.new_id, cluster_id, plan.data_version)
         return replace(plan, db_id="")
 
     def _place(self) -> None:

@@ -12,7 +12,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.member_hosts import has_data
-from balsad.balsadm.operations.engine.runner import run_action
+from balsad.balsadm.operations.engine.runner import interrupted_operation, run_action
 from balsad.balsadm.operations.engine.steps import Action
 from balsad.balsadm.operations.engine.timing import TIMING
 
@@ -33,7 +33,7 @@ def start_members(session: ClusterSession, hosts: Sequence[MemberHost], hung: Co
             raise Problem("plan-changed", code=REFUSED)
         on_all(hosts, start)
 
-    run_action(session, Action(do=start_all, verify=lambda _: None, hosts=hosts))
+    run_action(session, Action(do=start_all, verify=lambda _: None, hosts=hosts), interrupted_operation(session))
 
 
 def disabled_at_boot(hosts: Sequence[MemberHost]) -> list[Finding]:
