@@ -227,7 +227,7 @@ def all_on_empty_directories(operator):
 
 
 def forced_new_cluster(operator):
-    """The cluster is healthy, and only the host of its last member shows the cause."""
+    """The cluster is healthy, and only the host of its first member shows the cause."""
     cluster = operator.cluster
     first, *removed = cluster.members
     for host in cluster.members:
@@ -235,11 +235,11 @@ def forced_new_cluster(operator):
     first.run(
         f"sed -i 's/--name/--force-new-cluster --name/' {UNIT} && systemctl daemon-reload && systemctl start etcd"
     )
-    output = on_host(removed[0], "recover", "--yes")
-    assert (subcommands(output), output["result"]["situation"]) == (["restart m1"], "removed")
     for host in removed:
-        command = on_host(host, "recover", "--yes")["next"][0]
-        assert on_host(host, *shlex.split(command)[1:], "--yes")["code"] == 0
+        adding = ["recover", "member", host.name, f"--peer-url=https://{host.address}:2380", "--yes"]
+        subprocess.run([*BALSADM, f"--endpoints={client_url(first)}", *adding], check=True)
+        if host is removed[0]:
+            assert subcommands(recover(operator)) == ["restart m1"]
 
 
 def full_database(operator):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable
 from typing import Final
@@ -40,6 +41,8 @@ class NextCommand(str):
 
     def render(self, select_cluster: Callable[[str], str]) -> str:
         """The command as it must be typed. `select_cluster` adds -C or the connection flags."""
+        if "&&" in self._words and len(parts := re.split(r" && (?=balsadm )", self)) > 1:
+            return " && ".join(NextCommand(part).render(select_cluster) for part in parts)
         return str(self) if self.subcommand.partition(" ")[0] in _WITHOUT_CLUSTER else select_cluster(str(self))
 
     @property
