@@ -298,7 +298,9 @@ def _with_later_data(evidence: HostEvidence, member: MemberFacts, host: MemberHo
         if member.revision and (other := _data_nearby(host)):
             revision = read_db(replace(host, data_dir=other), revision_of_member) or 0
             if revision > member.revision:
-                return replace(evidence, other_data_dir=other, other_revision=revision)
+                files = (f"{path}/member/snap/db" for path in (host.data_dir, other))
+                command = host.command_from_here(command_line("ls", "-l", *files))
+                return replace(evidence, other_data_dir=other, other_revision=revision, command=command)
     return evidence
 
 

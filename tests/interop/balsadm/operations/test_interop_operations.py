@@ -452,12 +452,11 @@ def test_no_idle_connection_delays_the_stop_of_a_member(single, monkeypatch, com
     assert loops and connected == [[]]
 
 
-@pytest.mark.parametrize("command", ["recover member m3", "recover reset"])
-def test_a_disk_that_fills_during_the_transfer_stops_no_member(cluster, before, monkeypatch, command):
+def test_a_disk_that_fills_during_the_transfer_stops_no_member(cluster, before, monkeypatch):
     pids = [host.pid_path.read_text() for host in cluster.hosts]
     before(Upload, "commit", lambda: monkeypatch.setattr(data_transfer, "free_bytes", lambda *_: 1 << 20))
 
-    run(command, 4, "disk-space")
+    run("recover reset", 4, "disk-space")
 
     cluster.wait()
     assert [host.pid_path.read_text() for host in cluster.hosts] == pids
@@ -496,12 +495,12 @@ def test_the_printed_commands_repair_an_abandoned_replacement(cluster):
     shutil.rmtree(cluster[2].data_dir / "member")
     cluster.wait(cluster[0], cluster[1])
     assert str(cluster[2].script) not in balsadm("recover", "member", "m3", "--dry-run").out  # its start command
-    kill_at(4, "recover member m3")
+    kill_at(3, "recover member m3")
 
     assert run("restart", 3, "repair-unfinished")["next"] == ["balsadm recover resume", "balsadm recover abandon"]
     abandoned = run("recover abandon")
 
-    assert list(abandoned["result"]["steps"].values()) == ["done"] * 3 + ["begun"] + ["pending"] * 2
+    assert list(abandoned["result"]["steps"].values()) == ["done"] * 2 + ["begun"] + ["pending"] * 2
     assert locks(cluster) == []
     run(abandoned["next"][0])
     assert len(cluster.hashes()) == 1

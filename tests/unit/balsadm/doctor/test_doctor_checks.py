@@ -145,7 +145,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
         with_member(3, **SILENT | {"health": Health.UNREACHABLE}),
         "https://10.0.0.33:2379/version",
     ),
-    "data-elsewhere": (with_member(3, host=HostEvidence(other_data_dir="/var/lib/etcd", other_revision=900)), ""),
+    "data-elsewhere": (with_member(3, host=HostEvidence(other_revision=900, command="ls -l")), "ls -l"),
     "disk-not-mounted": (with_member(3, host=UNMOUNTED), "mount /data"),
     "port-taken": (with_machine(port_findings=(PORT_TAKEN,)), "systemctl disable"),
     "member-zombie": (with_member(3, **SILENT, is_zombie=True), "etcdctl member remove 3"),

@@ -102,7 +102,7 @@ def data_elsewhere(facts: Facts) -> Iterator[Finding]:
         if (host := member.host).other_revision:
             fields = {"host": host.host, "path": host.data_dir, "other": host.other_data_dir}
             revisions = {"revision": member.revision, "other_revision": host.other_revision}
-            yield Finding(id="data-elsewhere", about=member.name, remedy="", facts={**fields, **revisions})
+            yield Finding(id="data-elsewhere", about=member.name, remedy=host.command, facts={**fields, **revisions})
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:

@@ -28,7 +28,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.needs-operator": "balsadm cannot continue by itself.",
     "finding.port-taken": "{about} ({source}) is installed on this machine but cannot run: {address} is already in use by a second etcd, {holder}. If that one is not needed, stop it:",
     "finding.disk-not-mounted": "{about} serves from the wrong disk.",
-    "finding.data-elsewhere": "{about} serves revision {revision} from {path} on {host}, but {other} has its data at revision {other_revision}. If the data-dir setting was changed by mistake, stop all members and change it back; the writes since the change are then lost. If that data is obsolete, rename its `member` directory.",
+    "finding.data-elsewhere": "{about} serves revision {revision} from {path} on {host}, but {other} has its data at revision {other_revision}. If the data-dir setting was changed by mistake, stop all members and change it back; the writes since the change are then lost. If that data is obsolete, rename its `member` directory. To see when each was last written:",
     "finding.not-enabled": "{about} does not start when {host} boots. To change that:",
     "finding.members-missing.removed": "{about} is installed on this machine and has data, but the cluster no longer has it as a member.",
     "finding.cluster-mismatch.ahead": "{about} has revisions that the other members lack, so reads return different keys depending on the member.",

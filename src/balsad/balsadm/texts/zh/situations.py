@@ -28,7 +28,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.needs-operator": "balsadm 无法自行继续。",
     "finding.port-taken": "{about}（{source}）已安装在本机但无法运行：{address} 已被另一个 etcd（{holder}）占用。如果不需要后者，请停止它：",
     "finding.disk-not-mounted": "{about} 正在使用错误的磁盘提供服务。",
-    "finding.data-elsewhere": "{about} 正从 {host} 上的 {path} 提供修订版本 {revision}，但 {other} 中有它的数据，修订版本为 {other_revision}。如果 data-dir 设置是误改的，请停止所有成员并改回该设置；修改之后的写入会因此丢失。如果那份数据已经过时，请重命名其中的 `member` 目录。",
+    "finding.data-elsewhere": "{about} 正从 {host} 上的 {path} 提供修订版本 {revision}，但 {other} 中有它的数据，修订版本为 {other_revision}。如果 data-dir 设置是误改的，请停止所有成员并改回该设置；修改之后的写入会因此丢失。如果那份数据已经过时，请重命名其中的 `member` 目录。查看两者最后写入的时间：",
     "finding.not-enabled": "{host} 开机时不会启动 {about}。如需开机启动：",
     "finding.members-missing.removed": "{about} 已安装在本机且有数据，但已不是集群的成员。",
     "finding.cluster-mismatch.ahead": "{about} 拥有其他成员没有的修订版本，因此从不同成员读到的键不同。",
