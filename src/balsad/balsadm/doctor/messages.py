@@ -29,6 +29,11 @@ _ENVIRONMENT: Final = frozenset(
     | {"data-dir-not-accessible", "file-not-accessible"}
 )
 """etcd reports these inside messages such as "failed to open database". The data is then not damaged."""
+_OF_ANY_PROGRAM: Final = _ENVIRONMENT | {
+    *("address-in-use", "connection-refused", "deadline-exceeded", "patroni-no-etcd", "message-too-large"),
+    *("authority-unknown", "certificate-expired", "certificate-names", "certificate-refused"),
+}
+_SIGN_OF_ETCD: Final = re.compile(r"(?i)etcd|balsad|raft|\bmember\b|:23(79|80)\b")
 _DENIALS: Final = (
     "unit-not-started",
     "read-only-disk",
@@ -457,6 +462,11 @@ def found(text: str) -> list[Message]:
         kept = [hit for hit in kept if hit[2].id not in _WRAPPERS]
     kept = [hit for hit in kept if hit[2].id not in GENERIC] or kept
     return [message for _, _, message in sorted(kept, key=lambda hit: hit[0])][:SHOWN_MAX]
+
+
+def may_be_unrelated(message: Message, text: str) -> bool:
+    """Whether any program prints this message, and nothing in the text points to etcd."""
+    return message.id in _OF_ANY_PROGRAM and not _SIGN_OF_ETCD.search(text)
 
 
 def by_id(id: str) -> Message | None:

@@ -180,16 +180,27 @@ def describe_client(
 # ---- volumes
 
 
+def _part_to_reduce(volume: Volume) -> str:
+    """The largest one, without what the WAL always takes; `small` if none is worth reducing."""
+    sizes = {**volume.parts, "wal": max(0, volume.parts.get("wal", 0) - 2 * _WAL_SEGMENT_BYTES)}
+    largest = max(sizes, key=sizes.__getitem__)
+    if largest == "other" and 2 * sizes["wal"] > sizes["other"]:
+        return "wal"  # unlike the other files, it has a setting
+    return "small" if 10 * sizes[largest] < volume.parts.get("wal", 0) else largest
+
+
 def _volume(member: MemberSample, volume: Volume) -> Finding | None:
-    largest = max(volume.parts, key=volume.parts.__getitem__, default="other")
-    if largest == "other" and 2 * volume.parts.get("wal", 0) > volume.parts.get("other", 0):
-        largest = "wal"  # unlike the other files, it has a setting
+    details: list[Sentence] = [
+        {"id": "volume", **{part: humanize_bytes(volume.parts.get(part, 0)) for part in VOLUME_PARTS}}
+    ]
+    if volume.free < _WAL_SEGMENT_BYTES:
+        details.append({"id": "no-restart"})
     facts: dict[str, object] = {
         "path": volume.path,
         "percent": round(100 * volume.share),
         "free": humanize_bytes(volume.free),
-        "details": [{"id": "volume", **{part: humanize_bytes(volume.parts.get(part, 0)) for part in VOLUME_PARTS}}],
-        "advice": {"id": f"volume-{largest}"},
+        "details": details,
+        "advice": {"id": f"volume-{_part_to_reduce(volume)}"},
     }
     if volume.share >= _VOLUME_SHARE and volume.free < _AMPLE_BYTES:
         severity = "error" if volume.free < _WAL_SEGMENT_BYTES else "warning"

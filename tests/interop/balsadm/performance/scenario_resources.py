@@ -34,7 +34,7 @@ def full_volume(directory):
         command("mount", "-o", "remount,size=140m", str(volume))
 
         facts = wait_until(lambda: findings("doctor").get("volume-short"))["facts"]
-        assert (facts["percent"], facts["advice"]["id"]) == (91, "volume-wal"), facts
+        assert (facts["percent"], facts["advice"]["id"]) == (91, "volume-small"), facts
         (measured,) = balsadm("du", "-w", "json").json["result"]["volumes"]
         assert [round(measured["parts"][part] / 1e6) for part in ("database", "wal", "old")] == [0, 128, 5], measured
         for arguments in (["du"], ["top", "--window=1s"], ["doctor", "volume-short"]):

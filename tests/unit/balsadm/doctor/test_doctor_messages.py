@@ -10,7 +10,7 @@ import pytest
 
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.log_ranking import rank_messages
-from balsad.balsadm.doctor.messages import catalogue, found, id_of, nearest, table
+from balsad.balsadm.doctor.messages import catalogue, found, id_of, may_be_unrelated, nearest, table
 from balsad.balsadm.texts.en.messages import TEXTS as ENGLISH
 from balsad.balsadm.texts.zh.messages import TEXTS as CHINESE
 from balsad.errors import RequestError, status_text
@@ -331,3 +331,18 @@ def test_the_cause_precedes_an_application_that_cannot_reach_etcd() -> None:
         "certificate-expired",
         "apiserver-no-etcd",
     ]
+
+
+@pytest.mark.parametrize(
+    ("text", "is_doubtful"),
+    [
+        ("nginx: [emerg] bind() to 0.0.0.0:80 failed (98: Address already in use)", True),
+        ("listen tcp 127.0.0.1:2380: bind: address already in use", False),
+        ("Error communicating with DCS: 'Consul is not responding properly'", True),
+        ("mvcc: database space exceeded", False),
+    ],
+)
+def test_a_message_of_any_program_is_doubtful_without_a_sign_of_etcd(text: str, is_doubtful: bool) -> None:
+    (message,) = found(text)
+
+    assert may_be_unrelated(message, text) is is_doubtful

@@ -15,6 +15,7 @@ from balsad.balsadm.hosts.usage import SocketTable, UsageReport
 from balsad.balsadm.performance import usage_monitor
 from balsad.balsadm.performance.diagnosis import find_causes
 from balsad.balsadm.performance.samples import Gap, merge
+from balsad.balsadm.performance.shortages import find_shortages
 from balsad.balsadm.performance.store import open_store
 from balsad.balsadm.performance.traffic import ROWS_MAX, Traffic, traffic_between
 from balsad.balsadm.texts import LANGUAGES, Texts
@@ -151,3 +152,14 @@ def test_only_steady_growth_of_a_volume_is_a_trend(monkeypatch, used, growth):
         return UsageReport(is_running=True, usage=replace(USAGE, volumes=(replace(VOLUME, used=used(now)),)))
 
     assert monitored(monkeypatch, read_usage, 20).usage.volumes[0].growth_per_s == growth
+
+
+@pytest.mark.parametrize(
+    ("wal_mb", "other_mb", "advice"), [(508, 600, "volume-wal"), (128, 76, "volume-other"), (128, 1, "volume-small")]
+)
+def test_the_advice_for_a_full_volume_names_a_part_that_can_shrink(wal_mb, other_mb, advice):
+    parts = {"database": 10**6, "wal": wal_mb * 10**6, "other": other_mb * 10**6}
+
+    (finding,) = find_shortages(using(volumes=(replace(VOLUME, used=sum(parts.values()), free=10**6, parts=parts),)))
+
+    assert (finding.facts["advice"]["id"], finding.facts["details"][-1]["id"]) == (advice, "no-restart")

@@ -44,6 +44,8 @@ def run(context: Context) -> None:
         if logged.last_seen is not None and "\n" in text.strip():
             text_id = "explain.past" if logged.is_past else "explain.seen"
             context.output.say(text_id, count=logged.count, time=logged.last_seen)
+        if named is None and messages.may_be_unrelated(logged.message, text):
+            context.output.say("explain.not-specific")
         context.output.say("explain.means", text=fields["means"])
         context.output.say("explain.do", text=fields["do"])
     _show_slow_requests(context.output, SlowLog(text[-_SLOW_LOG_CHARACTERS_MAX:]))

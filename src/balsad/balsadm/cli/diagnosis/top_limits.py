@@ -31,7 +31,9 @@ def describe_limits(texts: Texts, sample: ClusterSample) -> Iterator[str]:
         age_s = sample.end - youngest.started_at
         if age_s < _RECENT_START_S:
             yield texts("top.started", about=youngest.name, ago=texts.ago(timedelta(seconds=age_s)))
-    if unread := ", ".join(gap.about for gap in sample.gaps if gap.source == "resources"):
+    gaps = [gap.about for gap in sample.gaps if gap.source == "resources"]
+    pending = [member.name for member in sample.measured if member.usage is None]
+    if unread := ", ".join(dict.fromkeys([*gaps, *pending])):
         yield texts("top.limit.unread", about=unread)
 
 

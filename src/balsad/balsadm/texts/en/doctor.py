@@ -10,6 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "explain.seen": "  Logged  {count}×, last at {time}",
     "explain.past": "  Logged  {count}×, last at {time}; not since, so it may be resolved",
     "explain.means": "  Cause   {text}",
+    "explain.not-specific": "The text does not mention etcd, and other programs print this message too. The following applies only if it is about etcd.",
     "explain.etcdctl": "etcdctl connects to 127.0.0.1:2379 by default. Set ETCDCTL_ENDPOINTS to the cluster's client URLs first and, for TLS, ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY.",
     "explain.do": "  Action  {text}",
     "problem.unknown-message": "Unknown message: balsadm has no explanation for this text. To check the cluster, run: balsadm doctor",

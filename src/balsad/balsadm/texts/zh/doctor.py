@@ -10,6 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "explain.seen": "  记录  {count} 次，最后一次在 {time}",
     "explain.past": "  记录  {count} 次，最后一次在 {time}；此后未再出现，可能已解决",
     "explain.means": "  原因  {text}",
+    "explain.not-specific": "该文本没有提到 etcd，其他程序也会输出这条消息。只有它与 etcd 有关时，以下说明才适用。",
     "explain.etcdctl": "etcdctl 默认连接 127.0.0.1:2379。请先将 ETCDCTL_ENDPOINTS 设为集群的客户端 URL；使用 TLS 时还需设置 ETCDCTL_CACERT、ETCDCTL_CERT 和 ETCDCTL_KEY。",
     "explain.do": "  处理  {text}",
     "problem.unknown-message": "未知消息：balsadm 无法解释这段文本。检查集群请运行：balsadm doctor",
