@@ -18,7 +18,7 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
     [
         "quota_is_raised_when_full+stopped_and_full+pending_ca_restart+rejected_certificates_are_undone"
         "+missing_address_is_added",
-        "closed_peer_port+masked_unit+former_member_is_cleared",
+        pytest.param("closed_peer_port+masked_unit+former_member_is_cleared", marks=soak),
         pytest.param("held_member_loses_its_data", marks=soak),
         pytest.param("self_signed+late_crash", marks=soak),
         pytest.param("member_does_not_come_back", marks=soak),

@@ -23,6 +23,8 @@ def test_on_a_systemd_host(name: str, tmp_path: Path) -> None:
     if not Path("/lib/systemd/systemd").exists():
         pytest.skip("systemd is not installed")
     newest("3.6")
+    if name == "check_syntax" and not os.environ.get("BALSAD_SOAK"):
+        pytest.skip("takes many minutes: BALSAD_SOAK=1")
     seeds = 30 if os.environ.get("BALSAD_SOAK") else 1  # The sandbox does not inherit this variable.
     sandbox.run(f"{name},{seeds}", tmp_path, 1100, body="tests.operator.test_operator_host_model")
 

@@ -21,6 +21,7 @@ def test_each_operation_works_or_is_refused_before_any_change(name, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.long
+@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a minute: BALSAD_SOAK=1")
 def test_membership_changes_on_a_hardened_host(tmp_path):
     run_in_sandbox("tests.operator.scenario_single_member", "hardened", "add_and_remove", tmp_path)
 

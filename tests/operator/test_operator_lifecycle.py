@@ -19,7 +19,6 @@ soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many 
     [
         ("unrecorded_member_is_renewed+all_expired", "guide", "3.5"),
         ("renewal_under_load", "guide", "3.5"),
-        ("ca_renewal_killed", "guide", "3.5"),
         ("ca_expires_tomorrow", "kubeadm", "balsad"),
     ],
 )

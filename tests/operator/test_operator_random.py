@@ -40,12 +40,16 @@ OUTAGE_SEEDS = {
 }
 
 
-@pytest.mark.parametrize("seed", SEEDS.values(), ids=SEEDS.keys())
+def cases(seeds, in_ci):
+    return [pytest.param(seed, id=name, marks=() if seed in in_ci else soak) for name, seed in seeds.items()]
+
+
+@pytest.mark.parametrize("seed", cases(SEEDS, in_ci=(5, 21, 256, 382, 1542)))
 def test_a_seed_on_thread_hosts(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed},tasks", tmp_path, 900, body=PROGRAM)
 
 
-@pytest.mark.parametrize("seed", OUTAGE_SEEDS.values(), ids=OUTAGE_SEEDS.keys())
+@pytest.mark.parametrize("seed", cases(OUTAGE_SEEDS, in_ci=(3, 6, 7, 12)))
 def test_the_printed_commands_end_an_outage(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
 
