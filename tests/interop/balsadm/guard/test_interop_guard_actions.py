@@ -74,7 +74,8 @@ def test_a_lost_member_is_observed_while_the_preflight_checks_run(
     with operated(tmp_path, "3.5", monkeypatch) as cluster:
         command, _ = make_root().find(["guard"])
         command.merged_flags.parse([])
-        with closing(Context(command, Console(1, 2), Texts("en"), "guard")) as context:
+        context = Context(command, Console(1, 2), Texts("en"), "guard")
+        with closing(context.session):
             policy, timings = Policy(actions={"member": parse_hours("always")}), replace(PACE, member_s=0.0)
             guard = actions.Actions(context, policy, "host:1", lambda _: None, timings)
             lose(cluster[1])
