@@ -23,6 +23,7 @@ from balsad.ctl.flags import FlagSet
 if TYPE_CHECKING:
     from ssl import SSLContext
 
+    from balsad.balsadm.cluster.member_records import KnownMember
     from balsad.balsadm.config.cluster_file import ClusterFile, KnownCluster
     from balsad.balsadm.kubectl.statefulset import StatefulSet
     from balsad.client.client import Client
@@ -44,6 +45,8 @@ class Detected:
     """Its unit, manifest, container or process."""
     peer_urls: tuple[str, ...] = ()
     has_data: bool = False
+    stored_members: tuple[KnownMember, ...] = ()
+    """The member list in its database."""
     initial_endpoints: tuple[str, ...] = ()
     """Where the other members of its `initial-cluster` would serve, if its data does not list them."""
     obstacle: Problem | None = None

@@ -21,6 +21,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.container_routes import ContainerRoutes, endpoints_from_here, is_isolated, listens_only_inside
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.files import read_file
@@ -83,7 +84,8 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
     if first.is_running and not isolated:
         own += loopback_endpoints(first.server)
     initial = list(_initial_endpoints(first))
-    peers = _stored_endpoints(first.server)
+    stored = _stored_members(first.server)
+    peers = [url for member in stored for url in member.client_urls[:1]]
     if not first.is_running:
         peers = peers or initial
     # Another member's loopback address is not valid here, unless all members share this machine.
@@ -97,6 +99,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         source=first.source,
         peer_urls=first.server.peer_urls,
         has_data=os.path.isdir(f"{first.server.data_dir}/member"),
+        stored_members=stored,
         obstacle=None if first.is_configured or first.is_running else _start_obstacle(first.server),
         initial_endpoints=tuple(url for url in initial if url not in endpoints),
     )
@@ -115,11 +118,11 @@ def _start_obstacle(server: EtcdServer) -> Problem | None:
     return None
 
 
-def _stored_endpoints(server: EtcdServer) -> list[str]:
-    """The client URLs in the member list of its database; none if that cannot be read."""
+def _stored_members(server: EtcdServer) -> tuple[KnownMember, ...]:
+    """The member list of its database; empty if that cannot be read."""
     from balsad.balsadm.operations.engine.positions import read_stored_members
 
-    return [url for member in read_stored_members(server.data_dir) for url in member.client_urls[:1]]
+    return read_stored_members(server.data_dir)
 
 
 def _initial_endpoints(member: InstalledMember) -> Iterator[str]:

@@ -152,7 +152,9 @@ def test_every_kind_of_operation_is_refused_while_another_holds_the_lock(single,
 def create_cluster_on(host):
     """The command needs systemd and fixed ports, so this passes its plan to the runner. It knows no cluster yet."""
     cluster = Mock(reconnected=lambda: nullcontext(Mock(serving=lambda _: [])))
-    runner = Runner(session=Mock(), output=Mock(result={}), command=[], confirm=pytest.fail, make_claim=Mock(), observe_s=0)
+    runner = Runner(
+        session=Mock(), output=Mock(result={}), command=[], confirm=pytest.fail, make_claim=Mock(), observe_s=0
+    )
     hosts = (MemberHost(name="new", data_dir=str(host.data_dir)),)
     plan = CreatePlan(name="new", cluster_file="", hosts=hosts, timeout_s=1)
     goal = CreateGoal(name="new", members=("new",))

@@ -112,6 +112,9 @@ class _Search:
             pass
         listed = self._newest()
         members = tuple(self._with_record(listed, self._named(listed)))
+        if not members and (stored := self._stored_here()):
+            self.record = Membership(members=stored)
+            return self.run()
         if not members:
             return self._roster(self._from_damaged_data())
         roster = self._roster(replace(listed if listed.members else self.record, members=members))
@@ -121,6 +124,13 @@ class _Search:
         leads += [KnownMember(name=name) for name in self.host_names]
         declared = {lead.name: lead for lead in leads if lead.name in self.gone}
         return replace(roster, unexamined=unexamined, declared_gone=list(declared.values()))
+
+    def _stored_here(self) -> tuple[KnownMember, ...]:
+        """In place of a missing record. If this machine has lost its address, no endpoint leads to its data."""
+        detected = self.session.connection.detected
+        if detected is None or self.record.members or self.data:
+            return ()
+        return tuple(member for member in detected.stored_members if member.name)
 
     def _roster(self, listed: Membership) -> Roster:
         members = tuple(sorted(listed.members, key=lambda member: member.name))
