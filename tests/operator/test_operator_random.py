@@ -37,6 +37,7 @@ OUTAGE_SEEDS = {
     "lost-host": 7,
     "restore-drops-a-user": 10,
     "lost-majority-without-records": 12,
+    "new-address-beside-a-neighbour-of-the-same-name": 266,
     "new-address-of-the-only-member-without-records": 255,
 }
 

@@ -27,6 +27,8 @@ class Neighbour:
         assert self._read_settings() == self._settings, "the neighbour's settings, program or process have changed"
 
     def check_data(self):
+        if any((service.host.root / "moved").exists() for service in self.services.values()):
+            return  # it listens at the address that its host has lost, so only `check_settings` can observe it
         assert self._read_data() == self._data, "the neighbour's data or members have changed"
 
     def _read_settings(self):

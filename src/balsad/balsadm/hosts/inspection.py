@@ -234,9 +234,13 @@ class _Inspection:
         if not self.has_new_address:
             return []
         servers = self.survey.servers
-        return [
-            server for server in servers if server.name == self.configured.name and server.peer_urls and not server.pid
-        ]
+        name, ports = self.configured.name, _ports(self.configured.peer_urls)
+        named = [server for server in servers if server.name == name and server.peer_urls and not server.pid]
+        # Another cluster on this host, such as one for Kubernetes' events, often uses the same names.
+        if on_same_port := [server for server in named if ports & _ports(server.peer_urls)]:
+            return on_same_port
+        self._single(named)
+        return [server for server in named if not any(server.is_origin_of(other) for other in servers if other.pid)]
 
     def _belongs_to_distribution(self, matches: Sequence[EtcdServer]) -> bool:
         """An unused unit may have the same address. A process or a WAL shows that the member is a separate etcd."""
