@@ -35,6 +35,8 @@ DISK_WORK_S: Final = 3600.0
 """For a script that reads, writes or syncs a member's whole data without any output."""
 _CONNECT: Final = load_script(__name__, "connect.sh")
 _VISIT_CONNECT_S: Final = 5
+_VISIT_LOCAL_S: Final = 60
+"""This machine is never unreachable, only busy."""
 
 
 @dataclass(slots=True)
@@ -142,9 +144,9 @@ class Machine:
             raise HostSkipped(self.place, self.member, "ssh is not used")
         if failure := visit.failures.get(self.ssh):
             raise type(failure)(self.place, self.member, str(failure.facts["reason"]))
-        remaining_s = round(visit.deadline - time.monotonic())
+        limit_s = max(round(visit.deadline - time.monotonic()), _VISIT_CONNECT_S if self.ssh else _VISIT_LOCAL_S)
         try:
-            return self._call(command, send, consume, min(timeout_s, max(remaining_s, _VISIT_CONNECT_S)))
+            return self._call(command, send, consume, min(timeout_s, limit_s))
         except HostUnreachable as problem:
             visit.failures[self.ssh] = problem
             raise
