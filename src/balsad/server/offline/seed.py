@@ -3,7 +3,7 @@
     seed_empty    an empty db, and a log that has only the member's and the cluster's ID
                   This is the state of a member that has joined, and has not heard from the leader yet.
     seed_member   a snapshot from after `member add` as the db, and a .snap file and a log that belong to it
-                  This is the state of a follower that has fully caught up.
+                  This is the state of a follower that has fully caught up. Only released programs use it.
 
 The directory has a log, so --initial-cluster and --initial-cluster-state are ignored.
 """
