@@ -25,22 +25,22 @@ from balsad.balsadm.doctor.member_log import MemberDiagnosis, diagnose_member
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files, nonempty_directories
-from balsad.balsadm.hosts.evidence import NotInstalled
+from balsad.balsadm.hosts.evidence import NotInstalled, member_id_in_wal
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses, port_conflicts
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
+from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.mounts import check_mounts
 from balsad.balsadm.hosts.network import assigned_addresses
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_rejoins
 from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing, machine_of
 from balsad.balsadm.operations.engine.installed_program import require_program
-from balsad.balsadm.operations.engine.positions import read_positions, stored_members
+from balsad.balsadm.operations.engine.positions import read_positions
 from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_in
-from balsad.server.storage.bolt import View
 
 _CHANGED_KEY: Final = re.compile(r"has changed|HAS CHANGED|Offending")
 _HOST_IS_UP: Final = re.compile(r"(?i)permission denied|host key|connection refused|authentication|password")
@@ -114,8 +114,8 @@ class HostExaminer:
         evidence = replace(evidence, forces_new_cluster=forces_new_cluster(installation))
         evidence = replace(evidence, installed_name="" if installation.server is None else installation.server.name)
         if diagnosis is None:
-            if self.reads_data and not host.pod:
-                evidence = _with_later_data(evidence, member, host)
+            if self.reads_data and not host.pod and installation.server is not None:
+                evidence = _with_later_data(evidence, member, host, installation.server)
             return Visit(evidence=replace(evidence, is_running=True), installation=installation)
         if diagnosis.error and not diagnosis.state:
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
@@ -288,15 +288,14 @@ def _data_nearby(host: MemberHost) -> str:
     return "".join(nonempty_directories(machine_of(host), logs)[:1]).removesuffix("/member/wal")
 
 
-def _with_later_data(evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+def _with_later_data(evidence: HostEvidence, member: MemberFacts, host: MemberHost, server: EtcdServer) -> HostEvidence:
     """If all members are pointed at empty directories, they found a healthy cluster with the same IDs and no keys."""
-
-    def revision_of_member(view: View) -> int:
-        return plausible_revision(view) if any(known.id == member.id for known in stored_members(view).members) else 0
-
     with suppress(Problem):  # the directory is no part of the member
         if member.revision and (other := _data_nearby(host)):
-            revision = read_db(replace(host, data_dir=other), revision_of_member) or 0
+            # It may belong to another member on this host, which has applied more since this one was asked.
+            if member_id_in_wal(machine_of(host), replace(server, data_dir=other, wal_dir="")) != member.id:
+                return evidence
+            revision = read_db(replace(host, data_dir=other), plausible_revision) or 0
             if revision > member.revision:
                 files = (f"{path}/member/snap/db" for path in (host.data_dir, other))
                 command = host.command_from_here(command_line("ls", "-l", *files))
