@@ -37,13 +37,14 @@ def start():
 
 def follow():
     """Make this process read and wait for the skipping clock."""
+    from balsad.client import loops
     from balsad.server.env.real import RealClock
 
     offset, _Poll.fifo = _open()
     Path("/proc/self/comm").write_bytes(_PROCESS_NAME)
     time.monotonic = lambda: _real_monotonic() + offset[0]
     time.sleep = lambda seconds: _Poll().poll(1000 * seconds)
-    RealClock.monotonic = staticmethod(time.monotonic)
+    RealClock.monotonic, loops.monotonic = staticmethod(time.monotonic), time.monotonic
     select.poll, selectors.DefaultSelector, threading.Event = _Poll, _Selector, _Event
 
 
