@@ -6,7 +6,7 @@ at its normal speed as long as any thread can run.
     skipper process   finds no runnable thread in /proc -> adds SKIP_S to the shared offset -> writes to the FIFO
     waiting thread    wakes through the FIFO -> computes its remaining time again
 
-A process that does not follow the clock, such as a shell or the rehearsal of an upgrade, prevents skipping.
+A process that does not follow the clock, such as `sleep` or the rehearsal of an upgrade, prevents skipping.
 """
 
 import mmap
@@ -119,7 +119,7 @@ def _read(path):
 
 
 def _is_idle():
-    """The children of PID 1 that do not follow the clock only wait for requests."""
+    """The children of PID 1 that do not follow the clock only wait for requests, and shells for other processes."""
     with suppress(FileNotFoundError, ProcessLookupError):
         for pid in reversed(os.listdir("/proc")):
             if not pid.isdecimal() or int(pid) == os.getpid():
@@ -127,7 +127,8 @@ def _is_idle():
             for thread in os.listdir(f"/proc/{pid}/task"):
                 name, _, fields = _read(f"/proc/{pid}/task/{thread}/stat").rpartition(b") ")
                 state, parent = fields.split()[:2]
-                if state != b"Z" and (state != b"S" or not (name.endswith(_PROCESS_NAME) or parent == b"1")):
+                may_wait = name.endswith((_PROCESS_NAME, b"(sh")) or parent == b"1"
+                if state != b"Z" and (state != b"S" or not may_wait):
                     return False
         return True
     return False

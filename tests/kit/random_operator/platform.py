@@ -5,6 +5,7 @@ import json
 import os
 import re
 from contextlib import contextmanager, suppress
+from functools import cache
 from pathlib import Path
 from unittest.mock import patch
 
@@ -16,6 +17,7 @@ from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
 from balsad.balsadm.hosts.transport import machine, ssh
+from balsad.balsadm.hosts.transport.connection import ConnectionPool
 from balsad.balsadm.hosts.transport.interface import Transport
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 
@@ -78,6 +80,11 @@ class ThreadHosts:
         return root
 
 
+@cache
+def _shells(*command):
+    return ConnectionPool(command)
+
+
 class _Transport(Transport):
     @classmethod
     def reaches(cls, address):
@@ -85,6 +92,10 @@ class _Transport(Transport):
 
     def command(self):
         return ["nsenter", "-m", "-t", (self.hosts.root(self.address) / "pid").read_text(), "sh"]
+
+    def call(self, request):
+        """Starting a shell would cost more than most scripts."""
+        return _shells(*self.command()).call(request)
 
     def prepare(self, script, *, as_root):
         # The files are in memory, and `sync` would wait for all disks of the machine.
