@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
 _PORT_TIMEOUT_S: Final = 1.5
 _RETRY_S: Final = 0.1
+_TOKEN_S: Final = 1.0
+_LOGIN_S: Final = 3.0
+_RANGE: Final = "/etcdserverpb.KV/Range"
 _ALARM: Final = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(\w+)")
 _NO_LEADER: Final = "etcdserver: no leader"
 _LEARNER: Final = "etcdserver: rpc not supported for learner"
@@ -104,8 +107,7 @@ async def read_linearizably(client: Client, timeout_s: float) -> Read:
     request = RangeRequest(key=PROBE_KEY.encode(), count_only=True)
     while True:
         try:
-            path = "/etcdserverpb.KV/Range"
-            await client.channel.unary(path, request, RangeResponse, deadline=deadline, require_leader=True)
+            await client.channel.unary(_RANGE, request, RangeResponse, deadline=deadline, require_leader=True)
         except RequestError as error:
             if error.text == _NO_LEADER:
                 return Read.NO_LEADER
@@ -139,6 +141,20 @@ async def reach(client: Client, timeout_s: float, *, patience_s: float = 0.0) ->
             if client.loop.time() >= end or _is_tls_error(error.__cause__):
                 raise
         await sleep(client.loop, _RETRY_S)
+    if client.channel.token and len(client.endpoints) == 1:
+        await _replace_foreign_token(client, timeout_s)
+
+
+async def _replace_foreign_token(client: Client, timeout_s: float) -> None:
+    """etcd holds a request until it has applied the log index in its token. Another history may never reach that."""
+    channel, request = client.channel, RangeRequest(key=PROBE_KEY.encode(), count_only=True, serializable=True)
+    deadline = channel.deadline(min(timeout_s, _TOKEN_S))
+    try:
+        await channel.unary(_RANGE, request, RangeResponse, deadline=deadline, require_leader=True)
+    except RequestError as error:
+        if error.code == Code.DEADLINE_EXCEEDED and channel.authenticate is not None:
+            with suppress(RequestError):  # the caller's own request shows what is wrong
+                await channel.authenticate(channel.deadline(min(timeout_s, _LOGIN_S)))
 
 
 def why_unreachable(cause: BaseException) -> str:
