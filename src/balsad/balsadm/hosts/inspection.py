@@ -240,7 +240,13 @@ class _Inspection:
         if on_same_port := [server for server in named if ports & _ports(server.peer_urls)]:
             return on_same_port
         self._single(named)
-        return [server for server in named if not any(server.is_origin_of(other) for other in servers if other.pid)]
+        stopped = [server for server in named if not any(server.is_origin_of(other) for other in servers if other.pid)]
+        return [server for server in stopped if not self._has_data_of_another(server)]
+
+    def _has_data_of_another(self, server: EtcdServer) -> bool:
+        if not (server.data_dir and self.member_id):
+            return False
+        return member_id_in_wal(machine_of(self.configured), server) not in ("", self.member_id)
 
     def _belongs_to_distribution(self, matches: Sequence[EtcdServer]) -> bool:
         """An unused unit may have the same address. A process or a WAL shows that the member is a separate etcd."""

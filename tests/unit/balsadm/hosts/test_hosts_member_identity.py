@@ -9,6 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from balsad import testing
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.members import MemberStatus
@@ -109,3 +110,24 @@ def test_the_choice_between_a_record_and_a_reinstalled_cluster_ignores_their_ind
     assert newest([reinstalled, single]) == reinstalled
     assert newest([reinstalled, single], "1") == single
     assert newest([reinstalled, larger]) == larger
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("peer_port", "is_selected"), [(2380, True), (2480, False)])
+def test_a_stopped_namesake_with_other_data_is_the_moved_member_only_on_its_port(peer_port, is_selected, tmp_path):
+    with testing.Member(data_dir=str(tmp_path / "events")):
+        pass
+    namesake = EtcdServer(
+        name="m1",
+        endpoints=(),
+        peer_urls=(f"http://old:{peer_port}",),
+        data_dir=str(tmp_path / "events"),
+        unit="events.service",
+    )
+    moved = KnownMember(name="m1", id="abc", peer_urls=("http://new:2380",))
+
+    with described_hosts(namesake):
+        installation = inspect_installation(moved, {}, has_new_address=True)
+
+    assert installation.server == (namesake if is_selected else None)
+    assert is_selected or installation.problem.id == "data-of-others"

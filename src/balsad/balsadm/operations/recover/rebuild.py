@@ -304,6 +304,8 @@ class RebuildPlanner:
 
     def _find_host(self, member: KnownMember) -> MemberHost:
         settings, request = self.session.connection.host_settings(member.name), self.request
+        recorded = {known.name: known.id for listed in self.session.recorded[-1:] for known in listed.members}
+        member = replace(member, id=member.id or recorded.get(member.name, ""))  # --members names no IDs
         installation = inspect_installation(member, settings, has_new_address=bool(request.members.members))
         try:
             return installation.require_control(
