@@ -37,6 +37,9 @@ OUTAGE_SEEDS = {
     "lost-host": 7,
     "restore-drops-a-user": 10,
     "lost-majority-without-records": 12,
+    "two-histories-with-authentication": 20,
+    "settings-lack-the-member-with-the-data": 66,
+    "second-rebuild-with-the-first-endpoints": 68,
     "new-address-beside-a-neighbour-of-the-same-name": 266,
     "new-address-of-the-only-member-without-records": 255,
 }

@@ -6,6 +6,7 @@ operator reads from the top, and takes the first command whose condition is true
     --gone NAME, member remove NAME     that host is lost for good, or was replaced by a blank one
     NAME=ADDRESS, NAME --to ADDRESS     that host has a new address, which fills the placeholder
     NAME=HOST                           that host is lost, and there is a blank or spare one
+    --endpoints URL                     a member runs there that balsadm does not know
     --from NAME, --keep NAME            that member has the history that the applications use
 """
 
@@ -60,6 +61,8 @@ class Facts:
     """While two clusters serve: the members of the one that the applications use."""
     spare: str = ""
     """The address of an unused host."""
+    endpoint: str = ""
+    """The client URL of a running member."""
     causes: list = field(default_factory=list)
 
     @property
@@ -74,6 +77,8 @@ class Facts:
         for name in sorted(self.lost):
             if address := self.blank.get(name, self.spare):
                 command = re.sub(rf"\b({name}(?:=| --host[ =]))HOST\b", rf"\g<1>{address}", command)
+        if self.endpoint:
+            command = command.replace("recover --endpoints URL", f"recover --endpoints {self.endpoint}")
         if re.search(f"{_PLACEHOLDER}|{_OUTSIDE_THE_TEST}", command):
             return ""
         return command if self._is_true(command) else ""

@@ -451,6 +451,7 @@ class RandomOperator:
         arguments = shlex.split(line)[1:]
         spares = sorted(self.hosts.keys() - self.used)
         self.facts.spare = self.hosts[spares[0]].address if spares else ""
+        self.facts.endpoint = next(map(self._known_client_url, self.oracle.processes()), "")
         result = self._run([*arguments, "--yes"] if advice.asks_for_confirmation(arguments) else arguments)
         is_incomplete = any(finding["id"] == "arguments" for finding in result.output.get("findings", ()))
         is_rejected = is_incomplete or not (result.output or result.code == KILLED)
@@ -536,8 +537,9 @@ class RandomOperator:
             self._write_if_possible(self._step_start)
 
     def _write_if_possible(self, moment):
-        running = sorted(moment.voters & moment.processes.keys())
-        if len(running) >= majority(len(moment.voters)):
+        voters = self.facts.in_use or moment.voters
+        running = sorted(voters & moment.processes.keys())
+        if len(running) >= majority(len(voters)):
             with suppress(RequestFailed):
                 self.oracle.write(moment.processes[running[0]].address, 1)
 

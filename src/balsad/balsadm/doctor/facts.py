@@ -62,6 +62,11 @@ class MemberFacts:
     """Bounds of its clock minus this machine's monotonic clock; only comparable between members."""
 
     @property
+    def has_id(self) -> bool:
+        """False if only settings name it."""
+        return self.id != "0"
+
+    @property
     def responds(self) -> bool:
         return self.role != "no-answer"
 

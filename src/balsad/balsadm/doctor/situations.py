@@ -439,7 +439,10 @@ class _Table:
             command, facts = command_line("balsadm", *restore), {"revision": saved}
             otherwise = _recover("--from", "FILE", *gone)
             return Situation(id="backup-only", command=command, otherwise=otherwise, action=restore, facts=facts)
-        return Situation(id="no-data", command=_recover("--from", "FILE", *gone), question=Question.SOURCE)
+        is_from_settings = not any(member.has_id for member in self.facts.members)
+        otherwise = _recover("--endpoints", "URL") if is_from_settings else ""
+        command = _recover("--from", "FILE", *gone)
+        return Situation(id="no-data", command=command, otherwise=otherwise, question=Question.SOURCE)
 
     # ---- with a quorum
 

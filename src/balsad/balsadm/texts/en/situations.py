@@ -110,6 +110,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.backup-only": "The backups reach revision {revision}, and no member has usable data beyond that. Restore them:",
     "otherwise.backup-only": "If you have a newer snapshot file: {command}",
     "situation.no-data": "No member has data, and no backup is known. Name a snapshot file, a backup or a copied data directory:",
+    "otherwise.no-data": "This member list comes from the settings, which lack members that were added later. If there is such a member, it may have the data. Give its client URL: {command}",
     "situation.forced": "{members} still has force-new-cluster set, which removes all other members at each start. Remove that setting:",
     "situation.full": "Compact and defragment it:",
     "situation.corrupt": "The alarm names no member. Compare the members' hashes, and replace the one that differs:",

@@ -110,6 +110,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.backup-only": "备份可恢复到修订版本 {revision}，且没有成员拥有比它更新的可用数据。请恢复备份：",
     "otherwise.backup-only": "如果你有更新的快照文件：{command}",
     "situation.no-data": "没有成员拥有数据，也没有已知的备份。请指定快照文件、备份或复制出来的数据目录：",
+    "otherwise.no-data": "此成员列表来自配置，其中没有后来加入的成员。如果有这样的成员，它可能还有数据。请给出它的客户端 URL：{command}",
     "situation.forced": "{members} 仍设置了 force-new-cluster，每次启动都会移除所有其他成员。请删除该设置：",
     "situation.full": "请压缩并整理碎片：",
     "situation.corrupt": "该告警没有指明成员。请比较各成员的哈希，并替换不一致的成员：",
