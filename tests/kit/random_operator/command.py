@@ -8,7 +8,6 @@ import gc
 import json
 import multiprocessing
 import os
-import pkgutil
 import signal
 import socket
 import sys
@@ -19,7 +18,6 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from unittest.mock import patch
 
-import balsad.balsadm
 from balsad.balsadm.cli.app import run
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.journal import END, PLAN, Journal
@@ -76,12 +74,7 @@ class Result:
 
 
 def preload():
-    modules = [module.name for module in pkgutil.walk_packages(balsad.balsadm.__path__, "balsad.balsadm.")]
-    unused = (".ui", ".demo", ".zh", ".sftp", ".objects", ".s3_listing")
-    needed = [name for name in modules if not any(part in name for part in unused)]
-    needed += [f"balsad.client.{name}" for name in ("cluster", "continuity", "lease", "maintenance", "watch")]
-    needed += [f"balsad.server.{name}" for name in ("embed", "offline.restore", "offline.new_member")]
-    _FORKS.set_forkserver_preload([__name__, "balsad.base.tls.client", "encodings.idna", "_strptime", *needed])
+    _FORKS.set_forkserver_preload([__name__, *shortcuts.modules_to_preload()])
 
 
 def run_balsadm(workstation, arguments, on_event):

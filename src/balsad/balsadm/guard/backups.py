@@ -112,7 +112,7 @@ class Backups:
             status, behind_s = archiver.status(), max(behind_s, _SEGMENTS_BEHIND * archiver.segment_s)
             if archiver.is_standby:
                 self._current_at = now
-                self.forget_failures((_BACKUP,) if self._tests_for_active else (_BACKUP, _RESTORE_TEST))
+                self.forget_failures((_BACKUP, _VERIFICATION) if self._tests_for_active else _REMEDIES)
             elif status.works and status.behind_s < behind_s:
                 self._current_at = now - status.behind_s
         failure = self._continuous.failure(min(behind_s, _FAILURE_S))

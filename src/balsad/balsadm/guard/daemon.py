@@ -159,9 +159,8 @@ class Guard:
 
     def _with_own_alerts(self, result: CheckResult, known: Sequence[Alert]) -> CheckResult:
         """Add what `doctor` cannot know."""
-        own = [*self._backups.alerts(result.now), *self._actions.failures, *self._actions.obstacles]
-        if all(alert.id != COPY_FAILING for alert in result.found):
-            own += self._copies.alerts(result.now)
+        own = [*self._backups.alerts(result.now), *self._copies.alerts(result.now)]
+        own += [*self._actions.failures, *self._actions.obstacles]
         if (error := self._config.error) is not None:
             texts = self._context.text
             text = texts("finding.guard-config", reason=problem_text(texts, error))
@@ -179,7 +178,9 @@ class Guard:
             found = [replace(one, severity=ERROR) if one.id in _NO_BACKUPS else one for one in result.found]
             result = replace(result, found=found)
         own_alerts = checks.for_cluster(self._context, (alert for alert in own if alert.key not in symptoms))
-        return replace(result, found=[*result.found, *own_alerts], symptoms=result.symptoms | symptoms)
+        # About the second target, this guard's own error says more than the warning of `doctor`.
+        alerts = {alert.key: alert for alert in (*result.found, *own_alerts)}
+        return replace(result, found=list(alerts.values()), symptoms=result.symptoms | symptoms)
 
     def _refresh_sheet(self) -> None:
         session = self._context.session

@@ -41,6 +41,8 @@ class ContinuousBackup:
         self._stop = threading.Event()
         self._reconfigure = threading.Event()
         self._is_archiving = False
+        self._has_backup_failed = False
+        """It outlives the archiver, whose successor may find that no full backup is due."""
         self._failures: dict[type[events.Failure], tuple[float, Problem]] = {}
         """Since when reading or storing has failed, and why. The dictionary is replaced, never changed."""
         self._inputs: object = None
@@ -115,6 +117,10 @@ class ContinuousBackup:
         return archiver
 
     def _listen(self, event: events.Event) -> None:
+        if isinstance(event, events.BackupNotDue) and not self._has_backup_failed:
+            return
+        if isinstance(event, events.BackupFailed | events.BackupFinished | events.BackupNotDue):
+            self._has_backup_failed = isinstance(event, events.BackupFailed)
         failures = dict(self._failures)
         if isinstance(event, events.Interrupted | events.TargetUnavailable):
             since_s, _ = failures.get(type(event), (time.monotonic(), None))

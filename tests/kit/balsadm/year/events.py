@@ -10,7 +10,7 @@ from pathlib import Path
 from balsad.balsadm.backup.packing import new_identity
 from balsad.errors import RequestError
 from tests.kit.balsadm.model.checks import require
-from tests.kit.balsadm.year.site import PATIENCE_S, TARGETS, Site
+from tests.kit.balsadm.year.site import MAX_LAG_S, PATIENCE_S, TARGETS, Site
 from tests.kit.waiting import wait_for_success
 
 Event = Callable[[Site], None]
@@ -142,7 +142,7 @@ def _begin(site: Site) -> None:
     site.member.put("/state", "production")
     first, second = site.new_machine(), site.new_machine()
     flags = site.connection_flags(site.member)
-    site.protect(first, *flags, "--copy", TARGETS[1], "--encrypt", "--max-lag", "300ms")
+    site.protect(first, *flags, "--copy", TARGETS[1], "--encrypt", f"--max-lag={MAX_LAG_S}s")
     site.keep_key_of(first)
     site.protect(second, *flags, *(["--identity", site.give_key(second)] if site.chance.random() < 0.5 else []))
 

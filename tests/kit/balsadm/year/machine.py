@@ -6,6 +6,7 @@ boundary of the guard's child commands, and shortens minutes to seconds.
 
 from __future__ import annotations
 
+import gc
 import json
 import multiprocessing
 import os
@@ -38,6 +39,7 @@ from balsad.balsadm.texts import Texts
 from balsad.ctl.console import Console
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 from tests.kit.balsadm.model.hosts import InProcessDrill
+from tests.kit.random_operator.shortcuts import modules_to_preload, use_small_wal_segments
 
 GUARD_TIMINGS = history.Timings(look_s=1.5, second_look_s=0.7, behind_s=4.0)
 ARCHIVER_TIMINGS = {
@@ -56,9 +58,7 @@ ARCHIVER_TIMINGS = {
 BACKUP_CHECKS = [id for id, check in CHECKS.items() if check.needs == (BACKUPS,)]
 
 _processes = multiprocessing.get_context("forkserver")
-_processes.set_forkserver_preload(
-    [__name__, "balsad.balsadm.cli.repair.restore", "balsad.balsadm.cli.backup.backups", "pyrage"]
-)
+_processes.set_forkserver_preload([__name__, "pyrage", *modules_to_preload()])
 
 
 class Bucket(DirectoryTarget):
@@ -90,6 +90,8 @@ def _simulate(directory: Path, environ: dict[str, str], systemctl: Callable[...,
         keys = objects.s3_options(name, settings, environ)["credential_provider"]()
         return Bucket(directory.parent, name, keys["secret_access_key"])
 
+    gc.freeze()  # A collection would copy all pages of the fork server.
+    use_small_wal_segments()
     os.environ.clear()
     os.environ.update(environ, BALSAD_CONFIG=f"{directory}/clusters.toml", BALSAD_STATE_DIR=f"{directory}/state")
     sys.argv[0] = sys.executable

@@ -22,6 +22,7 @@ from tests.kit.waiting import WaitTimeout, wait_until
 
 TARGETS = ("s3://first", "s3://second")
 PATIENCE_S = 120.0
+MAX_LAG_S = 0.3
 _REMEDIES_MAX = 4
 
 
@@ -29,7 +30,7 @@ class TlsMember(Member):
     """A member with the certificate of its site."""
 
     def __init__(self, site: Site, name: str, *flags: str, data_dir: str = "") -> None:
-        flags = ("--strict-reconfig-check=false", "--heartbeat-interval=100", "--election-timeout=2000", *flags)
+        flags = ("--strict-reconfig-check=false", "--bcrypt-cost=4", "--election-timeout=2000", *flags)
         data_dir = data_dir or str(site.directory / f"{name}.etcd")
         super().__init__(*flags, name=name, data_dir=data_dir, users={"root": site.password})
         self._certificates = site.certificates
@@ -165,6 +166,7 @@ class Site:
         """The errors that were sent instead; none if the write was restored."""
         value = f"production-{next(self.numbers)}"
         self.member.put("/state", value)
+        time.sleep(2 * MAX_LAG_S)  # Until then, an earlier alert says nothing about this write.
         pending, since = list(TARGETS), time.time()
 
         def outcome() -> Any:

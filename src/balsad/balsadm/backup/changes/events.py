@@ -169,7 +169,7 @@ class BackupFailed(Failure):
 
 @dataclass(frozen=True)
 class BackupNotDue(Event):
-    """After `BackupFailed`, no full backup is missing: none was due, or another process has taken it."""
+    """A check has found no full backup missing: none was due, or another process has taken it."""
 
     ID = "backup-not-due"
 

@@ -104,7 +104,6 @@ class Scheduler:
         """The recipients of this scheduler's last backup: another host with others must not cause endless backups."""
         self._is_stopped = False
         self._is_delete_refused = False
-        self._has_failed = False
         self._next_backup_s = 0.0
         self._retry_s = self._timings.backup_retry_s
         self._wake = threading.Event()
@@ -143,7 +142,6 @@ class Scheduler:
             except (Problem, OSError) as error:
                 if isinstance(error, OSError):
                     error = Problem("system", path=error.filename or "", reason=reason(error))
-                self._has_failed = True
                 self._emit(events.BackupFailed(error))
                 pause_s = self._back_off()
             self._wake.wait(pause_s)
@@ -184,9 +182,8 @@ class Scheduler:
         if cause := cause or (BackupCause.KEY if self._needs_backup.is_set() else None):
             pause_s = self._next_backup_s - time.monotonic()
             return pause_s if pause_s > 0 else self._take_backup(stored, cause)
-        if self._has_failed:
-            self._has_failed, self._retry_s = False, self._timings.backup_retry_s
-            self._emit(events.BackupNotDue())
+        self._retry_s = self._timings.backup_retry_s
+        self._emit(events.BackupNotDue())
         self._verify_chain(stored)
         try:
             self._remove_expired(history, stored, now_ms - int(self._options.keep_s * 1000))
@@ -228,7 +225,7 @@ class Scheduler:
         if not new_backups:
             return self._back_off()  # Another process may still be taking it.
         self._emit(events.BackupFinished(new_backups[0].name, new_backups[0].manifest.revision))
-        self._saved_keys, self._has_failed = keys, False
+        self._saved_keys = keys
         self._needs_backup.clear()
         self._retry_s = self._timings.backup_retry_s
         self._next_backup_s = started_s + (self._timings.backup_pause_s if keys == self._keys else 0)

@@ -194,7 +194,9 @@ def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealt
         findings.append(Finding(id="recovery-sheet-stale", remedy=PROTECT, facts={"path": path}))
     # A running archiver knows why it is behind. Without one, `protect` starts one.
     remedy = "balsadm guard status" if any(guard.is_running(now) for guard in guards) else PROTECT
-    own = (replace(old, remedy=remedy) if old.id == "changes-behind" else old for old in health.findings)
+    own = [replace(old, remedy=remedy) if old.id == "changes-behind" else old for old in health.findings]
+    if generation.updates_for(own_table(settings)):  # It is this host's key that is wrong, not that of the backups.
+        own = [old for old in own if old.facts.get("cause") != "other-key"]
     return replace(health, guards=tuple(guards), findings=(*own, *findings))
 
 
