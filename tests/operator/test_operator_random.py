@@ -38,6 +38,7 @@ OUTAGE_SEEDS = {
     "restore-drops-a-user": 10,
     "lost-majority-without-records": 12,
     "two-histories-with-authentication": 20,
+    "password-missing-after-a-start": 50,
     "settings-lack-the-member-with-the-data": 66,
     "second-rebuild-with-the-first-endpoints": 68,
     "new-address-beside-a-neighbour-of-the-same-name": 266,

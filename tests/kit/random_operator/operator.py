@@ -488,9 +488,7 @@ class RandomOperator:
         self._end_step()
         if self.has_begun:
             self.record_claims(result)
-        # Without a subcommand, `recover` may need the operator after it has repaired something else.
-        has_paused = result.code == 3 and self.has_begun and advice.is_bare_recover(arguments)
-        if (result.code in (2, 3) and not has_paused) or "--dry-run" in arguments:
+        if result.code in (2, 3) or "--dry-run" in arguments:
             assert not self.has_begun, f"exit code {result.code} after the operation had begun"
             excused = self.unreliable | self.full_disks | self._crashing_hosts()
             changed = {item for item in self._fingerprint ^ self.oracle.fingerprint() if item[0] not in excused}

@@ -25,6 +25,8 @@ def of_plain(kind: type[T], value: object) -> T:
 
 
 def _convert(kind: Any, value: Any) -> Any:
+    if kind in (str, int, float, bool):
+        return kind(value)
     origin, inner = typing.get_origin(kind), typing.get_args(kind)
     if origin in (typing.Union, types.UnionType):  # X | None
         return None if value is None else _convert(inner[0], value)
@@ -36,7 +38,7 @@ def _convert(kind: Any, value: Any) -> Any:
     if origin is Sequence:
         return [_convert(inner[0], item) for item in value]
     if not is_dataclass(kind):
-        return kind(value) if kind in (str, int, float, bool) else value
+        return value
     kinds, needed = _fields(typing.cast(type, kind))
     present = value.keys()
     given = {name: _convert(field_kind, value[name]) for name, field_kind in kinds.items() if name in present}

@@ -41,12 +41,12 @@ from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 from tests.kit.balsadm.model.hosts import InProcessDrill
 from tests.kit.random_operator.shortcuts import modules_to_preload, use_small_wal_segments
 
-GUARD_TIMINGS = history.Timings(look_s=1.5, second_look_s=0.7, behind_s=4.0)
+GUARD_TIMINGS = history.Timings(look_s=2.5, second_look_s=0.7, behind_s=4.0)
 ARCHIVER_TIMINGS = {
-    "election_poll_s": 0.2,
+    "election_poll_s": 0.4,
     "takeover_s": 2.0,
     "pulse_s": 6.0,
-    "record_s": 2.0,
+    "record_s": 3.0,
     "retry_s": 0.2,
     "retry_s_max": 0.8,
     "drain_s": 1.0,
@@ -105,7 +105,7 @@ def _simulate(directory: Path, environ: dict[str, str], systemctl: Callable[...,
     known = {field.name for field in fields(Timings)}
     archiving.TIMINGS = timings = Timings(**{name: value for name, value in ARCHIVER_TIMINGS.items() if name in known})
     archiving.Timings = lambda **changes: replace(timings, **changes)
-    installation._POLL_S = continuous._POLL_S = 0.1
+    installation._POLL_S = continuous._POLL_S = 0.25
     daemon._RELOAD_S, daemon.record_samples, protect.ENCRYPTION_CHECK_S = 0.3, lambda *_: None, 1
 
 

@@ -41,6 +41,7 @@ _OWN_FLAGS: Final = ("gone", "from", "address")
 _PASSING: Final = ("partitioned", "lagging", "not-listening", "unexplained")
 """Situations that an election or a start also causes, for a few seconds."""
 _NEED_ROOT: Final = (("recover", "member"), ("recover", "space"), ("member", "remove"), ("member", "add"))
+_UNCHANGED: Final = (USAGE, REFUSED)
 _HOSTS_S: Final = 120.0
 
 
@@ -48,7 +49,14 @@ def run(context: Context) -> None:
     refuse_empty(context, "from")
     TIMING.load(os.environ)
     context.announce_cluster()
-    _Recovery(context).run()
+    recovery = _Recovery(context)
+    try:
+        recovery.run()
+    except Problem as problem:
+        if not (problem.id == "user-wanted" and recovery.is_interactive):  # it asks for the user, and starts again
+            problem.code = recovery.exit_code(problem.code)
+        raise
+    context.output.code = recovery.exit_code(context.output.code)
 
 
 def _parse_answers(context: Context) -> Answers:
@@ -94,6 +102,11 @@ class _Recovery:
             self._forget_answers(situation)
             report, situation = self._settled()
         self._finish(report)
+
+    def exit_code(self, code: int) -> int:
+        """A refusal says that nothing was changed, which is untrue after an earlier step."""
+        has_changed = any(step["code"] not in _UNCHANGED for step in self.steps)
+        return PARTLY if code in _UNCHANGED and has_changed else code
 
     # ---- survey
 
@@ -217,7 +230,7 @@ class _Recovery:
         self.output.report(replace(finding, otherwise=situation.otherwise))
         self.output.record_next([command for command in (situation.command, situation.otherwise) if command])
         is_refusal = not has_failed and bool(report.members)
-        self.output.code = (PARTLY if self.steps else REFUSED) if is_refusal else FAILED
+        self.output.code = REFUSED if is_refusal else FAILED
 
     def _finish(self, report: Report) -> None:
         self.output.result["situation"] = "healthy"
@@ -225,7 +238,7 @@ class _Recovery:
         self.output.report(*report.findings)
         say_redundancy(self.context, report)
         if self.answers.source and not self.has_used_source:
-            raise Problem("source-unused", code=PARTLY if self.steps else REFUSED, source=self.answers.source)
+            raise Problem("source-unused", code=REFUSED, source=self.answers.source)
         if not self.steps and not self.output.code:
             self.output.say("recover.nothing")
 
