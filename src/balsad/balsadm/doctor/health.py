@@ -199,7 +199,10 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
         gatherer.unread("backups", archive.target.url, sources.output.text.reason(problem.id, problem.facts))
         return
     gatherer.backups(health.backups[:BACKUPS_READ], health.target)
-    findings = (*health.findings, *gatherer.facts.backup_findings)
+    # An outdated policy is the same problem in both targets.
+    outdated = {finding.id for finding in health.findings} & {"policy-outdated"}
+    of_copy = (finding for finding in gatherer.facts.backup_findings if finding.facts.get("cause") not in outdated)
+    findings = (*health.findings, *of_copy)
     gatherer.facts = replace(gatherer.facts, backup_findings=findings, backup_health=health)
 
 

@@ -46,7 +46,7 @@ ARCHIVER_TIMINGS = {
     "election_poll_s": 0.4,
     "takeover_s": 2.0,
     "pulse_s": 6.0,
-    "record_s": 3.0,
+    "record_s": 2.0,
     "retry_s": 0.2,
     "retry_s_max": 0.8,
     "drain_s": 1.0,

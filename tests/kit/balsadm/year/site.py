@@ -184,7 +184,9 @@ class Site:
             raise Violation("wrong-advice", f"the cluster is healthy, and an alert advises {alert['remedy']}")
         machine = next((own for own in self.guarded if own.name == alert["about"]), sender)
         if "protect" in words:
-            self.run(machine, *words, "--yes")
+            if (answer := self.run(machine, *words, "--yes")).code:  # A second problem may be in its way.
+                for line in json.loads(answer.out).get("next", ())[:1]:
+                    self.run(machine, *shlex.split(line)[1:], "--yes")
         else:
             if words:
                 self.run(machine, *words)

@@ -168,8 +168,12 @@ def _log_in(context: Context) -> None:
         session.cluster_id()
     except Problem as problem:
         is_saved = connection.password and not context.given("password")
-        if problem.id != "wrong-password" or not is_saved or not (context.given("user") or sys.stdin.isatty()):
+        if problem.id != "wrong-password" or not is_saved:
             raise
+        if not (context.given("user") or sys.stdin.isatty()):
+            command = command_line("balsadm", "protect", "--user", connection.user_name)
+            context.output.note("protect.password-unasked", command=context.output.advice(command))
+            raise problem.suggest(command) from problem.__cause__
         context.output.note("protect.password-changed", user=connection.user_name)
         session.close()
         session.connection = connection.of_user(connection.user_name, "")

@@ -74,6 +74,7 @@ TEXTS: Final[dict[str, str]] = {
     "protect.step-new-key": "add a new encryption key to {path}, and encrypt for that key alone",
     "protect.step-outdate": "store the new policy; the guards on these hosts stand by until `balsadm protect` has run there: {hosts}",
     "protect.awaits-other": "The backups of {name} belong to another history. Waiting up to {seconds} s to see whether the guard on {host} still extends it.",
+    "protect.password-unasked": "If the password has been changed, this command asks for the new one: {command}",
     "protect.password-changed": "The saved password of {user} was rejected. Enter the current one.",
     "protect.not-withdrawn": "Warning: {url} still has the new policy, so guards with the earlier one stand by ({reason}). Run `balsadm protect` again when it can be written.",
     "protect.partners": "Guards on standby: {hosts}",
