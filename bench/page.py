@@ -28,8 +28,10 @@ OTHERS_MAX: Final = 0.2
 PAGE: Final = "docs/PERFORMANCE.md"
 CHART: Final = "docs/images/throughput.svg"
 READMES: Final = tuple(published.README_LABELS)
-LOAD_SHARE: Final = 0.5
-"""The share of a core that the sizing estimate gives to writes."""
+NODES_MAX: Final = 5000
+"""The largest cluster that Kubernetes supports."""
+SECONDS_MIN: Final = 15
+"""Shorter rounds of throughput do not repeat."""
 KUBERNETES_FIGURES: Final = (
     ("CPU time of the members, s", "cpu_s"),
     (f"the leader's CPU time per write, with {WRITES_IN_FLIGHT} writes in flight, µs", "leader_cpu_us"),
@@ -78,6 +80,9 @@ class Run:
         for condition in ("commit", "interpreter"):
             if len(values := {row["conditions"][condition] for row in self.rows}) > 1:
                 raise RunError(f"the results are from several {condition}s: {'; '.join(sorted(values))}")
+        for line in (*published.ONE_MEMBER, *published.THREE_MEMBERS):
+            if self.conditions(line)["seconds"] < SECONDS_MIN:
+                raise RunError(f"{line.cell}: measure it with --seconds {SECONDS_MIN} or more")
 
     def sizes(self, line: Line) -> list[dict[str, Row]]:
         """A cell's rows by build, for each number of pods that it was measured with."""
@@ -246,9 +251,9 @@ def _sizing(run: Run) -> str:
     rows = [
         ["Writes per second that one core serves", _rough(writes_per_s), f"1 s divided by {_number(ours)} µs"],
         [
-            "Nodes whose writes one core serves",
-            _rough(writes_per_s * LOAD_SHARE / per_node),
-            f"{LOAD_SHARE * 100:g} % of that rate, at the model's {per_node:g} writes per second for each node",
+            f"Share of that core for the writes of {NODES_MAX:,} nodes, the most that Kubernetes supports",
+            f"{_rough(100 * NODES_MAX * per_node / writes_per_s)} %",
+            f"At the model's {per_node:g} writes per second for each node",
         ],
         [
             "Cores per member from which etcd is likely to be faster",
@@ -263,8 +268,8 @@ on a core as fast as this machine's.
 {markdown_table(["Estimate for the compiled build", "Value", "Method"], rows)}
 
 They assume that the disk and the network keep up, that balsad uses one core, and that etcd spreads its work evenly over
-all cores. Lists and further API servers can limit a cluster earlier, and Kubernetes supports 5,000 nodes. A member also
-needs page cache for its database; otherwise [the disk limits it](#tested-size)."""
+all cores. Lists and further API servers also need CPU time. A member needs page cache for its database;
+otherwise [the disk limits it](#tested-size)."""
 
 
 def _describe_pods(rows_by_build: dict[str, Row]) -> str:
@@ -287,11 +292,13 @@ def _value_tables(run: Run) -> dict[str, list[Table]]:
     latencies.append(Comparison(published.FAILOVER.label, run.results(published.FAILOVER), "pause_s"))
     maintenance = [Comparison(line.label, run.results(line), "seconds") for line in published.MAINTENANCE]
     maintenance.insert(1, Comparison("anonymous memory after the start, MiB", run.results(published.START), "anon_mib"))
+    small_writes = [Comparison(line.label, run.results(line), "peak_anon_mib") for line in published.SMALL_WRITES]
     pauses = [Comparison(line.label, run.results(line), "longest_ms") for line in published.PAUSES]
     return {
         "kubernetes": [
             _figure_table(line.label, run.results(line), KUBERNETES_FIGURES) for line in published.KUBERNETES
         ],
+        "memory": [Table("Peak anonymous memory under small writes, MiB", small_writes)],
         "restart": [Table(published.RESTART.label, restarts)],
         "latency": [Table("Latency", latencies)],
         "stress": [
@@ -308,7 +315,11 @@ def _throughput_tables(run: Run) -> list[Table]:
     return [
         Table(title, [Comparison(f"{line.label}, {unit}", run.results(line), figure) for line in lines])
         for title, lines in (("One member", published.ONE_MEMBER), ("Three members", published.THREE_MEMBERS))
-        for unit, figure in (("requests per s", "per_s"), ("microseconds of CPU per request", "cpu_us"))
+        for unit, figure in (
+            ("requests per s", "per_s"),
+            ("microseconds of CPU per request", "cpu_us"),
+            ("anonymous memory afterwards, MiB", "anon_mib"),
+        )
     ]
 
 
@@ -354,7 +365,6 @@ def _readme_parts(run: Run, labels: Readme) -> dict[str, str]:
     ratios = [[_ratio(result, 1) for result in load] for load in loads]
     return {
         "kubernetes": table(*labels.kubernetes, values, figures["cpu_s"]),
-        "sizing": labels.sizing.format(cores=_cores_for_etcd(run)),
         "throughput": table(*labels.throughput, ratios, loads[0][0]),
     }
 

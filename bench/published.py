@@ -65,16 +65,19 @@ KUBERNETES: Final = (
     Line("Kubernetes 1.34", "kubernetes: kube-apiserver 1.34, three members"),
     Line("Kubernetes 1.38", "kubernetes: kube-apiserver 1.38, three members"),
 )
+SMALL_WRITES: Final = (
+    Line("one member", "memory: 1,000 small puts per second, one member"),
+    Line("each of three members", "memory: 1,000 small puts per second, three members"),
+)
 RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -9")
 STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
 
 
 class Readme(NamedTuple):
-    """The labels of a README's two tables, each with its heading first, and its sentence about sizing."""
+    """The labels of a README's two tables, each with its heading first."""
 
     kubernetes: tuple[tuple[str, ...], tuple[str, ...]]
     throughput: tuple[tuple[str, ...], tuple[str, ...]]
-    sizing: str
 
 
 README_KUBERNETES: Final = ("write_p99_ms", "cpu_s", "leader_cpu_us")
@@ -91,7 +94,6 @@ README_LABELS: Final = {
             ),
         ),
         (("Load, median of {rounds} runs (range)", "Uncompiled", "Compiled"), tuple(line.label for line in README)),
-        "By [estimate](docs/PERFORMANCE.md#sizing), etcd serves more writes with {cores} or more cores per member.",
     ),
     "README.zh.md": Readme(
         (
@@ -103,10 +105,11 @@ README_LABELS: Final = {
             ),
         ),
         (("负载，{rounds} 次运行的中位数（范围）", "未编译", "已编译"), ("put", "读取单个键", "通过 TLS 的 put")),
-        "据[估算](docs/PERFORMANCE.md#sizing)，每个成员有 {cores} 个或更多核心时，etcd 能处理更多这类写入。",
     ),
 }
 
 CELLS: Final = frozenset(
-    line.cell for line in (*ONE_MEMBER, *THREE_MEMBERS, FAILOVER, *PAUSES, *MAINTENANCE, *KUBERNETES, RESTART, STRESS)
+    line.cell
+    for lines in (ONE_MEMBER, THREE_MEMBERS, PAUSES, MAINTENANCE, KUBERNETES, SMALL_WRITES, (FAILOVER, RESTART, STRESS))
+    for line in lines
 )

@@ -3,6 +3,7 @@
 Both repair the same failure of three members of real etcd on systemd hosts, over real ssh. The clock stops when every
 affected member serves the last key; for a backup, when the command ends. Each result is printed as soon as it is
 known: as a line of JSON on standard output, and as text on standard error. It needs root, systemd and sshd.
+With --pods, the members are those of a StatefulSet instead (recovery_pods.py).
 """
 
 from __future__ import annotations
@@ -17,17 +18,15 @@ import sys
 import tempfile
 import time
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from dataclasses import asdict, dataclass
-from datetime import date
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Final
 
-from bench import contenders
+from bench import contenders, recovery_pods
 from bench.connection import LoadError
 from bench.contenders import COMPILED, ROOT, UNCOMPILED
-from bench.recovery_site import DATA_DIR, Site, open_site, serves, write_snapshot
+from bench.recovery_cost import Cost, measure_command, print_result
+from bench.recovery_site import DATA_DIR, Site, open_site, serves_at, write_snapshot
 from tests.judges import newest
 from tests.kit.hosts.systemd_hosts import SystemdHost
 from tests.kit.processes import sandbox
@@ -42,25 +41,10 @@ _RECOVER_ROWS: Final = {
 }
 """The script's procedure, the number of members that keep their data, and the arguments of `balsadm recover`."""
 _MAIN: Final = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
-_POLL_S: Final = 0.1
-_SERVICE_S: Final = 600.0
 _NOTICED_S: Final = 3.0
 """Until the other members have noticed a failure."""
 _CONNECTED_S: Final = 6.0
 """etcd accepts a change of members only after its peers have been connected for 5 s."""
-
-
-@dataclass(slots=True)
-class Cost:
-    """Memory, disk and CPU time are those of the operator's machine. Traffic is that between all machines."""
-
-    service_s: float = 0.0
-    end_s: float = 0.0
-    sent_until_service_bytes: int = 0
-    sent_bytes: int = 0
-    memory_bytes: int = 0
-    disk_bytes: int = 0
-    cpu_s: float = 0.0
 
 
 class Benchmark:
@@ -123,83 +107,11 @@ class Benchmark:
         self._site.erase(lost)
         if 0 < len(lost) < len(self._site.hosts):
             time.sleep(_NOTICED_S)
-        os.sync()
         # A read that waits at a survivor would delay its stop, so the lost members are asked first.
         affected = self._site.hosts[::-1] if len(lost) > 1 else lost
-        cost, log = Cost(), self._site.directory / "command.log"
-        sent_before, began = _sent_bytes(), time.monotonic()
-        with log.open("wb") as output, ThreadPoolExecutor(1) as pool:
-            process = subprocess.Popen(
-                command, cwd=self._work, env=self._environment(), stdin=subprocess.DEVNULL, stdout=output, stderr=output
-            )
-
-            def await_service() -> None:
-                while not all(map(serves, affected)):
-                    if process.returncode or (cost.end_s and time.monotonic() > began + cost.end_s + _SERVICE_S):
-                        raise LoadError(f"the members do not serve after {shlex.join(command)}:\n{log.read_text()}")
-                    time.sleep(_POLL_S)
-                cost.service_s, cost.sent_until_service_bytes = time.monotonic() - began, _sent_bytes() - sent_before
-
-            service = pool.submit(await_service)
-            while not (ended := os.wait4(process.pid, os.WNOHANG))[0]:
-                cost.memory_bytes = max(cost.memory_bytes, _resident_bytes(process.pid))
-                cost.disk_bytes = max(cost.disk_bytes, _allocated_bytes(self._work))
-                time.sleep(_POLL_S)
-            process.returncode = os.waitstatus_to_exitcode(ended[1])
-            cost.end_s, cost.cpu_s = time.monotonic() - began, ended[2].ru_utime + ended[2].ru_stime
-            service.result()
-        if process.returncode:
-            raise LoadError(f"{shlex.join(command)} failed with exit code {process.returncode}:\n{log.read_text()}")
-        with (self._site.directory.parent / "commands.log").open("a") as logs:
-            logs.write(f"$ {shlex.join(command)}\n{log.read_text()}")
-        cost.sent_bytes = _sent_bytes() - sent_before
-        if not lost:
-            cost.service_s, cost.sent_until_service_bytes = cost.end_s, cost.sent_bytes
-        return cost
-
-
-def _sent_bytes() -> int:
-    """What the operator's machine has sent to the bridge, and what the bridge has received from the hosts."""
-    total = 0
-    for line in Path("/proc/self/net/dev").read_text().splitlines()[2:]:
-        device, *counters = line.replace(":", " ").split()
-        if device == "bridge0":
-            total += int(counters[8])
-        elif device.startswith("far-"):
-            total += int(counters[0])
-    return total
-
-
-def _resident_bytes(pid: int, parent_command: bytes = b"") -> int:
-    """Of a process and all its descendants. Until a new process executes its program, it has its parent's memory."""
-    with suppress(OSError):  # it has exited
-        command = Path(f"/proc/{pid}/cmdline").read_bytes()
-        pages = 0 if command == parent_command else int(Path(f"/proc/{pid}/statm").read_text().split()[1])
-        lists = [path.read_text() for path in Path(f"/proc/{pid}/task").glob("*/children")]
-        children = sum(_resident_bytes(int(child), command) for child in " ".join(lists).split())
-        return pages * os.sysconf("SC_PAGE_SIZE") + children
-    return 0
-
-
-def _allocated_bytes(directory: Path) -> int:
-    total = 0
-    for above, _, names in os.walk(directory):
-        for name in names:
-            with suppress(OSError):  # it has been removed
-                total += 512 * os.lstat(os.path.join(above, name)).st_blocks
-    return total
-
-
-def is_within_bound(by_hand_s: float, balsadm_s: float) -> bool:
-    return balsadm_s <= 1.5 * by_hand_s + 5
-
-
-def _describe(cost: Cost) -> str:
-    return (
-        f"serves after {cost.service_s:.1f} s, ends after {cost.end_s:.1f} s, {cost.cpu_s:.1f} s of CPU,"
-        f" sent {cost.sent_until_service_bytes >> 20} MiB until service and {cost.sent_bytes >> 20} MiB in all,"
-        f" memory {cost.memory_bytes >> 20} MiB, disk {cost.disk_bytes >> 20} MiB"
-    )
+        has_service = (lambda: all(serves_at(host.address) for host in affected)) if lost else None
+        log = self._site.directory.parent / "commands.log"
+        return measure_command(command, self._work, self._environment(), log, has_service)
 
 
 def _run_size(options: argparse.Namespace) -> None:
@@ -208,26 +120,24 @@ def _run_size(options: argparse.Namespace) -> None:
     os.environ["PATH"] = f"{etcd}:{os.environ['PATH']}"
     snapshot = directory / "snapshot.db"
     write_snapshot(snapshot, int(gib * 2**30))
-    commit = subprocess.run(["git", "-C", ROOT, "rev-parse", "--short=8", "HEAD"], capture_output=True, text=True)
-    conditions = {"commit": commit.stdout.strip(), "date": f"{date.today()}", "etcd": etcd.name}
     with open_site(directory, etcd, max(2 << 30, int(gib * 2**31))) as site:
         benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot)
         for row in (row for row in ROWS if row in (options.row or ROWS)):
-            by_hand, ours = benchmark.measure(row)
-            result = {"row": row, "gib": gib, "build": options.build, "by_hand": asdict(by_hand), "ours": asdict(ours)}
-            print(json.dumps(result | {"conditions": conditions}), flush=True)
-            bound = "within" if is_within_bound(by_hand.service_s, ours.service_s) else "OUTSIDE"
-            lines = (
-                f"{row}, {gib:g} GiB, {options.build}: {ours.service_s / by_hand.service_s:.2f}x, {bound} the bound",
-                f"  by hand: {_describe(by_hand)}",
-                f"  balsadm: {_describe(ours)}",
-            )
-            print("\n".join(lines), file=sys.stderr, flush=True)
+            print_result(row, gib, options.build, etcd.name, *benchmark.measure(row))
+
+
+def _run_in_pods(options: argparse.Namespace) -> None:
+    """On the Kubernetes node. Raises LoadError."""
+    (gib,), build = options.gib, f"{options.build}{recovery_pods.IN_PODS}"
+    with recovery_pods.open_benchmark(Path(options.inside), shlex.split(options.balsadm), gib) as benchmark:
+        for row in (row for row in recovery_pods.ROWS if row in (options.row or ROWS)):
+            print_result(row, gib, build, benchmark.release, *benchmark.measure(row))
 
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.recovery", description=__doc__)
     parser.add_argument("--gib", type=float, action="append", help="database size; repeatable (default: 0.4 and 4)")
+    parser.add_argument("--pods", action="store_true", help="in a StatefulSet, beside kubectl (default size: 1 GiB)")
     parser.add_argument("--row", choices=ROWS, action="append", help="repeatable (default: all)")
     parser.add_argument("--build", default=COMPILED, help=f"{COMPILED}, {UNCOMPILED}, or the label of --balsadm")
     parser.add_argument("--balsadm", help="the command of an installed balsadm, in place of the checkout's")
@@ -244,13 +154,14 @@ def _run(options: argparse.Namespace) -> int:
     if options.balsadm is None and options.build not in (COMPILED, UNCOMPILED):
         raise LoadError(f"--build {options.build} needs --balsadm")
     balsadm = options.balsadm or shlex.join([*contenders.balsad(options.build).program.command[:-2], "-c", _MAIN])
-    for gib in options.gib or (0.4, 4.0):
+    for gib in options.gib or ((1.0,) if options.pods else (0.4, 4.0)):
         with tempfile.TemporaryDirectory(prefix="recovery-", dir=options.directory) as directory:
             site, log = Path(directory, "site").absolute(), Path(directory, "commands.log")
             site.mkdir()
             flags = [f"--inside={site}", f"--gib={gib}", f"--build={options.build}", f"--balsadm={balsadm}"]
-            flags += [f"--row={row}" for row in options.row or ()]
-            code = subprocess.run([*sandbox.INTO, sys.executable, "-m", "bench.recovery", *flags], cwd=ROOT).returncode
+            flags += [*(f"--row={row}" for row in options.row or ()), *(["--pods"] if options.pods else [])]
+            with recovery_pods.node(Path(directory, "node")) if options.pods else nullcontext(sandbox.INTO) as enter:
+                code = subprocess.run([*enter, sys.executable, "-m", "bench.recovery", *flags], cwd=ROOT).returncode
             if options.log and log.exists():
                 with open(options.log, "a") as file:
                     file.write(log.read_text())
@@ -264,7 +175,7 @@ def main(arguments: Sequence[str]) -> int:
     try:
         if options.inside is None:
             return _run(options)
-        _run_size(options)
+        (_run_in_pods if options.pods else _run_size)(options)
     except LoadError as error:
         print(f"bench.recovery: {error}", file=sys.stderr)
         return 1

@@ -70,7 +70,8 @@ def _cells(label: str, runs: Sequence[Row]) -> list[str]:
 
     ratios = [run["ours"]["service_s"] / run["by_hand"]["service_s"] for run in runs]
     ratio = with_range(statistics.median(ratios), ratios, "{:.2f}".format, "x")
-    sizes = [pair("sent_bytes", 2**30, 1), pair("memory_bytes", 2**20, 0), pair("disk_bytes", 2**30, 1)]
+    traffic = pair("sent_bytes", 2**30, 1) if runs[0]["ours"]["sent_bytes"] else "not measured"
+    sizes = [traffic, pair("memory_bytes", 2**20, 0), pair("disk_bytes", 2**30, 1)]
     return [label, str(len(runs)), pair("service_s", 1, 1), ratio, pair("end_s", 1, 1), *sizes]
 
 
@@ -85,10 +86,11 @@ def _tables(results: Results) -> str:
     conditions = [row["conditions"] for rows in results.values() for runs in rows.values() for row in runs]
     if len(commits := {condition["commit"] for condition in conditions}) > 1:
         raise RunError(f"the results are from several commits: {', '.join(sorted(commits))}")
-    parts = ["The figures come from commit `{commit}` on {date}, with etcd {etcd}.".format(**conditions[0])]
+    parts = ["The figures come from commit `{commit}` on {date}.".format(**conditions[0])]
     for build, gib in sorted(results, key=lambda key: (key[0] != COMPILED, key[0], -key[1])):
         rows = (_cells(label, results[build, gib][row]) for row, label in LABELS.items() if row in results[build, gib])
-        parts.append(markdown_table([f"{gib:g} GiB, {build}", *_COLUMNS], rows))
+        etcd = next(iter(results[build, gib].values()))[0]["conditions"]["etcd"]
+        parts.append(markdown_table([f"{gib:g} GiB, etcd {etcd}, {build}", *_COLUMNS], rows))
     return "\n\n".join(parts)
 
 

@@ -10,6 +10,7 @@ It exists only inside a sandbox of the test kit.
 from __future__ import annotations
 
 import hashlib
+import itertools
 import json
 import os
 import random
@@ -79,25 +80,28 @@ class Site:
             host.run(f"rm -rf {DATA_DIR}/member.* {DATA_DIR}.old", timeout_s=600)
 
 
-def serves(host: SystemdHost) -> bool:
+def serves_at(address: str) -> bool:
     """Whether a linearizable read at the member finds the last key."""
     try:
-        with closing(HTTPConnection(host.address, 2379, timeout=2)) as connection:
+        with closing(HTTPConnection(address, 2379, timeout=2)) as connection:
             connection.request("POST", "/v3/kv/range", json.dumps({"key": b64encode(LAST_KEY).decode()}))
             return b'"kvs"' in connection.getresponse().read()
     except (OSError, HTTPException):
         return False
 
 
-def write_snapshot(path: Path, size_bytes: int) -> None:
-    """A snapshot of about this size, with values of 10 kB that compress to about a quarter."""
-    chance = random.Random(1)
+def values(chance: random.Random) -> Iterator[bytes]:
+    """Endless values of 10 kB that compress to about a quarter."""
     words = [chance.randbytes(6).hex() for _ in range(3000)]
-    texts = [" ".join(chance.choices(words, k=700)).encode() for _ in range(500)]
+    for text in itertools.cycle([" ".join(chance.choices(words, k=700)).encode() for _ in range(500)]):
+        yield chance.randbytes(400).hex().encode() + text
+
+
+def write_snapshot(path: Path, size_bytes: int) -> None:
+    """A snapshot of about this size."""
 
     def changes() -> Iterator[tuple[bytes, bytes]]:
-        for number in range(size_bytes // _ROW_BYTES):
-            yield key_of(number), chance.randbytes(400).hex().encode() + texts[number % len(texts)]
+        yield from zip(map(key_of, range(size_bytes // _ROW_BYTES)), values(random.Random(1)), strict=False)
         yield LAST_KEY, b"1"
 
     write_db(path, changes())

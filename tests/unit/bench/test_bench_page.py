@@ -13,7 +13,7 @@ from bench.figures import FIGURES, Row
 from bench.report import json_line
 from bench.run import describe_conditions, parse_arguments, select_cells
 
-CONDITIONS = describe_conditions(parse_arguments([]))
+CONDITIONS = describe_conditions(parse_arguments(["--seconds=15"]))
 
 
 def result(cell: str, build: str, ours: float, **conditions: object) -> str:
@@ -62,8 +62,7 @@ def test_sizing_follows_from_the_cost_per_write() -> None:
     run = page.Run([*complete_run(), result(published.KUBERNETES[0].cell, "compiled", 40.0)])
 
     values = [line.split(" | ")[1] for line in page.render_parts(run)["sizing"].splitlines() if line.startswith("| ")]
-    assert values[1:] == ["25,000", "50,000", "3"]
-    assert "3 or more cores per member" in page.render(run, ROOT)["README.md"]
+    assert values[1:] == ["25,000", "5 %", "3"]
 
 
 def test_leads_of_etcd_and_other_tables_show_the_range() -> None:
@@ -107,6 +106,13 @@ def test_page_lists_lower_rates_and_higher_costs_as_leads_of_etcd() -> None:
     [lead] = [line for line in lines if line.endswith("| compiled | 50 | 100 |")]
     assert published.ONE_MEMBER[0].label in lead
     assert "| Kubernetes 1.38: p99 of writes, ms | compiled | 880 | 100 |" in lines
+    assert "| One member: put, 100 clients, anonymous memory afterwards, MiB | compiled | 880 | 100 |" in lines
+    assert "| Peak anonymous memory under small writes, MiB: one member | compiled | 880 | 100 |" in lines
+
+
+def test_short_rounds_are_refused() -> None:
+    with pytest.raises(page.RunError, match="--seconds 15"):
+        page.Run([*complete_run(), result(published.PUT.cell, "uncompiled", 1.0, seconds=1)])
 
 
 def test_row_without_a_sample_is_refused() -> None:

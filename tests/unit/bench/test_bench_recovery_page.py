@@ -8,11 +8,12 @@ import pytest
 from bench import recovery, recovery_page
 from bench.contenders import ROOT
 from bench.page import PAGE, READMES, RunError
+from bench.recovery_cost import Cost
 
 
 def result(row: str, gib: float = 4.0, commit: str = "abc", seconds: float = 77) -> str:
-    ours = recovery.Cost(service_s=seconds, end_s=90, sent_bytes=16 << 30, memory_bytes=300 << 20, disk_bytes=4 << 30)
-    by_hand = recovery.Cost(service_s=88, end_s=80, sent_bytes=12 << 30, memory_bytes=30 << 20)
+    ours = Cost(service_s=seconds, end_s=90, sent_bytes=16 << 30, memory_bytes=300 << 20, disk_bytes=4 << 30)
+    by_hand = Cost(service_s=88, end_s=80, sent_bytes=12 << 30, memory_bytes=30 << 20)
     fields = {"row": row, "gib": gib, "build": "compiled", "ours": asdict(ours), "by_hand": asdict(by_hand)}
     return json.dumps(fields | {"conditions": {"commit": commit, "date": "2026-01-01", "etcd": "3.7.5"}})
 
