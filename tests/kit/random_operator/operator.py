@@ -494,7 +494,8 @@ class RandomOperator:
             changed = {item for item in self._fingerprint ^ self.oracle.fingerprint() if item[0] not in excused}
             assert not changed, f"exit code {result.code}, but these have changed: {changed}"
         elif result.code != KILLED and "--yes" in arguments and (self.has_begun or result.code in (0, 4)):
-            self._is_unfinished = result.code == 4
+            # Without a subcommand, `recover` also exits with 4 if it needs the operator after a finished repair.
+            self._is_unfinished = result.code == 4 and (self._is_unfinished or not advice.is_bare_recover(arguments))
         self._is_unfinished |= RESUME in result.output.get("next", ())
         if not self.facts.stale:
             self.oracle.check_single_cluster()

@@ -211,11 +211,12 @@ class ThreadHost:
         command("iptables", "-w", action, "INPUT", *rule.split(), "--reject-with", "icmp-host-unreachable")
 
     def make_blank(self):
+        """The program stays, as on a spare host: it is a script, which balsadm would not copy."""
         self.kill()
         if self.read(FSTAB):
             self._mount_data_disk("umount", "--no-mtab", self.data_dir)
             self.write(FSTAB, "")
-        for path in OWN_DIRECTORIES:
+        for path in set(OWN_DIRECTORIES) - {"/opt"}:
             subprocess.run(["find", self.path(path), "-mindepth", "1", "-delete"], capture_output=True)
         assert not self.has_data() and not self.member.files()
 
