@@ -180,6 +180,61 @@ def copied_settings(operator):
     assert subcommands(recover(operator)) == [""]
 
 
+def causes(output):
+    """The ID of the evidence about each member that is down."""
+    return [item["facts"].get("evidence", {}).get("id") for item in output["findings"] if item["id"] == "member-down"]
+
+
+def lost_settings(operator):
+    """The units of a majority have no flags any more. Their data is intact, so no rebuild may be advised."""
+    units = {host.name: host.run(f"cat {UNIT}") for host in operator.cluster.members[1:]}
+    for host in operator.cluster.members[1:]:
+        operator.installation.stop(host)
+        host.write(UNIT, f"[Service]\nWorkingDirectory=/proc\nExecStart={operator.installation.program}\n")
+        host.run("systemctl daemon-reload; systemctl start etcd", check=False)
+    output = recover(operator, code=3)
+    assert (output["result"]["situation"], causes(output).count("settings-lost")) == ("blocked", 2)
+    assert on_host(operator.cluster.members[1], "recover")["result"]["situation"] == "not-startable"
+    for host in operator.cluster.members[1:]:
+        host.write(UNIT, units[host.name])
+        host.run("systemctl daemon-reload")
+    assert subcommands(recover(operator)) == [""]
+
+
+def broken_program(operator):
+    host, program = operator.cluster.members[-1], operator.installation.program
+    operator.installation.stop(host)
+    host.run(f"mv {program} {program}.whole")
+    for content in (f"head -c 8000000 {program}.whole", "echo '<html>Not Found</html>'"):
+        host.run(f"{content} > {program} && chmod 755 {program}")
+        assert causes(recover(operator, code=3)) == ["program-broken"]
+    host.run(f"mv {program}.whole {program}")
+    assert subcommands(recover(operator)) == [""]
+
+
+def wrong_peer_urls(operator):
+    """The member list leads to the client ports, which shows only at the next start."""
+    cluster, first = operator.cluster, operator.cluster.members[0]
+    listed = cluster.etcdctl(first, "member", "list").splitlines()
+    for host in cluster.members:
+        (line,) = (line for line in listed if host.address in line)
+        cluster.etcdctl(first, "member", "update", line.partition(",")[0], f"--peer-urls={client_url(host)}")
+    for host in cluster.members:
+        cluster.etcdctl(host, "get", "applied")
+    for host in cluster.members:
+        operator.installation.stop(host)
+    assert causes(recover(operator, code=3)) == ["peer-url-unserved"] * 3
+    recover(operator, "quorum", "--members=" + ",".join(f"{h.name}=https://{h.address}:2380" for h in cluster.members))
+
+
+def deleted_logs(operator):
+    """A cleanup job has struck all hosts, and so far only one member has been restarted."""
+    for host in operator.cluster.members:
+        host.run(f"rm {operator.installation.data_dir}/member/wal/*.wal")
+    operator.installation.stop(operator.cluster.members[-1])
+    assert subcommands(recover(operator)) == ["recover member"] * 3
+
+
 def mistyped_peer_port(operator):
     cluster = operator.cluster
     first, host = cluster.members[0], cluster.members[-1]

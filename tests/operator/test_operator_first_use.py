@@ -24,6 +24,8 @@ def test_doctor_names_the_members_while_they_run_and_while_all_are_stopped(name,
         pytest.param("truncated_logs+restarted_empty+other_data_dir+cloned_data", marks=soak),
         pytest.param("copied_settings+mistyped_peer_port+second_failure", marks=soak),
         pytest.param("all_on_empty_directories+forced_new_cluster", marks=soak),
+        pytest.param("lost_settings+broken_program+wrong_peer_urls", marks=soak),
+        pytest.param("deleted_logs+all_on_empty_directories", marks=soak),
         pytest.param("rolled_back+full_database+lost_majority+no_data+new_addresses", marks=soak),
     ],
 )

@@ -41,6 +41,7 @@ OUTAGE_SEEDS = {
     "password-missing-after-a-start": 50,
     "settings-lack-the-member-with-the-data": 66,
     "second-rebuild-with-the-first-endpoints": 68,
+    "initial-cluster-names-a-removed-member": 132,
     "new-address-beside-a-neighbour-of-the-same-name": 266,
     "new-address-of-the-only-member-without-records": 255,
 }

@@ -21,7 +21,7 @@ from balsad.balsadm.cli.tree import make_root
 from balsad.ctl.command import UnknownCommandError
 
 DOCTOR = "balsadm doctor"
-_PROGRAM = r"(?:sudo )?(?:balsadm|systemctl|ssh|mount) "
+_PROGRAM = r"(?:sudo )?(?:balsadm|systemctl|ssh(?! is )|mount) "
 _COMMAND = re.compile(rf"`({_PROGRAM}[^`]+)`|(?:^[ \t]*(?:\$ )?|: +)({_PROGRAM}[^`\n]+)$", re.MULTILINE)
 _END_OF_COMMAND = r"\s\s| #|(?<!\.)\.(?: |$)"  # a second column, a comment or a full stop
 _PLACEHOLDER = r"(?<![\w$-])[A-Z][A-Z_]+(?![\w=])|\.\.\.|<\w+>"
@@ -85,6 +85,7 @@ class Facts:
 
     def _is_true(self, command):
         declared_lost = _values(command, "--gone[ =]") | _values(command, r"member remove (?:--\S+ )*")
+        declared_lost = {f"m{name[-1]}" if name.startswith("10.0.0.") else name for name in declared_lost}
         if not declared_lost <= self.lost or _values(command, "--(?:from|keep)[ =]") & self.stale:
             return False
         if not {move.partition("=")[0] for move in _values(command, "--move[ =]")} <= self.moved.keys() | self.lost:

@@ -1,6 +1,7 @@
 """The doctor: present and impending problems of a cluster. `health.examine` is the entry point.
 
-survey.py        the members, from their API and their hosts; with rivals.py, host_evidence.py and evidence.py
+survey.py        the members, from their API and their hosts; with rivals.py and evidence.py
+host_evidence.py what one host shows; with obstacles.py, nearby_data.py and member_log.py
 situations.py    the table from those facts to the way out
 health.py        gathers the facts that the requested checks need, and runs the checks
 facts.py         the facts, as plain values

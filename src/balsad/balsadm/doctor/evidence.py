@@ -84,6 +84,10 @@ class HostEvidence:
     """The host's addresses, only if it no longer has the one at which the member listens."""
     forces_new_cluster: bool = False
     """Whether its next start would remove all other members."""
+    deleted_path: str = ""
+    """The db file or the log of a serving member, if that was deleted since its start."""
+    recreation: str = ""
+    """The balsadm command that recreates it."""
     logs_rejection: bool = False
     """Whether its log says that a peer's certificate is from an unknown CA."""
     has_bad_certificate: bool = False

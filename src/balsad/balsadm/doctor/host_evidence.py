@@ -6,8 +6,6 @@ now; otherwise the member counts as one that has failed, and starting it again s
 
 from __future__ import annotations
 
-import ipaddress
-import posixpath
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -16,29 +14,26 @@ from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.doctor import obstacles
 from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence, Obstacle
 from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.doctor.member_log import MemberDiagnosis, diagnose_member
+from balsad.balsadm.doctor.nearby_data import data_nearby, data_without_settings, with_later_data
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files, nonempty_directories
-from balsad.balsadm.hosts.evidence import NotInstalled, member_id_in_wal
+from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses, port_conflicts
+from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
-from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.mounts import check_mounts
 from balsad.balsadm.hosts.network import assigned_addresses
-from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_rejoins
+from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files, require_rejoins
 from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing, machine_of
 from balsad.balsadm.operations.engine.installed_program import require_program
 from balsad.balsadm.operations.engine.positions import read_positions
-from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_in
 
@@ -53,9 +48,6 @@ _OF_SETTINGS: Final = frozenset(
 )
 _OF_CERTIFICATES: Final = frozenset({"certificate-expired", "certificate-names"})
 _REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
-_FULL_BYTES: Final = 1 << 20
-_WAL_SEGMENT_BYTES: Final = 64_000_000
-"""etcd preallocates one, so it can fail for lack of space while less than this is free."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -108,14 +100,17 @@ class HostExaminer:
             evidence = self._unexamined(installation, installation.problem)
             if evidence.access is HostAccess.UNCLEAR and member.health is Health.UNSTARTED and not host.pod:
                 evidence = replace(evidence, obstacle=self._other_peer_url(member, host))
+            elif evidence.access is HostAccess.BLANK or installation.problem.id == "data-of-others":
+                is_down = member.health in (Health.STOPPED, Health.DOWN)
+                evidence = replace(evidence, obstacle=data_without_settings(member, host) if is_down else None)
             return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
         evidence = HostEvidence(access=HostAccess.EXAMINED, host=host.place, is_pod=bool(host.pod))
-        evidence = replace(evidence, data_dir=host.data_dir, obstacle=_unmounted(installation))
+        evidence = replace(evidence, data_dir=host.data_dir, obstacle=obstacles.unmounted(installation))
         evidence = replace(evidence, forces_new_cluster=forces_new_cluster(installation))
         evidence = replace(evidence, installed_name="" if installation.server is None else installation.server.name)
         if diagnosis is None:
             if self.reads_data and not host.pod and installation.server is not None:
-                evidence = _with_later_data(evidence, member, host, installation.server)
+                evidence = _with_deleted_files(with_later_data(evidence, member, host), installation)
             return Visit(evidence=replace(evidence, is_running=True), installation=installation)
         if diagnosis.error and not diagnosis.state:
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
@@ -125,7 +120,7 @@ class HostExaminer:
             is_running=is_running,
             has_failed=diagnosis.is_fatal,
             has_failed_on_settings=diagnosis.is_fatal and diagnosis.message_id in _OF_SETTINGS,
-            reason=diagnosis.log_line if diagnosis.is_fatal else "",
+            reason=diagnosis.log_line or diagnosis.state if diagnosis.is_fatal else "",
             log_command=diagnosis.log_command,
             logs_rejection=diagnosis.message_id == "authority-unknown" and "client endpoint" not in diagnosis.log_line,
             has_bad_certificate=diagnosis.message_id in _OF_CERTIFICATES,
@@ -165,22 +160,25 @@ class HostExaminer:
         if host.pod:  # its files and its network are not reached without starting a helper
             return evidence
         is_repairable = evidence.data in (DataState.DAMAGED, DataState.OUTDATED)  # moving it aside may free the disk
-        obstacle = None if is_repairable else _full_disk(host, is_logged=message == "disk-full")
+        obstacle = None if is_repairable else obstacles.full_disk(host, is_logged=message == "disk-full")
         if obstacle is None and not evidence.is_running:
             if addresses := self._lost_address(installation):
                 if any(hostname_of(url) in addresses for url in member.peer_urls):  # the host has not moved
-                    return replace(evidence, obstacle=_other_settings(member, installation))
+                    return replace(evidence, obstacle=obstacles.other_settings(member, installation))
                 return replace(evidence, addresses=addresses)
-            obstacle = (
-                _taken_port(installation, message) or _foreign_owner(host, message) or self._setting(installation)
-            )
+            obstacle = obstacles.taken_port(installation, message) or obstacles.foreign_owner(host, message)
+            obstacle = obstacle or self._setting(installation)
+            if obstacle is None and evidence.data is DataState.PRESENT:
+                obstacle = obstacles.broken_program(installation)
+        if obstacle is None and (evidence.is_running or evidence.data is DataState.PRESENT) and not member.leader_id:
+            obstacle = obstacles.unserved_peer_url(member, installation, is_running=evidence.is_running)
         return replace(evidence, obstacle=obstacle)
 
     def _with_data(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost, message: str) -> HostEvidence:
         if not host.pod:
             evidence = self._read_files(evidence, member, host)
             if evidence.data in (DataState.MISSING, DataState.DAMAGED) and not evidence.revision:
-                evidence = replace(evidence, other_data_dir=_data_nearby(host))
+                evidence = replace(evidence, other_data_dir=data_nearby(host))
         if evidence.data in (DataState.PRESENT, DataState.UNKNOWN) and message in _OF_DAMAGE | _OF_OUTDATED_DATA:
             data = DataState.DAMAGED if message in _OF_DAMAGE else DataState.OUTDATED
             return replace(evidence, data=data, reason=self.texts(f"means.{message}"))
@@ -218,9 +216,9 @@ class HostExaminer:
         server, host = installation.server, installation.host
         if server is None or not supervisor_of(host).runs_on_host(server):
             return ()
-        listened = [address for address, _ in listen_addresses(server) if _is_global(address)]
+        listened = [address for address, _ in listen_addresses(server) if obstacles.is_global(address)]
         assigned = assigned_addresses(machine_of(host)) if listened else []
-        return () if set(listened) <= set(assigned) else tuple(filter(_is_global, assigned))
+        return () if set(listened) <= set(assigned) else tuple(filter(obstacles.is_global, assigned))
 
     def _other_peer_url(self, member: MemberFacts, host: MemberHost) -> Obstacle | None:
         """A server on the host that is set up for this cluster, at another peer URL than the member was added with."""
@@ -258,16 +256,18 @@ def is_about_other_certificate(diagnosis: MemberDiagnosis, peer_hosts: frozenset
     return "on client endpoint" in diagnosis.log_line
 
 
+def _with_deleted_files(evidence: HostEvidence, installation: Installation) -> HostEvidence:
+    try:
+        require_intact_files(installation)
+    except Problem as problem:
+        if problem.id != "files-deleted":
+            raise
+        return replace(evidence, deleted_path=str(problem.facts["path"]), recreation=str(problem.facts["command"]))
+    return evidence
+
+
 def _is_unreachable(installation: Installation) -> bool:
     return isinstance(installation.problem, HostUnreachable) and not installation.host.pod
-
-
-def _is_global(text: str) -> bool:
-    """Whether it is an IP address at which other hosts can reach this one."""
-    with suppress(ValueError):
-        address = ipaddress.ip_address(text)
-        return not (address.is_loopback or address.is_unspecified or address.is_link_local)
-    return False
 
 
 def _unreached(host: MemberHost, reason: str, *, is_up: bool) -> HostEvidence:
@@ -278,86 +278,6 @@ def _unreached(host: MemberHost, reason: str, *, is_up: bool) -> HostEvidence:
     elif is_up or _HOST_IS_UP.search(reason):
         access = HostAccess.DENIED
     return HostEvidence(access=access, host=host.place, reason=reason.rstrip("."), command=command)
-
-
-def _data_nearby(host: MemberHost) -> str:
-    """Another data directory where an edited `data-dir` setting, or that of a package, would have left it."""
-    own = host.data_dir.rstrip("/")
-    places = [posixpath.dirname(own), f"{own}/default", f"{own}/default.etcd", "/var/lib/etcd"]
-    logs = [f"{place}/member/wal" for place in dict.fromkeys(places) if place != own]
-    return "".join(nonempty_directories(machine_of(host), logs)[:1]).removesuffix("/member/wal")
-
-
-def _with_later_data(evidence: HostEvidence, member: MemberFacts, host: MemberHost, server: EtcdServer) -> HostEvidence:
-    """If all members are pointed at empty directories, they found a healthy cluster with the same IDs and no keys."""
-    with suppress(Problem):  # the directory is no part of the member
-        if member.revision and (other := _data_nearby(host)):
-            # It may belong to another member on this host, which has applied more since this one was asked.
-            if member_id_in_wal(machine_of(host), replace(server, data_dir=other, wal_dir="")) != member.id:
-                return evidence
-            revision = read_db(replace(host, data_dir=other), plausible_revision) or 0
-            if revision > member.revision:
-                files = (f"{path}/member/snap/db" for path in (host.data_dir, other))
-                command = host.command_from_here(command_line("ls", "-l", *files))
-                return replace(evidence, other_data_dir=other, other_revision=revision, command=command)
-    return evidence
-
-
-def _other_settings(member: MemberFacts, installation: Installation) -> Obstacle:
-    server, host = installation.server, installation.host
-    assert server is not None
-    listened = dict.fromkeys(address for address, _ in listen_addresses(server) if _is_global(address))
-    facts = {"name": server.name, "listened": ", ".join(listened), "url": member.peer_urls[0], "source": server.source}
-    return Obstacle(id="other-settings", command=supervisor_of(host).log_command(), facts=facts)
-
-
-def _unmounted(installation: Installation) -> Obstacle | None:
-    host = installation.host
-    check = check_mounts(host)
-    if not check.missing:
-        return None
-    first = check.missing[0]
-    facts = {"path": first.point, "source": first.source, "origin": first.origin}
-    if installation.running is None:
-        return Obstacle(id="unmounted", command=check.command, facts=facts)
-    command = " && ".join(filter(None, [supervisor_of(host).stop_command(), check.command]))
-    return Obstacle(id="unmounted-running", command=command, facts=facts)
-
-
-def _full_disk(host: MemberHost, *, is_logged: bool) -> Obstacle | None:
-    for path in filter(None, (host.data_dir, host.wal_dir)):
-        free = free_bytes(machine_of(host), path)
-        if free is not None and free < (2 * _WAL_SEGMENT_BYTES if is_logged else _FULL_BYTES):
-            command = host.command_from_here(command_line("df", "-h", path))
-            return Obstacle(id="disk-full", command=command, facts={"path": path, "free": humanize_bytes(free)})
-    return None
-
-
-def _taken_port(installation: Installation, message: str) -> Obstacle | None:
-    host, server = installation.host, installation.server
-    if server is None or not supervisor_of(host).runs_on_host(server):
-        return None
-    for conflict in port_conflicts(find_installed(host, with_containers=False)):
-        if conflict.member.server.data_dir == server.data_dir:
-            finding = conflict.finding
-            return Obstacle(id="second-etcd", command=host.command_from_here(finding.remedy), facts=finding.facts)
-    for address, number in listen_addresses(server) if message == "address-in-use" else ():
-        place = f"[{address}]:{number}" if ":" in address else f"{address}:{number}"
-        if machine_of(host).can_connect(f"//{place}"):
-            command = host.command_from_here(command_line("ss", "-ltnp", "sport", "=", str(number)))
-            return Obstacle(id="port-taken", command=command, facts={"address": place})
-    return None
-
-
-def _foreign_owner(host: MemberHost, message: str) -> Obstacle | None:
-    if message not in ("data-dir-not-accessible", "file-not-accessible") or not host.user:
-        return None
-    for path in filter(None, (host.data_dir, host.wal_dir)):
-        if has_foreign_files(machine_of(host), path, host.user):
-            owner = host.user if ":" in host.user else f"{host.user}:"
-            command = host.command_from_here(command_line("chown", "-R", owner, path))
-            return Obstacle(id="ownership", command=command, facts={"path": path, "user": host.user})
-    return None
 
 
 def closed_peer_port(member: MemberFacts, own: Visit, others: Sequence[Visit]) -> Obstacle | None:

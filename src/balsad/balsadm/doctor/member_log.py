@@ -14,6 +14,7 @@ from balsad.balsadm.base.redaction import redact_log
 from balsad.balsadm.doctor.log_ranking import find_last_error
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.supervisors.interface import MemberState
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.texts import Note, Texts
@@ -69,9 +70,17 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
         state = supervisor.state()
         diagnosis = replace(diagnosis, state=_safe(state.description), running=state.running)
         diagnosis = replace(diagnosis, log_command=supervisor.log_command())
-        return with_log(diagnosis, supervisor.log(_LOG_LINES))
+        diagnosis = with_log(diagnosis, supervisor.log(_LOG_LINES))
+        return diagnosis if diagnosis.running or diagnosis.log_line else _with_last_exit(diagnosis, state)
     except Problem as problem:
         return replace(diagnosis, error=_safe(texts.reason(problem.id, problem.facts)))
+
+
+def _with_last_exit(diagnosis: MemberDiagnosis, state: MemberState) -> MemberDiagnosis:
+    """A member that is killed, or never gets to run, logs nothing. A timeout is no error of its own."""
+    description = ", ".join(filter(None, (diagnosis.state, state.last_exit)))
+    is_fatal = state.exit_message_id not in ("", "unit-timeout")
+    return replace(diagnosis, state=description, message_id=state.exit_message_id, is_fatal=is_fatal)
 
 
 def with_log(diagnosis: MemberDiagnosis, lines: Sequence[str]) -> MemberDiagnosis:

@@ -28,6 +28,7 @@ The rows that match are returned in this order, and the first is the way out:
     without-data         data is missing, damaged, outdated or divergent            recover member
     absent, blank        the host is unreachable, or has no etcd                    --gone MEMBER
     (one row for each remaining condition, none of which changes data by itself)
+    files-deleted        a serving member's db file or log was deleted              recover member, recover space
     replacement          a lost member was removed, and its new host is known       member add
     removed              this machine's member is not in the member list            recover member
     healthy, unexplained no other row matches
@@ -37,6 +38,7 @@ A way out that depends on a fact that only the operator knows has a `Question`, 
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -475,6 +477,10 @@ class _Table:
             elif condition is Condition.ZOMBIE:  # recovering it would overwrite the member that took its place
                 command = self.facts.etcdctl("member", "remove", member.id)
                 yield Situation(id="zombie", members=(member.id,), command=command)
+        for member in (member for member in self.having(Condition.SERVING) if member.host.deleted_path):
+            command, facts = member.host.recreation, {"path": member.host.deleted_path, "host": member.host.host}
+            action = tuple(shlex.split(command)[1:])
+            yield Situation(id="files-deleted", members=(member.name,), command=command, action=action, facts=facts)
         yield from self.unlisted()
 
     def unstarted(self, member: MemberFacts) -> Situation:
@@ -517,4 +523,5 @@ def _probe(member: MemberFacts) -> str:
 
 
 def url_test_command(url: str) -> str:
-    return f"curl -v --max-time 5 {quote(url.rstrip('/') + '/version')}"
+    """It tests the network, not the certificates."""
+    return f"curl -v{'k' if url.startswith('https') else ''} --max-time 5 {quote(url.rstrip('/') + '/version')}"

@@ -18,6 +18,11 @@ def nonempty_directories(machine: Machine, paths: Sequence[str]) -> list[str]:
     return machine.run(_SCRIPT.call("nonempty_directories", *paths)).splitlines()
 
 
+def usual_data_dirs(machine: Machine) -> list[str]:
+    """Those that have a WAL, in the places where packages and guides put them."""
+    return machine.run(_SCRIPT.call("usual_data_dirs")).splitlines()
+
+
 def free_bytes(machine: Machine, path: str) -> int | None:
     """On the disk where a path is or would be; None if the host has no `df`."""
     free_kib = machine.run(_SCRIPT.call("free_kib", path))

@@ -37,6 +37,14 @@ def release_of_service(machine: Machine, path: str) -> Release | None:
     return release_of_program(machine, path) if is_program_file(path, head) else None
 
 
+def program_error(machine: Machine, path: str) -> str:
+    """Why a server's program file does not run; empty if it does, and for a start script, which is never run."""
+    head = machine.run(_SCRIPT.call("print_head", path)) if SERVER_NAME.fullmatch(os.path.basename(path)) else ""
+    if is_program_file(path, head):
+        return machine.run(_SCRIPT.call("version_error", path))
+    return "exec format error" if head and not head.startswith("#!") else ""
+
+
 def is_program_file(path: str, head: str) -> bool:
     """Whether a file that begins with `head` is no start script. balsadm has tried the releases that it installed."""
     return bool(_PROGRAM_FILE.search(head) or _INSTALLED.search(path))

@@ -110,12 +110,12 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
 
 
 def _start_obstacle(server: EtcdServer) -> Problem | None:
-    """Such as an environment file that was deleted."""
+    """Of a member whose settings name no URL. Its environment file may have been deleted or emptied."""
     try:
         supervisor_of(MemberHost(name=server.name, service=server.unit)).require_startable()
     except Problem as problem:
         return problem
-    return None
+    return None if os.path.isdir(f"{server.data_dir}/member") else Problem("unit-unconfigured", source=server.source)
 
 
 def _stored_members(server: EtcdServer) -> tuple[KnownMember, ...]:

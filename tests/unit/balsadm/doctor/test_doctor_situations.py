@@ -42,6 +42,10 @@ OTHER_STATES = {
     "short": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, log_end=(2, 20))),
     "long": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, log_end=(2, 30))),
     "forced": (Health.HEALTHY, replace(EXAMINED, is_running=True, forces_new_cluster=True)),
+    "unlogged": (
+        Health.HEALTHY,
+        replace(EXAMINED, is_running=True, deleted_path="/data/member/wal", recreation="balsadm recover member m3"),
+    ),
     "rekeyed": (Health.STOPPED, HostEvidence(access=HostAccess.CHANGED_KEY, command="ssh-keygen -R host")),
     "k3s": (Health.STOPPED, HostEvidence(access=HostAccess.UNMANAGED, reason="k3s")),
     "cut-off": (Health.PARTITIONED, replace(EXAMINED, is_running=True)),
@@ -52,11 +56,11 @@ OTHER_STATES = {
 
 
 def survey(*states, **fields):
-    has_quorum = states.count("up") + states.count("forced") >= quorum_of(len(states))
+    has_quorum = sum(map(states.count, ("up", "forced", "unlogged"))) >= quorum_of(len(states))
     members = []
     for number, state in enumerate(states, 1):
         health, host = (STATES | OTHER_STATES)[state]
-        responds = state in ("up", "cut-off", "forced")
+        responds = state in ("up", "cut-off", "forced", "unlogged")
         members.append(
             MemberFacts(
                 name=f"m{number}",
@@ -213,13 +217,15 @@ EXPIRED = (CertificateFacts(about="m1", expires_at=1.0),)
         (survey("up", "denied", "off"), "no-access", "ssh host true"),
         (survey("up", "up", "rekeyed"), "changed-key", "ssh-keygen -R host"),
         (survey("up", "up", "k3s"), "unmanaged", "start it"),
-        (survey("up", "up", "cut-off"), "partitioned", "curl -v --max-time 5 https://10.0.0.3:2380/version"),
+        (survey("up", "up", "cut-off"), "partitioned", "curl -vk --max-time 5 https://10.0.0.3:2380/version"),
         (survey("off", "off"), "out-of-reach", "recover --address m1=ADDRESS,m2=ADDRESS"),
         (survey("up", "off", "off"), "majority-absent", "recover quorum --gone m2,m3"),
         (survey("up", "off", "blank"), "majority-absent", "recover --gone m2,m3"),
         (survey("stopped", "empty", "damaged"), "majority-without-data", "recover quorum"),
         (survey("damaged", backup_health=SimpleNamespace(latest_revision=70)), "only-damaged-data", "recover data"),
         (survey("damaged", backup_health=SimpleNamespace(latest_revision=90)), "backup-only", "restore latest"),
+        (survey("up", "up", "up", "unlogged", "empty"), "without-data", "recover member m5"),
+        (survey("up", "up", "unlogged"), "files-deleted", "recover member m3"),
         (survey("empty", "empty", "empty"), "no-data", "recover --from FILE"),
         (survey("up", alarms={"1": "NOSPACE"}), "full", "recover space"),
         (survey("up", "up", "damaged"), "without-data", "recover member m3"),

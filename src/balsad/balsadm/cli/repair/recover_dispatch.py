@@ -114,7 +114,8 @@ class _Recovery:
         answers = self.answers
         moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
         depth = Depth(uses_ssh=True, is_thorough=True, asks_former=True, deadline_s=_HOSTS_S, new_addresses=moved)
-        depth = replace(depth, may_prompt=self.is_interactive)
+        # What has struck one host may have struck the others too.
+        depth = replace(depth, may_prompt=self.is_interactive, expects_ssh=bool(self.steps))
         report = examine(self.context, (*_CHECKS, *_ALSO_REPORTED), depth=depth)
         if report.failure is not None and report.failure.code == USAGE and not report.members:
             raise report.failure
@@ -217,7 +218,8 @@ class _Recovery:
         """Print the complete command for each answer."""
         has_failed = (situation.action, situation.members) in self.attempted
         for diagnosis in report.facts.diagnoses:
-            if has_failed or (diagnosis.log_line and diagnosis.member in situation.members and not situation.question):
+            is_relevant = diagnosis.member in situation.members or (has_failed and not situation.members)
+            if is_relevant and (has_failed or (diagnosis.log_line and not situation.question)):
                 diagnosis.say(self.output)
         if has_failed:
             logs = [member.host.log_command for member in report.facts.members if member.name in situation.members]
@@ -241,6 +243,8 @@ class _Recovery:
             raise Problem("source-unused", code=REFUSED, source=self.answers.source)
         if not self.steps and not self.output.code:
             self.output.say("recover.nothing")
+        if all(member.revision == 1 for member in report.facts.responding):
+            self.output.say("recover.never-written")
 
     # ---- actions
 
@@ -251,7 +255,7 @@ class _Recovery:
         if situation.action[:2] in _NEED_ROOT and not self.session.connection.user:
             self._require_login()
         self._follow_hosts(report)
-        if situation.id == "forced":  # a running member has no finding that says it
+        if situation.id in ("forced", "files-deleted"):  # a running member has no finding that says it
             self._say_way_out(replace(situation, command=""))
         step = DelegatedContext(self.context, make_root(), situation.action, _OWN_FLAGS)
         self.output.say("recover.runs", command=self.output.advice(step.line))

@@ -7,6 +7,14 @@ nonempty_directories() {
     done
 }
 
+usual_data_dirs() {
+    for path in /var/lib/etcd* /var/etcd /data/etcd* /srv/etcd* /opt/etcd* /*.etcd; do
+        for log in "$path"/member/wal "$path"/*/member/wal; do
+            if [ -d "$log" ]; then echo "${log%/member/wal}"; fi
+        done
+    done
+}
+
 free_kib() {
     resolve_path "$1"
     df -Pk "$nearest" 2> /dev/null | awk 'NR == 2 { print $4 }'

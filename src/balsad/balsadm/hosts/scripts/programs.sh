@@ -3,6 +3,12 @@
 
 print_version() { timeout 60 "$1" --version 2> /dev/null || :; }
 
+version_error() {
+    output=$(timeout 60 "$1" --version 2>&1) && return
+    code=$?
+    if [ $code -gt 128 ]; then echo "SIG$(kill -l $code)"; else printf '%s\n' "${output:-exit code $code}" | tail -n 1; fi
+}
+
 print_head() { head -c 2048 "$(command -v "$1")" 2> /dev/null || :; }
 
 # PID PROGRAM. /proc/PID/exe still leads to a program that has been deleted or renamed. It will be run as root, so it

@@ -58,6 +58,10 @@ class MemberState:
     running: bool
     description: str
     """In the supervisor's own words, such as `failed (exit-code)`."""
+    last_exit: str = ""
+    """The exit code or signal of its last run, if that has failed."""
+    exit_message_id: str = ""
+    """The explanation that this has, as if the log had said it."""
 
 
 class ServiceInstaller(ABC):

@@ -339,6 +339,8 @@ class _Search:
         for lead, problem in self.unreachable.items():
             if lead.name in self.endpoints:
                 is_needed = lead.name in surplus and not any(_has_endpoint(old, lead.name) for old in former)
+                # Detected endpoints may come from `initial-cluster`, which still has the members that were removed.
+                is_needed &= not (is_complete and self.session.connection.detected is not None)
                 lead = replace(lead, name=hostname_of(lead.name))
             elif lead.id:  # it was added, and may have started since
                 is_needed = not is_complete and lead in listed.members and all(lead.id != new.id for new in members)

@@ -88,7 +88,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.follow-run": "`balsadm backup run` failed: {reason}",
     "problem.follow-verify": "`balsadm backup verify` failed: {reason}",
     "problem.at-of-file": "--at and --timeline apply to backups, but {path} is a file with a single state. Omit the flag or the file.",
-    "problem.target-emptied": "The files that were written to {url} are gone. Check that its disk is mounted. If it was emptied on purpose, restart this command.",
+    "problem.target-emptied": "The files that were written to {url} are gone. Check that its disk is mounted. To start again in an emptied target, run `balsadm protect`, or restart `backup follow`.",
     "problem.changes-encrypted": "{name} is encrypted. Pass the secret key with --identity FILE.",
     "problem.followed-another": "Only members of another cluster (ID {found}) respond. Check the endpoints.",
     "problem.no-voting-member": "No voting member with a leader responds. Next: balsadm status",

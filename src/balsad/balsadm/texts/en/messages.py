@@ -138,7 +138,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.plain-for-tls": "One side uses TLS and the other does not.",
     "do.plain-for-tls": "Check `http://` and `https://` in the URLs: `balsadm doctor url-scheme`.",
     "means.certificate-refused": "A client or peer presented no certificate, or one that the other side rejects. The log line has its address.",
-    "do.certificate-refused": "Pass a `--cert` and `--key` signed by the server's CA, and run `balsadm doctor cert-expiry`.",
+    "do.certificate-refused": "`balsadm certs` checks the members' certificates. A client needs a `--cert` and `--key` that the server's CA has signed.",
     "means.namespace-terminating": "Kubernetes is waiting for objects in the namespace, usually for a finalizer whose controller no longer exists.",
     "do.namespace-terminating": "`balsadm k8s delete namespace NAME` shows the blocking objects, saves a copy, and deletes them.",
     "means.empty-key": "The request has no key.",

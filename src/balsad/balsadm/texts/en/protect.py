@@ -72,6 +72,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.protect-endpoint": "--{flag} endpoint: give a URL without credentials, such as https://s3.example.com",
     "flag.new-key": "Create a new encryption key, and use it from now on; the key file keeps the earlier ones",
     "protect.step-new-key": "add a new encryption key to {path}, and encrypt for that key alone",
+    "protect.step-other-key": "change the key for {url} from {before} to {after}",
+    "protect.key-created": "The new key is in {path}. Keep a copy of that file, also if this command is interrupted.",
     "protect.step-outdate": "store the new policy; the guards on these hosts stand by until `balsadm protect` has run there: {hosts}",
     "protect.awaits-other": "The backups of {name} belong to another history. Waiting up to {seconds} s to see whether the guard on {host} still extends it.",
     "protect.password-unasked": "If the password has been changed, this command asks for the new one: {command}",

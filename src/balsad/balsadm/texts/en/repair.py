@@ -90,6 +90,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.data": "The data of {member} is in {path} on {host}, according to {source}.",
     "recover.data-lost": "The data of {member} is lost: {path} on {host}, its data directory according to {source}, does not exist.",
     "problem.no-service": 'Cannot detect how the etcd of {member} on {host} is started ({service}): no static pod or service runs it. Set {member} = {{ stop = "COMMAND", start = "COMMAND" }} under [clusters.NAME.hosts] in the cluster file.',
+    "problem.unit-unconfigured": "{source} sets no URL, so it would start a new, empty member. If its settings were lost, restore them.",
     "problem.data-of-others": 'Cannot detect the data directory of {member} on {host}; only other members were found: {others}. Set {member} = {{ data-dir = "/DIR" }} under [clusters.NAME.hosts] in the cluster file.',
     "problem.two-etcds": 'More than one etcd on {host} could be {member}: {found}. Nothing was changed. Set {member} = {{ data-dir = "/DIR" }} under [clusters.NAME.hosts] in the cluster file.',
     "problem.no-data-dir": 'Cannot confirm the data directory of {member} on {host}: no process, settings or WAL there identify it (checked: {source}). Nothing was changed. Set {member} = {{ data-dir = "/DIR" }} under [clusters.NAME.hosts] in the cluster file.',

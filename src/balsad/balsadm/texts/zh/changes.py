@@ -88,7 +88,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.follow-run": "`balsadm backup run` 失败：{reason}",
     "problem.follow-verify": "`balsadm backup verify` 失败：{reason}",
     "problem.at-of-file": "--at 和 --timeline 只适用于备份，而 {path} 是只有一个状态的文件。请去掉该参数或该文件。",
-    "problem.target-emptied": "写入 {url} 的文件已消失。请检查其磁盘是否已挂载。如果是有意清空的，请重新启动此命令。",
+    "problem.target-emptied": "写入 {url} 的文件已消失。请检查其磁盘是否已挂载。要在已清空的目标中重新开始，请运行 `balsadm protect`，或重新启动 `backup follow`。",
     "problem.changes-encrypted": "{name} 已加密。请用 --identity FILE 提供私钥。",
     "problem.followed-another": "只有另一个集群（ID {found}）的成员响应。请检查端点。",
     "problem.no-voting-member": "没有拥有 leader 的投票成员响应。下一步：balsadm status",

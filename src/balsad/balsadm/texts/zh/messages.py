@@ -138,7 +138,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.plain-for-tls": "一方使用 TLS，另一方没有。",
     "do.plain-for-tls": "检查 URL 中的 `http://` 和 `https://`：`balsadm doctor url-scheme`。",
     "means.certificate-refused": "客户端或对端没有提供证书，或证书被拒绝。日志中有其地址。",
-    "do.certificate-refused": "使用由服务端 CA 签发的 `--cert` 和 `--key`，并运行 `balsadm doctor cert-expiry`。",
+    "do.certificate-refused": "`balsadm certs` 会检查成员的证书。客户端需要由服务端 CA 签发的 `--cert` 和 `--key`。",
     "means.namespace-terminating": "Kubernetes 在等待命名空间中的对象，通常是某个 finalizer 的控制器已不存在。",
     "do.namespace-terminating": "`balsadm k8s delete namespace NAME` 会列出阻塞的对象，保存副本后将其删除。",
     "means.empty-key": "请求中没有键。",

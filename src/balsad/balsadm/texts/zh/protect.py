@@ -72,6 +72,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.protect-endpoint": "--{flag} endpoint：请给出不含凭据的 URL，如 https://s3.example.com",
     "flag.new-key": "创建新的加密密钥并从此使用；密钥文件会保留以前的密钥",
     "protect.step-new-key": "向 {path} 添加新的加密密钥，并只为该密钥加密",
+    "protect.step-other-key": "将 {url} 的密钥从 {before} 改为 {after}",
+    "protect.key-created": "新密钥在 {path} 中。即使此命令被中断，也请保存该文件的副本。",
     "protect.step-outdate": "存储新策略；以下主机上的 guard 将暂停工作，直到在那里运行 `balsadm protect`：{hosts}",
     "protect.awaits-other": "{name} 的备份属于另一段历史。最多等待 {seconds} 秒，以确认 {host} 上的 guard 是否仍在延续它。",
     "protect.password-unasked": "如果密码已更改，此命令会询问新密码：{command}",

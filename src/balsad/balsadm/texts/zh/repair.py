@@ -90,6 +90,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.data": "根据 {source}，{member} 的数据位于 {host} 的 {path}。",
     "recover.data-lost": "{member} 的数据已丢失：根据 {source}，其数据目录是 {host} 的 {path}，但该目录不存在。",
     "problem.no-service": '无法检测 {host} 上 {member} 的 etcd 如何启动（{service}）：没有运行它的静态 Pod 或服务。请在集群文件的 [clusters.NAME.hosts] 下设置 {member} = {{ stop = "COMMAND", start = "COMMAND" }}。',
+    "problem.unit-unconfigured": "{source} 没有设置任何 URL，因此会启动一个新的空成员。如果它的配置已丢失，请恢复配置。",
     "problem.data-of-others": '无法检测 {member} 在 {host} 上的数据目录，只找到其他成员：{others}。请在集群文件的 [clusters.NAME.hosts] 下设置 {member} = {{ data-dir = "/DIR" }}。',
     "problem.two-etcds": '{host} 上有多个 etcd 可能是 {member}：{found}。未做任何更改。请在集群文件的 [clusters.NAME.hosts] 下设置 {member} = {{ data-dir = "/DIR" }}。',
     "problem.no-data-dir": '无法确认 {member} 在 {host} 上的数据目录：没有任何进程、配置或 WAL 能确定它（已检查：{source}）。未做任何更改。请在集群文件的 [clusters.NAME.hosts] 下设置 {member} = {{ data-dir = "/DIR" }}。',

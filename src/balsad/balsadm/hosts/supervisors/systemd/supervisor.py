@@ -41,6 +41,9 @@ _DEPENDENTS: Final = load_script(__name__, "dependents.sh")
 _PROBE: Final = _DEPENDENTS + load_script(__name__, "probe.sh")
 CONTROL: Final = _DEPENDENTS + load_script(__name__, "control.sh")
 
+_EXIT_CODES_OF_SYSTEMD: Final = range(200, 246)
+_MESSAGE_IDS: Final = {"oom-kill": "out-of-memory", "timeout": "unit-timeout"}
+
 
 class SystemdSupervisor(ShellSupervisor):
     @classmethod
@@ -66,7 +69,12 @@ class SystemdSupervisor(ShellSupervisor):
     def state(self) -> MemberState:
         report = unit.Report(self._run("unit_state"))
         detail = report["SubState"] if report["Result"] in ("", "success") else report["Result"]
-        return MemberState(report["MainPID"] not in ("", "0"), f"{report['ActiveState']} ({detail})")
+        status = int(report["ExecMainStatus"] or 0)
+        last_exit = {"exit-code": f"exit code {status}", "signal": f"signal {status}", "core-dump": f"signal {status}"}
+        is_unstarted = detail == "resources" or (detail == "exit-code" and status in _EXIT_CODES_OF_SYSTEMD)
+        message_id = "unit-not-started" if is_unstarted else _MESSAGE_IDS.get(detail, "")
+        is_running, description = report["MainPID"] not in ("", "0"), f"{report['ActiveState']} ({detail})"
+        return MemberState(is_running, description, last_exit.get(detail, ""), message_id)
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         return self._run("unit_log", lines).splitlines()

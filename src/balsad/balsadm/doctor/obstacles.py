@@ -1,0 +1,135 @@
+"""Observes the causes outside a member's data that keep it from working. All functions raise Problem."""
+
+from __future__ import annotations
+
+import ipaddress
+import re
+from contextlib import suppress
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.doctor.evidence import Obstacle
+from balsad.balsadm.doctor.facts import MemberFacts
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files
+from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses, port_conflicts
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.mounts import check_mounts
+from balsad.balsadm.hosts.programs import program_error
+from balsad.balsadm.hosts.transport.machine import machine_of
+
+_FULL_BYTES: Final = 1 << 20
+_WAL_SEGMENT_BYTES: Final = 64_000_000
+"""etcd preallocates one, so it can fail for lack of space while less than this is free."""
+_DEFAULT_PEER_URL: Final = "http://localhost:2380"
+
+
+def is_global(text: str) -> bool:
+    """Whether it is an IP address at which other hosts can reach this one."""
+    with suppress(ValueError):
+        address = ipaddress.ip_address(text)
+        return not (address.is_loopback or address.is_unspecified or address.is_link_local)
+    return False
+
+
+def other_settings(member: MemberFacts, installation: Installation) -> Obstacle:
+    server, host = installation.server, installation.host
+    assert server is not None
+    listened = dict.fromkeys(address for address, _ in listen_addresses(server) if is_global(address))
+    facts = {"name": server.name, "listened": ", ".join(listened), "url": member.peer_urls[0], "source": server.source}
+    return Obstacle(id="other-settings", command=supervisor_of(host).log_command(), facts=facts)
+
+
+def unmounted(installation: Installation) -> Obstacle | None:
+    host = installation.host
+    check = check_mounts(host)
+    if not check.missing:
+        return None
+    first = check.missing[0]
+    facts = {"path": first.point, "source": first.source, "origin": first.origin}
+    if installation.running is None:
+        return Obstacle(id="unmounted", command=check.command, facts=facts)
+    command = " && ".join(filter(None, [supervisor_of(host).stop_command(), check.command]))
+    return Obstacle(id="unmounted-running", command=command, facts=facts)
+
+
+def full_disk(host: MemberHost, *, is_logged: bool) -> Obstacle | None:
+    for path in filter(None, (host.data_dir, host.wal_dir)):
+        free = free_bytes(machine_of(host), path)
+        if free is not None and free < (2 * _WAL_SEGMENT_BYTES if is_logged else _FULL_BYTES):
+            command = host.command_from_here(command_line("df", "-h", path))
+            return Obstacle(id="disk-full", command=command, facts={"path": path, "free": humanize_bytes(free)})
+    return None
+
+
+def taken_port(installation: Installation, message: str) -> Obstacle | None:
+    host, server = installation.host, installation.server
+    if server is None or not supervisor_of(host).runs_on_host(server):
+        return None
+    for conflict in port_conflicts(find_installed(host, with_containers=False)):
+        if conflict.member.server.data_dir == server.data_dir:
+            finding = conflict.finding
+            return Obstacle(id="second-etcd", command=host.command_from_here(finding.remedy), facts=finding.facts)
+    for address, number in listen_addresses(server) if message == "address-in-use" else ():
+        place = f"[{address}]:{number}" if ":" in address else f"{address}:{number}"
+        if machine_of(host).can_connect(f"//{place}"):
+            command = host.command_from_here(command_line("ss", "-ltnp", "sport", "=", str(number)))
+            return Obstacle(id="port-taken", command=command, facts={"address": place})
+    return None
+
+
+def foreign_owner(host: MemberHost, message: str) -> Obstacle | None:
+    if message not in ("data-dir-not-accessible", "file-not-accessible") or not host.user:
+        return None
+    for path in filter(None, (host.data_dir, host.wal_dir)):
+        if has_foreign_files(machine_of(host), path, host.user):
+            owner = host.user if ":" in host.user else f"{host.user}:"
+            command = host.command_from_here(command_line("chown", "-R", owner, path))
+            return Obstacle(id="ownership", command=command, facts={"path": path, "user": host.user})
+    return None
+
+
+def broken_program(installation: Installation) -> Obstacle | None:
+    host, server = installation.host, installation.next_start
+    if server is None or not server.unit or not supervisor_of(host).runs_on_host(server):
+        return None
+    if reason := program_error(machine_of(host), server.program):
+        command = host.command_from_here(command_line("ls", "-lL", server.program))
+        return Obstacle(id="program-broken", command=command, facts={"program": server.program, "reason": reason})
+    return None
+
+
+def unserved_peer_url(member: MemberFacts, installation: Installation, *, is_running: bool) -> Obstacle | None:
+    """The member list has a peer URL at which its settings do not listen, and to which no proxy leads either."""
+    host, server = installation.host, installation.server
+    if server is None or server.settings is None or not supervisor_of(host).runs_on_host(server):
+        return None
+    setting = server.flags.get("listen-peer-urls", _DEFAULT_PEER_URL if server.settings.is_direct else "")
+    listened = [url.strip() for url in setting.split(",")]
+    if len(member.peer_urls) != 1 or re.search("[$%]", setting) or not all(map(_port, (*listened, *member.peer_urls))):
+        return None
+    url = member.peer_urls[0]
+    # Addresses are not compared further: behind address translation, they differ.
+    reachable = [own for own in listened if is_loopback(hostname_of(url)) or not _is_loopback_only(own)]
+    if any((urlsplit(own).scheme, _port(own)) == (urlsplit(url).scheme, _port(url)) for own in reachable):
+        return None
+    if not is_running and url in server.peer_urls:  # a proxy may refuse connections while the member is stopped
+        return None
+    is_own_port = _port(url) in (number for _, number in listen_addresses(server))
+    if not is_own_port and machine_of(host).can_connect(url):
+        return None
+    facts = {"url": url, "listened": setting, "source": server.source, "member": member.name, "member_id": member.id}
+    return Obstacle(id="peer-url-unserved", command=supervisor_of(host).log_command(), facts=facts)
+
+
+def _port(url: str) -> int:
+    """0 if it has none."""
+    port = url.rstrip("/").rpartition(":")[2]
+    return int(port) if url.startswith("http") and port.isdecimal() else 0
+
+
+def _is_loopback_only(url: str) -> bool:
+    return hostname_of(url) not in ("0.0.0.0", "::", "") and is_loopback(hostname_of(url))
