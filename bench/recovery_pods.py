@@ -122,7 +122,7 @@ class PodBenchmark:
 def _fill(cluster: PodCluster, size_bytes: int) -> None:
     """Each key has several values of the other benchmark, because single ones would take minutes to write."""
     texts, written = values(random.Random(1)), 0
-    with Client([f"http://{cluster.oracle.addresses()[0]}:2379"], timeout=60) as client:
+    with Client([f"http://{cluster.pods['etcd-0'].process().address}:2379"], timeout=60) as client:
         while written < size_bytes:
             value = b"".join(next(texts) for _ in range(_VALUES_IN_KEY))
             wait_for_success(partial(client.kv.put, f"app/{written}", value), (RequestError,), interval_s=5)
