@@ -52,6 +52,8 @@ class Generation:
     settings: Mapping[str, Any] = field(default_factory=dict)
     """Empty if there is none, or if its file is damaged."""
     replaced: Mapping[str, Sequence[Any]] = field(default_factory=dict)
+    withdrawn_ms: int = 0
+    """When a failed change of the key was last taken back. Until then, changes may have been stored for that key."""
 
     def updates_for(self, table: Mapping[str, Any]) -> dict[str, Any]:
         """The current values of those settings in which a table is older."""
@@ -77,7 +79,7 @@ class Generation:
         replaced = {name: values for name, values in replaced.items() if values}
         if (settings, replaced) == (self.settings, {name: list(values) for name, values in self.replaced.items()}):
             return self
-        return Generation(self.number + 1, socket.gethostname(), settings, replaced)
+        return Generation(self.number + 1, socket.gethostname(), settings, replaced, self.withdrawn_ms)
 
     def outdated_facts(self, table: Mapping[str, Any], url: str) -> dict[str, Any]:
         """The fields of the message `policy-outdated`."""
@@ -121,7 +123,13 @@ def _decode(number: int, data: bytes) -> Generation:
 
 def publish_generation(target: Target, cluster: str, generation: Generation) -> None:
     """Raises Problem, also if another `protect` has taken its number."""
-    fields = {"host": generation.host, "settings": generation.settings, "replaced": generation.replaced}
+    fields: dict[str, object] = {
+        "host": generation.host,
+        "settings": generation.settings,
+        "replaced": generation.replaced,
+    }
+    if generation.withdrawn_ms:
+        fields["withdrawn_ms"] = generation.withdrawn_ms
     data = encode_checksummed({**fields, "nonce": os.urandom(8).hex()}, _FORMAT)
     if not put_exclusive(target, _name(cluster, generation.number), data):
         raise Problem("policy-changed", code=REFUSED, url=redact(target.url))

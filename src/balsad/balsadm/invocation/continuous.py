@@ -209,7 +209,7 @@ class ContinuousBackup:
                 problem = context.session.problem_of(error)
                 is_child = problem.id == "follow-run"
                 text = problem.facts["reason"] if is_child else context.text(f"problem.{problem.id}", **problem.facts)
-                return Response(request.nonce, error=str(text))
+                return Response(request.nonce, error=str(text), error_id=problem.id)
 
 
 def _read_inputs(context: Context) -> list[bytes | None]:

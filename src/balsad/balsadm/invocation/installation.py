@@ -45,7 +45,14 @@ from balsad.balsadm.invocation.context import Context
 _POLL_S: Final = 0.5
 _START_S_MAX: Final = 120.0
 _BACKUP_S_MAX: Final = 3600.0
-_FIXED_BY_RESTART: Final = ("job-silent", "part-missing", "part-altered", "backup-altered", "manifest-altered")
+_FIXED_BY_RESTART: Final = (
+    "job-silent",
+    "part-missing",
+    "part-altered",
+    "backup-altered",
+    "manifest-altered",
+    "target-emptied",
+)
 """A new process responds, and takes a new backup."""
 _ACTIVE_S_MAX: Final = 180.0
 """Longer than a takeover from a silent archiver, and the pulse after it."""
@@ -105,7 +112,7 @@ class Installation:
             try:
                 return self._observe()
             except Problem as problem:
-                if problem.id not in _FIXED_BY_RESTART:
+                if problem.facts.get("cause", problem.id) not in _FIXED_BY_RESTART:
                     raise
                 reason = self._context.text(f"problem.{problem.id}", **problem.facts)
                 self._context.output.find("job-restarted", about=self.unit, reason=reason)
@@ -199,8 +206,8 @@ class Installation:
             handshake.request(self._invocation)
         while True:
             responses = _responses(handshakes)
-            if errors := [response.error for response in responses if response.error]:
-                raise Problem("job-fails", unit=service, reason=errors[0])
+            for response in (response for response in responses if response.error):
+                raise Problem("job-fails", unit=service, reason=response.error, cause=response.error_id)
             if len(responses) == len(handshakes):
                 return responses
             if not systemd.is_active(service) or systemd.invocation_id(service) != self._invocation:

@@ -94,6 +94,7 @@ def install_guard(
         report_capabilities(output, target.url, probe_target(target, datetime.now(UTC)))
     if draft.key is not None:
         draft.key.apply()
+        output.note("protect.key-created", path=draft.key.path)
 
     def report(publication: Publication, problem: Problem) -> None:
         reason = context.text.reason(problem.id, problem.facts)

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import json
 import random
+import shlex
 import shutil
+import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from balsad.balsadm.backup.packing import new_identity
 from balsad.errors import RequestError
 from tests.kit.balsadm.model.checks import require
-from tests.kit.balsadm.year.site import MAX_LAG_S, PATIENCE_S, TARGETS, Site
+from tests.kit.balsadm.year.site import MAX_LAG_S, PATIENCE_S, Site
 from tests.kit.waiting import wait_for_success
 
 Event = Callable[[Site], None]
@@ -27,6 +30,34 @@ def change_key(site: Site) -> None:
         (machine.directory / "prod.key").write_text(text)
         site.protect(machine, "--identity", machine.directory / "prod.key", "--recipient", recipient)
     site.keep_key_of(machine)
+
+
+def interrupt_key_change(site: Site) -> None:
+    """With Ctrl+C, once changes have been stored for the new key. The operator keeps only the old one."""
+
+    def write() -> None:
+        site.member.put("/other", "1")
+        time.sleep(3 * MAX_LAG_S)
+
+    site.run(site.chance.choice(site.guarded), "protect", "--new-key", "--yes", before_interrupt=write)
+
+
+def move_target(site: Site) -> None:
+    """Sometimes with a new key. The other guard is moved with the command that is printed for it."""
+    machine, has_new_key = site.chance.choice(site.guarded), site.chance.random() < 0.6
+    site.targets[0] = url = f"s3://bucket{next(site.numbers)}"
+    site.bucket(url).mkdir()
+    answer = site.protect(machine, "--target", url, *["--new-key"] * has_new_key)
+    if has_new_key:
+        site.keep_key_of(machine)
+    for finding in (own for own in json.loads(answer.out)["findings"] if own["id"] == "protect-guard-left"):
+        other = next(own for own in site.guarded if own.name == finding["about"])
+        site.run(other, *shlex.split(finding["remedy"])[1:], "--yes")
+
+
+def empty_target(site: Site) -> None:
+    (bucket := site.bucket(site.chance.choice(site.targets))).rename(site.directory / f"deleted-{next(site.numbers)}")
+    bucket.mkdir(exist_ok=True)
 
 
 def change_retention(site: Site) -> None:
@@ -86,7 +117,7 @@ def lose_host(site: Site) -> None:
 def rehearse(site: Site) -> None:
     """The sheet's commands for a real disaster are run on a spare host, whatever they say."""
     spare, directory = site.new_machine(), site.directory / f"rehearsal-{next(site.numbers)}"
-    site.wait(lambda: site.restore(TARGETS[0], directory), "silent-failure", "the rehearsal cannot restore")
+    site.wait(lambda: site.restore(site.targets[0], directory), "silent-failure", "the rehearsal cannot restore")
     member = site.new_member(data_dir=str(directory))
     member.start()
     member.put("/state", "rehearsal")
@@ -94,7 +125,7 @@ def rehearse(site: Site) -> None:
     site.run(spare, "protect", *site.connection_flags(member), "--identity", site.give_key(spare), "--yes")
     site.machines.remove(spare)
     try:
-        for url in TARGETS:
+        for url in site.targets:
             site.restored_value(url)
         started = set(site.directory.glob("*/timelines/*.json")) - timelines
         require(
@@ -115,7 +146,7 @@ def upgrade(site: Site) -> None:
 
 
 def interrupt_target(site: Site) -> None:
-    down = site.chance.choice(TARGETS)
+    down = site.chance.choice(site.targets)
     (marker := site.directory / f"{down.removeprefix('s3://')}.down").touch()
     site.member.put("/other", "1")
     site.await_alert("503")
@@ -130,6 +161,7 @@ WEIGHTS: dict[Event, float] = {
     replace_member: 1.5,
     interrupt_target: 1,
     **dict.fromkeys((change_retention, change_password, change_secret, change_certificates), 1),
+    **dict.fromkeys((interrupt_key_change, move_target, empty_target), 1),
 }
 
 
@@ -142,7 +174,7 @@ def _begin(site: Site) -> None:
     site.member.put("/state", "production")
     first, second = site.new_machine(), site.new_machine()
     flags = site.connection_flags(site.member)
-    site.protect(first, *flags, "--copy", TARGETS[1], "--encrypt", f"--max-lag={MAX_LAG_S}s")
+    site.protect(first, *flags, "--copy", site.targets[1], "--encrypt", f"--max-lag={MAX_LAG_S}s")
     site.keep_key_of(first)
     site.protect(second, *flags, *(["--identity", site.give_key(second)] if site.chance.random() < 0.5 else []))
 

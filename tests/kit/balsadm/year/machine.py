@@ -112,7 +112,9 @@ def _simulate(directory: Path, environ: dict[str, str], systemctl: Callable[...,
 def _command(directory: Path, environ: dict[str, str], arguments: list[str], typed: str, pipe: Connection) -> None:
     def systemctl(*words: str, check: bool = True) -> str:
         pipe.send(words)
-        return pipe.recv()
+        if (output := pipe.recv()) is None:
+            raise KeyboardInterrupt
+        return output
 
     _simulate(directory, environ, systemctl)
     with tempfile.TemporaryFile("w+") as file:
@@ -140,7 +142,14 @@ class Machine:
         self._is_enabled = False
         self._invocation = 0
 
-    def run(self, *arguments: object, environ: dict[str, str] | None = None, typed: str = "") -> Answer:
+    def run(
+        self,
+        *arguments: object,
+        environ: dict[str, str] | None = None,
+        typed: str = "",
+        before_interrupt: Callable[[], None] | None = None,
+    ) -> Answer:
+        """With `before_interrupt`, the command gets Ctrl+C in place of restarting the guard."""
         ours, theirs = _processes.Pipe()
         words = [str(argument) for argument in arguments]
         process = _processes.Process(target=_command, args=(self.directory, environ or {}, words, typed, theirs))
@@ -148,7 +157,11 @@ class Machine:
         theirs.close()
         try:
             while not isinstance(message := ours.recv(), Answer):
-                ours.send(self._systemctl(*message))
+                if before_interrupt and message[0] == "restart":
+                    before_interrupt()
+                    ours.send(None)
+                else:
+                    ours.send(self._systemctl(*message))
             return message
         finally:
             ours.close()

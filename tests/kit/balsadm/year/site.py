@@ -20,7 +20,6 @@ from tests.kit.balsadm.model.checks import Violation, require
 from tests.kit.balsadm.year.machine import Machine
 from tests.kit.waiting import WaitTimeout, wait_until
 
-TARGETS = ("s3://first", "s3://second")
 PATIENCE_S = 120.0
 MAX_LAG_S = 0.3
 _REMEDIES_MAX = 4
@@ -48,9 +47,10 @@ class Site:
         self.machines: list[Machine] = []
         self.members: list[Member] = []
         """All that must be closed."""
+        self.targets = ["s3://first", "s3://second"]
         self.laptop = Machine(directory, "laptop")
-        for url in TARGETS:
-            (directory / url.removeprefix("s3://")).mkdir()
+        for url in self.targets:
+            self.bucket(url).mkdir()
         self.issue_certificates()
         self.set_secret()
         self.member = self.new_member()
@@ -61,6 +61,9 @@ class Site:
         for member in self.members:
             member.kill()
             member.close()
+
+    def bucket(self, url: str) -> Path:
+        return self.directory / url.removeprefix("s3://")
 
     def new_member(self, *flags: str, data_dir: str = "") -> TlsMember:
         self.members.append(member := TlsMember(self, f"etcd{next(self.numbers)}", *flags, data_dir=data_dir))
@@ -98,10 +101,10 @@ class Site:
 
     # ---- the operator
 
-    def run(self, machine: Machine, *arguments: object) -> Answer:
+    def run(self, machine: Machine, *arguments: object, **options: Any) -> Answer:
         """With the bucket's secret in the shell. The password is typed if it is asked for."""
         environ = {"AWS_ACCESS_KEY_ID": "backup", "AWS_SECRET_ACCESS_KEY": self.secret}
-        answer = machine.run(*arguments, environ=environ, typed=self.password)
+        answer = machine.run(*arguments, environ=environ, typed=self.password, **options)
         findings = [
             (own["id"], own["facts"].get("reason", "")) for own in json.loads(answer.out or "{}").get("findings", ())
         ]
@@ -110,15 +113,16 @@ class Site:
             self.trace.append(line)
         return answer
 
-    def protect(self, machine: Machine, *flags: object) -> None:
+    def protect(self, machine: Machine, *flags: object) -> Answer:
         if (answer := self.run(machine, "protect", *flags, "--command-timeout=60s", "--yes")).code:
             raise Violation("protect-fails", f"{answer.error}{answer.out}")
+        return answer
 
     def connection_flags(self, member: Member) -> list[str]:
         return [
             "prod",
             "--target",
-            TARGETS[0],
+            self.targets[0],
             "--endpoints",
             member.url,
             "--cacert",
@@ -167,7 +171,7 @@ class Site:
         value = f"production-{next(self.numbers)}"
         self.member.put("/state", value)
         time.sleep(2 * MAX_LAG_S)  # Until then, an earlier alert says nothing about this write.
-        pending, since = list(TARGETS), time.time()
+        pending, since = list(self.targets), time.time()
 
         def outcome() -> Any:
             pending[:] = [url for url in pending if self.restored_value(url) != value]

@@ -63,12 +63,14 @@ def test_a_failed_installation_brings_the_earlier_settings_back():
 
     assert load_generation(target, "prod").settings == first.settings
     assert not load_generation(target, "prod").updates_for(OLD)
+    assert load_generation(target, "prod").successor(NEW).withdrawn_ms > 0
 
 
 def test_the_stored_samples_are_read():
     target = DirectoryTarget(str(SAMPLE))
 
     assert load_generation(target, "prod").updates_for(OLD) == NEW
+    assert load_generation(target, "undone").withdrawn_ms == 1_800_000_000_000
     assert read_guards(target, "prod", target.list()) == [guard("etcd01", Role.ACTIVE)]
 
 

@@ -20,6 +20,10 @@ def test_a_new_key_and_a_rehearsal_leave_the_backups_restorable(tmp_path):
     events.run_seed(1, tmp_path, [events.change_key, events.upgrade, events.rehearse])
 
 
+def test_an_interrupted_key_change_a_move_and_an_emptied_target_leave_the_backups_restorable(tmp_path):
+    events.run_seed(1, tmp_path, [events.interrupt_key_change, events.move_target, events.empty_target])
+
+
 @pytest.mark.skipif(not {"BALSAD_SOAK", "BALSAD_SEEDS"} & set(os.environ), reason="set BALSAD_SOAK=1")
 @pytest.mark.parametrize("seed", seeds())
 def test_the_backups_restore_or_an_alert_leads_to_the_repair(seed, tmp_path):

@@ -90,6 +90,7 @@ class Scheduler:
     ) -> None:
         """While `needs_backup` is set, a full backup is due whatever the target shows."""
         self._needs_backup = needs_backup
+        self._withdrawn_ms = 0
         self._purge_s = 0.0
         self._archive = archive
         self._timeline = timeline
@@ -179,6 +180,10 @@ class Scheduler:
         if time_of_day_s is not None:
             offset_ms = 1000 * (time_of_day_s - time.localtime(now_ms / 1000).tm_gmtoff)
         cause = backup_cause(stored, now_ms, every_s, self._auth, keys, offset_ms)
+        if generation.withdrawn_ms != self._withdrawn_ms:
+            self._withdrawn_ms = generation.withdrawn_ms
+            if all(base.time_ms < generation.withdrawn_ms for base in stored.bases):
+                self._needs_backup.set()
         if cause := cause or (BackupCause.KEY if self._needs_backup.is_set() else None):
             pause_s = self._next_backup_s - time.monotonic()
             return pause_s if pause_s > 0 else self._take_backup(stored, cause)

@@ -1,12 +1,14 @@
 """The backup policy that `balsadm protect` saves: its flags, over the cluster file, over what the targets have stored.
 
-The cluster file yields to a target only where it has settings that a later generation has replaced.
+The cluster file yields to a target only where it has settings that a later generation has replaced, or where this
+host moves to a target in which other guards already work.
 Nothing here writes. All functions raise Problem.
 """
 
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Mapping
 from contextlib import suppress
 from copy import deepcopy
@@ -127,6 +129,8 @@ def finish(draft: Draft, cluster: ClusterIdentity, directory: str, *, has_guard:
         with suppress(Problem):  # Its loss may be the reason for the change.
             draft.former = _read_state(draft.earlier, cluster, patient=False)
     _adopt_generation(draft, first, policy, is_newcomer=is_new_target or not has_guard)
+    if is_new_target and any(guard.is_running(time.time()) for guard in first.guards):
+        _adopt(draft, {name: value for name, value in first.generation.settings.items() if value})
     _choose_copy(draft)
     if "copy" in policy:
         draft.stored.append(second := _read_state(policy["copy"], cluster))
@@ -171,6 +175,11 @@ def _adopt_generation(draft: Draft, state: StoredState, policy: Table, *, is_new
     updates = state.generation.updates_for(policy)
     if is_newcomer:
         updates |= {name: value for name, value in state.generation.settings.items() if value and name not in policy}
+    _adopt(draft, updates)
+
+
+def _adopt(draft: Draft, updates: Mapping[str, Any]) -> None:
+    policy = draft.policy
     for name, value in updates.items():
         draft.continues = policy["target"]
         if value is None:

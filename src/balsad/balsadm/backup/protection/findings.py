@@ -18,7 +18,7 @@ from balsad.balsadm.base.times import format_local_time
 PROTECT: Final = "balsadm protect"
 _DISPLACED_MAX: Final = 2
 _REMEDIES: Final = {
-    **dict.fromkeys((OUTDATED, "encryption-dropped"), PROTECT),
+    **dict.fromkeys((OUTDATED, "encryption-dropped", "target-emptied"), PROTECT),
     **dict.fromkeys(("user-wanted", "not-permitted"), f"{PROTECT} --user root"),
     **dict.fromkeys(("unreachable", "no-answer", "no-voting-member", "watch-silent"), "balsadm doctor"),
     "history-in-use": "balsadm backup list",

@@ -6,9 +6,10 @@ installation then fails, a further generation brings the earlier settings back.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from balsad.balsadm.backup.generations import RECIPIENTS, Generation, agreed_settings, publish_generation
@@ -53,7 +54,11 @@ def plan_publications(draft: Draft, cluster: ClusterIdentity) -> list[Publicatio
 def _retired_keys(draft: Draft) -> list[dict[str, Any]]:
     """A key stays retired in a new target, or a host with an old cluster file would bring it back there."""
     states = [*draft.stored, *([draft.former] if draft.former else [])]
-    return [{RECIPIENTS: keys} for state in states for keys in state.generation.replaced.get(RECIPIENTS, ()) if keys]
+    retired = [keys for state in states for keys in state.generation.replaced.get(RECIPIENTS, ())]
+    # The key may be changed together with the target.
+    retired += [agreed_settings(draft.earlier)[RECIPIENTS]]
+    retired += [draft.former.generation.settings.get(RECIPIENTS)] if draft.former else []
+    return [{RECIPIENTS: keys} for keys in retired if keys]
 
 
 def _earlier_tables(draft: Draft, state: StoredState) -> list[Mapping[str, Any]]:
@@ -74,6 +79,8 @@ def published(
     except BaseException:
         for publication in done:
             previous = publication.generation.successor(publication.earlier or publication.generation.settings)
+            if previous.settings[RECIPIENTS] != publication.generation.settings[RECIPIENTS]:
+                previous = replace(previous, withdrawn_ms=int(time.time() * 1000))
             try:
                 if previous is not publication.generation:
                     publish_generation(publication.target, cluster, previous)

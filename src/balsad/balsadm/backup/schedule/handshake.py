@@ -39,6 +39,7 @@ class Response:
     error: str = ""
     is_standby: bool = False
     """Another process stores the changes."""
+    error_id: str = ""
 
 
 class Handshake:

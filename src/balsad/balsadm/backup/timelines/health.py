@@ -290,8 +290,12 @@ def assess(
     unexpected = {own.label for own in history.timelines if own.timeline.has_diverged and not own.timeline.is_restored}
     diverged = [new for new in summaries if new.label in unexpected and now - new.started_ms / 1000 < NEW_TIMELINE_S]
     point = furthest(current)
-    stored_ms = point.time_ms if point else current.timeline.started_ms
-    lag_revisions = max(0, revision - (point.revision if point else current.timeline.start_revision))
+    stored_revision, stored_ms = current.timeline.start_revision, current.timeline.started_ms
+    if point:
+        stored_revision, stored_ms = point.revision, point.time_ms
+    elif current.segments:  # They are still being stored, although no full backup is usable.
+        stored_revision, stored_ms = max((segment.last, segment.time_ms) for segment in current.segments)
+    lag_revisions = max(0, revision - stored_revision)
     is_reset = current.timeline.is_emptied and revision < current.timeline.parent_revision
     health = replace(
         health,
@@ -406,7 +410,8 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
             "latest-not-restorable", severity, f"balsadm backup {remedy}", cause=refusal.id, last=current.reached
         )
     for name in health.failed_verifications[:1]:
-        yield finding("backup-verification-failed", "error", f"balsadm backup show {name}", name=name)
+        failed = finding("backup-verification-failed", "error", f"balsadm backup show {name}", name=name)
+        yield replace(failed, otherwise="balsadm backup run")
     if health.is_lagging:
         since = format_local_time(health.stored_ms / 1000)
         yield finding("changes-behind", "warning", PROTECT, count=health.lag_revisions, since=since)

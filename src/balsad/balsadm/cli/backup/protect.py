@@ -225,6 +225,12 @@ def _plan(
     if changes := list(_lines(cluster_file.changes_between(old, new), text("protect.removed"))):
         step = text("protect.step-save" if earlier else "protect.step-add", name=cluster.name, path=cluster.path)
         yield "\n       ".join([step, *changes])
+    for own in publications if draft.key is None else ():
+        before, after = (
+            ", ".join(keys.get("recipients") or ()) for keys in (own.earlier or {}, own.generation.settings)
+        )
+        if before and after != before:
+            yield text("protect.step-other-key", url=redact(own.target.url), before=before, after=after or "-")
     outdated = {guard.host for own in publications for guard in own.outdated} - {socket.gethostname()}
     if outdated:
         yield text("protect.step-outdate", hosts=", ".join(sorted(outdated)))
