@@ -33,13 +33,12 @@ def change_key(site: Site) -> None:
 
 
 def interrupt_key_change(site: Site) -> None:
-    """With Ctrl+C, once changes have been stored for the new key. The operator keeps only the old one."""
-
-    def write() -> None:
+    """With Ctrl+C, once the guard has stopped and has merged its segments. The operator keeps only the old key."""
+    machine = site.guarded[0]  # usually the active one
+    for _ in range(2):
         site.member.put("/other", "1")
-        time.sleep(3 * MAX_LAG_S)
-
-    site.run(site.chance.choice(site.guarded), "protect", "--new-key", "--yes", before_interrupt=write)
+        time.sleep(2 * MAX_LAG_S)
+    site.run(machine, "protect", "--new-key", "--yes", before_interrupt=machine.stop_guard)
 
 
 def move_target(site: Site) -> None:
