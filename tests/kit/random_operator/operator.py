@@ -388,7 +388,10 @@ class RandomOperator:
                     self._countdown = -1  # the fault's moment has not come
                 self._check_printed(task, done, result, writes)
                 printed = advice.read(result, self.facts)
-                if "--dry-run" in item.split() and not result.code:
+                if any(finding["id"] == "clocks-differ" for finding in result.output.get("findings", ())):
+                    self.remove_fault()  # the operator sets the clock, as the message says
+                    tried, todo = set(), [item]
+                elif "--dry-run" in item.split() and not result.code:
                     todo = [item.replace(" --dry-run", ""), *printed, *todo]
                 elif self.has_begun or (not result.code and re.match("balsadm (cluster|recover abandon)", item)):
                     tried, todo = {item} if result.code else set(), printed if result.code else []

@@ -21,7 +21,7 @@ from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import require_replaceable
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, read_certificates
-from balsad.balsadm.operations.certs.issuing import CaKeyMissing, Issuer, find_issuer
+from balsad.balsadm.operations.certs.issuing import CaKeyMissing, Issuer, find_issuer, require_same_clock
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership.addresses import host_of, source_addresses
@@ -163,9 +163,12 @@ def require_issuer(
         if pem.expiry(ca) < datetime.now(UTC):
             raise Problem("renew-ca-first", code=REFUSED, subject=ca.subject.rfc4514_string())
         try:
-            return find_issuer(inventory, ca, ca_keys)
+            issuer = find_issuer(inventory, ca, ca_keys)
         except CaKeyMissing as problem:
             tried = str(problem.facts["tried"])
+        else:
+            require_same_clock(model.machine)
+            return issuer
     subject = model.certificates[0].issuer.rfc4514_string()
     raise Problem("cannot-issue", code=REFUSED, file=target, names=", ".join(names) or "-", ca=subject, tried=tried)
 
