@@ -42,6 +42,9 @@ OUTAGE_SEEDS = {
     "settings-lack-the-member-with-the-data": 66,
     "second-rebuild-with-the-first-endpoints": 68,
     "initial-cluster-names-a-removed-member": 132,
+    "new-address-with-a-wrong-clock": 215,
+    "abandoned-rebuild": 218,
+    "stale-removed-member-after-a-rebuild": 234,
     "new-address-beside-a-neighbour-of-the-same-name": 266,
     "new-address-of-the-only-member-without-records": 255,
 }

@@ -40,7 +40,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 from urllib.parse import urlsplit
@@ -217,6 +217,10 @@ class _Table:
             down = [member for member in down if not (member.host.is_running and member.host.log_end[0] >= term)]
             others |= {member.name: member.host.revision for member in down if member.host.revision > reached > 0}
             others |= {member.name: member.host.revision for member in down if _is_forgotten(member)}
+        elif ours is not None:
+            own_ids = {"", *(member.id for member in facts.members)}
+            foreign = [member for member in self.having(Condition.WITHOUT_DATA) if member.host.data_of not in own_ids]
+            others |= {member.name: _revision(member) for member in foreign if _revision(member) > _revision(ours)}
         if not others or ours is None:
             return
         theirs = max(others, key=others.__getitem__)
@@ -228,6 +232,7 @@ class _Table:
         if source in others or source in _names(facts.members):
             is_minority = facts.has_quorum and source not in others and others.keys() <= set(_names(facts.members))
             action = ("recover", "member", theirs) if is_minority else ("recover", "reset", "--from", source)
+            action += () if is_minority else _gone([item for item in facts.members if item.name in self.answers.gone])
         sides = {"ours": ", ".join(_names(serving or [ours])), "revision": _revision(ours)}
         is_stray = facts.has_quorum and is_ours_first and list(others) == [theirs] and theirs in _names(facts.members)
         yield Situation(
@@ -488,7 +493,11 @@ class _Table:
             action = ("recover", "member", member.host.installed_name, "--peer-url", member.peer_urls[0])
             return Situation(id="without-data", members=(member.name,), command=_recover(*action[1:]), action=action)
         # --gone refuses it if it has started since.
-        return self.conditional("unstarted", member.name, ("member", "remove", member.id, "--gone"))
+        removal = self.conditional("unstarted", member.name, ("member", "remove", member.id, "--gone"))
+        if member.host.installed_name and member.host.data is DataState.MISSING and not member.host.is_running:
+            action = ("recover", "member", member.host.installed_name, "--peer-url", member.peer_urls[0])
+            return replace(self.conditional("unjoined", member.name, action), otherwise=removal.command)
+        return removal
 
     def lost_host(self, member: MemberFacts, condition: Condition) -> Situation:
         is_blank = condition is Condition.BLANK

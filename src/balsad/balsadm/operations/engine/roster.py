@@ -28,7 +28,7 @@ from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.histories import covers_every_quorum, has_same_history
-from balsad.balsadm.operations.engine.positions import DataPosition, read_positions, stored_members
+from balsad.balsadm.operations.engine.positions import REVISIONS_AHEAD, DataPosition, read_positions, stored_members
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 
@@ -228,6 +228,8 @@ class _Search:
             not logs or any(data.position.has_writes for data in logs),  # members may have restarted empty
             len(in_file),
             len(anywhere),
+            # A rebuild raises the revision. The cluster that it has replaced may survive on a removed member.
+            max((data.position.db_revision // REVISIONS_AHEAD for data in exact), default=0),
             0 if listed is None else len(listed.members),
         )
 

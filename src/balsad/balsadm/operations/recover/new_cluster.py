@@ -44,14 +44,13 @@ from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
 from balsad.balsadm.operations.engine.kept_data import Kept, KeptLog, SnapshotMark
 from balsad.balsadm.operations.engine.kept_evidence import examine_snapshot, read_mark, with_samples
-from balsad.balsadm.operations.engine.positions import DataPosition, read_copy, read_positions
+from balsad.balsadm.operations.engine.positions import REVISIONS_AHEAD, DataPosition, read_copy, read_positions
 from balsad.balsadm.operations.engine.same_keys import file_digest
 from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_data import (
-    REVISIONS_AHEAD,
     cluster_series,
     revision_of,
     storage_version,

@@ -13,7 +13,6 @@ import tarfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
-from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
@@ -25,7 +24,7 @@ from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
-from balsad.balsadm.operations.engine.positions import stored_members
+from balsad.balsadm.operations.engine.positions import REVISIONS_AHEAD, stored_members
 from balsad.balsadm.operations.engine.remote_db import read_db
 from balsad.balsadm.output.progress import counted_file, stage
 from balsad.server.membership import Version
@@ -39,8 +38,6 @@ from balsad.server.offline.seed import seed_empty
 from balsad.server.offline.unpublished_dir import UnpublishedDir
 from balsad.server.storage import Backend, DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
-
-REVISIONS_AHEAD: Final = 1_000_000_000
 
 
 def membership_in(path: str) -> Membership:

@@ -125,6 +125,8 @@ TEXTS: Final[dict[str, str]] = {
     "situation.blank": "If {members} was started by hand, start it again. If its host was reinstalled or replaced, remove the member and install it there again:",
     "otherwise.blank": "If its old host has a new address: {command}",
     "situation.unstarted": "Start it or, if it is not needed, remove it:",
+    "situation.unjoined": "etcd is installed for {members}, but has no data. If it should be a member:",
+    "otherwise.unjoined": "If it is not needed: {command}",
     "situation.zombie": "Do not recover it; remove it:",
     "situation.replacement": "Install {members} on its new host:",
     "situation.removed": "If {members} should be a member again:",

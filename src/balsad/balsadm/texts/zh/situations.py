@@ -125,6 +125,8 @@ TEXTS: Final[dict[str, str]] = {
     "situation.blank": "如果 {members} 是手动启动的，请再次启动它。如果其主机已被重装或更换，请移除该成员并在该主机上重新安装：",
     "otherwise.blank": "如果原来的主机有了新地址：{command}",
     "situation.unstarted": "请启动它；如果不再需要，则将其移除：",
+    "situation.unjoined": "{members} 已安装 etcd，但没有数据。如果它应当是成员：",
+    "otherwise.unjoined": "如果不再需要它：{command}",
     "situation.zombie": "不要修复它，请将其移除：",
     "situation.replacement": "请在新主机上安装 {members}：",
     "situation.removed": "如果 {members} 应当重新成为成员：",
