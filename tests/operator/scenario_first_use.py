@@ -7,10 +7,13 @@ the others  one disaster each, repaired by `balsadm recover` from another machin
 
 import json
 import os
+import re
 import shlex
 import signal
+import socket
 import subprocess
 import sys
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import yaml
@@ -225,6 +228,42 @@ def wrong_peer_urls(operator):
         operator.installation.stop(host)
     assert causes(recover(operator, code=3)) == ["peer-url-unserved"] * 3
     recover(operator, "quorum", "--members=" + ",".join(f"{h.name}=https://{h.address}:2380" for h in cluster.members))
+
+
+def loopback_clients(operator):
+    """The cluster has its quorum, but serves only its own hosts."""
+    members = operator.cluster.members
+    units = {host.name: host.run(f"cat {UNIT}") for host in members}
+    for host in members:
+        host.write(UNIT, re.sub(r"(--listen-client-urls[= ])\S+", r"\1https://127.0.0.1:2379", units[host.name]))
+        host.run("systemctl daemon-reload && systemctl --no-block restart etcd")
+    for host in members:
+        wait_until(
+            lambda host=host: host.run("ss -Hltn sport = 2379").split()[3::5] == ["127.0.0.1:2379"], "it listens"
+        )
+    output = recover(operator, code=3)
+    assert causes(output) == ["client-url-unserved"] * 3
+    assert output["findings"][0]["facts"]["state"] == "unknown"
+    for host in members:
+        host.write(UNIT, units[host.name])
+        host.run("systemctl daemon-reload && systemctl --no-block restart etcd")
+    recover(operator)
+
+
+def leaked_connections(operator):
+    host = operator.cluster.members[-1]
+    host.run(f"mkdir -p {UNIT}.d && printf '[Service]\\nLimitNOFILE=200\\n' > {UNIT}.d/files.conf")
+    host.run("systemctl daemon-reload && systemctl restart etcd")
+    context = operator.cluster.tls_context()
+    with ExitStack() as stack:
+        with suppress(TimeoutError):  # until it accepts no more
+            for _ in range(100):
+                plain = stack.enter_context(socket.create_connection((host.address, 2379), timeout=5))
+                connection = stack.enter_context(context.wrap_socket(plain, server_hostname=host.address))
+                connection.sendall(b"GET /version HTTP/1.1\r\nHost: etcd\r\n\r\n")
+        assert causes(recover(operator, code=3)) == ["connection-limit"]
+    host.run(f"rm -r {UNIT}.d && systemctl daemon-reload && systemctl restart etcd")
+    recover(operator)
 
 
 def deleted_logs(operator):

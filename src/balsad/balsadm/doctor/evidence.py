@@ -93,6 +93,11 @@ class HostEvidence:
     has_bad_certificate: bool = False
     """Whether its log says that a certificate has expired or lacks an address."""
 
+    @property
+    def is_hidden_from_clients(self) -> bool:
+        """Whether its obstacle keeps only clients away, and not its peers."""
+        return self.obstacle is not None and self.obstacle.id in ("client-url-unserved", "connection-limit")
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rival:

@@ -43,6 +43,7 @@ _OF_DAMAGE: Final = frozenset(
     {"log-lost", "log-broken", "log-missing", "database-broken", "database-missing", "membership-broken"}
 )
 _OF_OUTDATED_DATA: Final = frozenset({"member-removed", "data-inconsistent", "foreign-history"})
+_OF_DATA: Final = _OF_DAMAGE | _OF_OUTDATED_DATA | {"already-bootstrapped"}
 _OF_SETTINGS: Final = frozenset(
     {"flag-invalid", "file-not-accessible", "address-in-use", "unit-not-started", "read-only-disk"}
 )
@@ -127,6 +128,8 @@ class HostExaminer:
         )
         if evidence.obstacle is None:
             evidence = self._with_causes(evidence, member, installation, diagnosis)
+        if evidence.obstacle is not None and diagnosis.message_id in _OF_DATA:  # its advice is a repair of the data
+            diagnosis = replace(diagnosis, message_id="")
         return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
 
     def _unexamined(self, installation: Installation, problem: Problem) -> HostEvidence:
@@ -172,6 +175,10 @@ class HostExaminer:
                 obstacle = obstacles.broken_program(installation)
         if obstacle is None and (evidence.is_running or evidence.data is DataState.PRESENT) and not member.leader_id:
             obstacle = obstacles.unserved_peer_url(member, installation, is_running=evidence.is_running)
+        if obstacle is None and evidence.is_running and member.health is Health.STOPPED:
+            obstacle = obstacles.unserved_client_url(member, installation)
+        elif obstacle is None and evidence.is_running and not member.responds:
+            obstacle = obstacles.connection_limit(installation)
         return replace(evidence, obstacle=obstacle)
 
     def _with_data(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost, message: str) -> HostEvidence:

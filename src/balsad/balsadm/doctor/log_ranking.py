@@ -45,6 +45,9 @@ _HARMLESS: Final = re.compile(
 """Every orderly shutdown logs the first two. The last is about another member, which was removed."""
 _STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
+_PROBED: Final = "first record does not look like a TLS handshake"
+"""balsadm's own test of a port causes this. A peer with the wrong scheme tries several times a second."""
+_PROBES_MAX: Final = 15
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 _WITHOUT_DIGITS: Final = str.maketrans("", "", "0123456789")
 
@@ -124,6 +127,8 @@ def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | 
         if _FATAL.search(line) or _NOT_STARTED.search(line) or any(message.id in _EXITS for message in messages):
             return LoggedError(line, messages[-1].id if messages else "", is_fatal=True)
         current.insert(0, line)
+    if sum(_PROBED in line for line in current) <= _PROBES_MAX:
+        current = [line for line in current if _PROBED not in line]
     for entry in rank_messages("\n".join(current))[:1] if is_running else ():
         if not entry.is_past and _RANKS.get(entry.message.id, 2) < 5:
             return LoggedError(current[-1 - entry.position[0]], entry.message.id, is_fatal=False)

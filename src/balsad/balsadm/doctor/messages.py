@@ -44,6 +44,8 @@ _DENIALS: Final = (
 """All of these describe a denied access. Only the first one that a text has is explained."""
 _SUPERSEDED: Final = {
     "certificate-names": ("certificate-refused",),
+    "plain-for-tls": ("certificate-refused",),
+    "proxy-in-the-way": ("peer-lost", "connection-refused"),
     "duplicate-name": ("advertised-urls-differ",),
     "v2-api-off": ("patroni-no-etcd", "cluster-unavailable"),
     "gateway-off": ("patroni-no-etcd",),
@@ -303,6 +305,7 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "apply-slow": ("apply request took too long", "took too long (*) to execute", "request stats"),
     "read-slow": ("waiting for ReadIndex response took too long", "timed out waiting for read index response"),
     "not-published": ("failed to publish local member to cluster through raft", "publish error: etcdserver"),
+    "proxy-in-the-way": ("proxyconnect tcp",),
     "peer-lost": (
         "lost TCP streaming connection with remote peer",
         "lost the TCP streaming connection with peer",

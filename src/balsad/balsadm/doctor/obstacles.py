@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import ipaddress
+import itertools
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
@@ -14,17 +16,19 @@ from balsad.balsadm.doctor.evidence import Obstacle
 from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files
-from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses, port_conflicts
+from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.mounts import check_mounts
+from balsad.balsadm.hosts.processes import count_sockets
 from balsad.balsadm.hosts.programs import program_error
 from balsad.balsadm.hosts.transport.machine import machine_of
 
 _FULL_BYTES: Final = 1 << 20
 _WAL_SEGMENT_BYTES: Final = 64_000_000
 """etcd preallocates one, so it can fail for lack of space while less than this is free."""
-_DEFAULT_PEER_URL: Final = "http://localhost:2380"
+_RESERVED_FILES: Final = 150
+"""etcd keeps these of its limit from clients."""
 
 
 def is_global(text: str) -> bool:
@@ -105,24 +109,52 @@ def broken_program(installation: Installation) -> Obstacle | None:
 def unserved_peer_url(member: MemberFacts, installation: Installation, *, is_running: bool) -> Obstacle | None:
     """The member list has a peer URL at which its settings do not listen, and to which no proxy leads either."""
     host, server = installation.host, installation.server
-    if server is None or server.settings is None or not supervisor_of(host).runs_on_host(server):
-        return None
-    setting = server.flags.get("listen-peer-urls", _DEFAULT_PEER_URL if server.settings.is_direct else "")
-    listened = [url.strip() for url in setting.split(",")]
-    if len(member.peer_urls) != 1 or re.search("[$%]", setting) or not all(map(_port, (*listened, *member.peer_urls))):
+    listened = _other_listeners(installation, "listen-peer-urls", member.peer_urls)
+    if server is None or not listened:
         return None
     url = member.peer_urls[0]
-    # Addresses are not compared further: behind address translation, they differ.
-    reachable = [own for own in listened if is_loopback(hostname_of(url)) or not _is_loopback_only(own)]
-    if any((urlsplit(own).scheme, _port(own)) == (urlsplit(url).scheme, _port(url)) for own in reachable):
-        return None
     if not is_running and url in server.peer_urls:  # a proxy may refuse connections while the member is stopped
         return None
     is_own_port = _port(url) in (number for _, number in listen_addresses(server))
     if not is_own_port and machine_of(host).can_connect(url):
         return None
-    facts = {"url": url, "listened": setting, "source": server.source, "member": member.name, "member_id": member.id}
+    facts = {"url": url, "listened": listened, "source": server.source, "member_id": member.id}
     return Obstacle(id="peer-url-unserved", command=supervisor_of(host).log_command(), facts=facts)
+
+
+def unserved_client_url(member: MemberFacts, installation: Installation) -> Obstacle | None:
+    """Of a running member that refuses connections."""
+    if not (listened := _other_listeners(installation, "listen-client-urls", member.client_urls)):
+        return None
+    facts = {"url": member.client_urls[0], "listened": listened}
+    return Obstacle(id="client-url-unserved", command=supervisor_of(installation.host).log_command(), facts=facts)
+
+
+def _other_listeners(installation: Installation, setting: str, urls: Sequence[str]) -> str:
+    """The value of a listen setting, if it serves none of these URLs. Behind address translation, addresses differ."""
+    server = installation.server
+    if server is None or server.settings is None or not supervisor_of(installation.host).runs_on_host(server):
+        return ""
+    value = server.flags.get(setting, DEFAULT_LISTEN_URLS[setting] if server.settings.is_direct else "")
+    listened = [url.strip() for url in value.split(",")]
+    if not urls or re.search("[$%]", value) or not all(map(_port, (*listened, *urls))):
+        return ""
+    for url, own in itertools.product(urls, listened):
+        is_same = (urlsplit(own).scheme, _port(own)) == (urlsplit(url).scheme, _port(url))
+        if is_same and (is_loopback(hostname_of(url)) or not _is_loopback_only(own)):
+            return ""
+    return value
+
+
+def connection_limit(installation: Installation) -> Obstacle | None:
+    """Of a running member that does not respond. etcd logs nothing when it stops accepting connections."""
+    host, process = installation.host, installation.running
+    count, limit = (0, 0) if process is None else count_sockets(machine_of(host), process.pid)
+    if not limit or count < limit - _RESERVED_FILES:
+        return None
+    command = host.command_from_here(command_line("ss", "-tnp", "state", "established"))
+    facts = {"count": count, "limit": limit, "reserved": _RESERVED_FILES}
+    return Obstacle(id="connection-limit", command=command, facts=facts)
 
 
 def _port(url: str) -> int:

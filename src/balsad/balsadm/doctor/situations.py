@@ -170,7 +170,7 @@ class _Table:
         yield from self.changed_addresses()
         yield from self.certificates()
         # A cause that keeps the quorum away comes before a start that would not bring it back.
-        start, blocked = list(self.stopped()), list(map(self.blocked, self.having(Condition.BLOCKED)))
+        start, blocked = list(self.stopped()), list(self.blocked())
         if self.facts.has_quorum or self.have_quorum(*_RUNNING, *_STARTABLE):
             yield from (*start, *blocked)
         else:
@@ -324,9 +324,15 @@ class _Table:
             return _recover("member", member.name)
         return _recover("data" if len(self.facts.voters) == 1 else "quorum")
 
-    def blocked(self, member: MemberFacts) -> Situation:
-        assert member.host.obstacle is not None
-        return Situation(id="blocked", members=(member.name,), command=member.host.obstacle.command, otherwise=RECOVER)
+    def blocked(self) -> Iterator[Situation]:
+        """One for each kind of cause, with the commands for all its hosts."""
+        kinds: dict[str, dict[str, str]] = {}
+        for member in self.having(Condition.BLOCKED):
+            assert member.host.obstacle is not None
+            kinds.setdefault(member.host.obstacle.id, {})[member.name] = member.host.obstacle.command
+        for commands in kinds.values():
+            ordered = sorted(dict.fromkeys(filter(None, commands.values())), key=lambda line: line.startswith("ssh "))
+            yield Situation(id="blocked", members=tuple(commands), command="; ".join(ordered), otherwise=RECOVER)
 
     def not_examined(self, members: Sequence[MemberFacts]) -> Situation:
         """The way out is to get at the hosts. `members` have one of the conditions `_NOT_EXAMINED`."""

@@ -22,7 +22,7 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, probe_members
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.doctor.evidence import HostAccess
 from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, Unread, address
@@ -364,4 +364,9 @@ def _with_visits(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
         for member in members
         if member.host.access in unreached
     ]
+    # Members that run, but cannot be asked, may well have a quorum.
+    running = [member for member in members if member.host.is_running and not member.is_learner]
+    is_hidden = any(member.host.is_hidden_from_clients for member in running)
+    if facts.state is ClusterState.NO_QUORUM and is_hidden and len(running) >= quorum_of(len(facts.voters)):
+        facts = replace(facts, state=ClusterState.UNKNOWN)
     return replace(facts, members=members, diagnoses=diagnoses, unread=(*facts.unread, *unread))

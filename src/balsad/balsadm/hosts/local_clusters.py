@@ -19,7 +19,7 @@ from balsad.balsadm.hosts.detection import survey_host
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.servers import EtcdServer
 
-_DEFAULT_LISTEN_URLS: Final = {
+DEFAULT_LISTEN_URLS: Final = {
     "listen-client-urls": "http://127.0.0.1:2379",
     "listen-peer-urls": "http://127.0.0.1:2380",
 }
@@ -148,7 +148,7 @@ def port_conflicts(members: Sequence[InstalledMember]) -> Iterator[PortConflict]
 
 def listen_addresses(server: EtcdServer) -> list[tuple[str, int]]:
     """The hosts and ports of its client and peer listeners."""
-    urls = (url for name, default in _DEFAULT_LISTEN_URLS.items() for url in server.flags.get(name, default).split(","))
+    urls = (url for name, default in DEFAULT_LISTEN_URLS.items() for url in server.flags.get(name, default).split(","))
     parts = (urlsplit(url.strip()) for url in urls if url.strip().startswith("http"))
     return [
         ("127.0.0.1" if part.hostname == "localhost" else part.hostname or "", int(port))

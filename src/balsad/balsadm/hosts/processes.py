@@ -56,6 +56,12 @@ def process_questions(proc: str = "/proc") -> str:
     return _SCRIPT.call("probe_processes", proc)
 
 
+def count_sockets(machine: Machine, pid: str) -> tuple[int, int]:
+    """The sockets of a process, and its limit of open files; 0 for an unknown one. Raises Problem."""
+    count, _, limit = machine.run(_SCRIPT.call("count_sockets", pid)).partition("\n")
+    return int(count), int(limit) if limit.isdecimal() else 0
+
+
 def has_connections(machine: Machine, pid: str, ports: Sequence[int]) -> bool | None:
     """Whether a process has accepted a connection on one of these ports; None if it has no such socket."""
     states = machine.run(_SCRIPT.call("socket_states", pid, "|".join(f"{port:04X}" for port in ports))).split()

@@ -21,6 +21,8 @@ STARTING = entry("info", "Running: ", args=["etcd"])
 SERVING = entry("info", "ready to serve client requests")
 IN_USE = entry("fatal", "discovery failed", error="listen tcp 10.0.0.33:2380: bind: address already in use")
 NO_PEER = entry("warn", "prober detected unhealthy status", error="dial tcp 10.0.0.31:2380: i/o timeout")
+PLAIN = entry("warn", "rejected connection", error="tls: first record does not look like a TLS handshake")
+PROXY = entry("warn", "prober detected unhealthy status", error="proxyconnect tcp: dial tcp 127.0.0.1:3128: refused")
 EXITED = "etcd.service: Main process exited, code=exited, status=1/FAILURE"
 DENIED = entry("panic", "failed to open database", error="open /d/member/snap/db: permission denied")
 BAD_VALUE = 'invalid value "many" for flag -snapshot-count: parse error'
@@ -39,6 +41,9 @@ def diagnosis(*lines, running=False):
         ([STARTING, DENIED, "panic: failed to open database", EXITED], False, "data-dir-not-accessible", True),
         ([SERVING, EXITED.replace("1/FAILURE", "203/EXEC")], False, "unit-not-started", True),
         ([STARTING, IN_USE, EXITED, STARTING, NO_PEER], True, "peer-lost", False),
+        ([STARTING, NO_PEER, PLAIN], True, "peer-lost", False),
+        ([STARTING, NO_PEER, *[PLAIN] * 30], True, "plain-for-tls", False),
+        ([STARTING, PROXY, NO_PEER], True, "proxy-in-the-way", False),
     ],
 )
 def test_the_line_with_the_cause_is_selected(lines, running, message_id, is_fatal):

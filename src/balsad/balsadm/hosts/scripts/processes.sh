@@ -28,3 +28,9 @@ probe_processes() {
 
 # PID PORTS. The ports are hexadecimal, and separated by `|`.
 socket_states() { cat "/proc/$1"/net/tcp* 2> /dev/null | awk -v ports=":($2)\$" '$2 ~ ports { print $4 }'; }
+
+# shellcheck disable=SC2010
+count_sockets() {
+    ls -l "/proc/$1/fd" 2> /dev/null | grep -c socket:
+    awk '/^Max open files/ { print $4 }' "/proc/$1/limits" 2> /dev/null || :
+}

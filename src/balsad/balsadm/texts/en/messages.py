@@ -101,6 +101,8 @@ TEXTS: Final[dict[str, str]] = {
     "do.read-slow": "Check the leader, network and disk with `balsadm doctor`.",
     "means.not-published": "The member is running but has not joined a quorum yet, so it serves no clients.",
     "do.not-published": "This is normal until the other members have started. If it persists, run `balsadm status`.",
+    "means.proxy-in-the-way": "The connection goes through the proxy in `HTTP_PROXY` or `HTTPS_PROXY`, and fails there.",
+    "do.proxy-in-the-way": "Remove these variables from the program's environment, or add all members' addresses to `NO_PROXY`. Then restart it.",
     "means.peer-lost": "The connection to another member was lost.",
     "do.peer-lost": "This is normal while that member restarts. Otherwise run `balsadm status`, and check that the peer port (2380) is open in both directions.",
     "means.peer-overloaded": "Messages to a peer are queued faster than they can be sent.",

@@ -101,6 +101,8 @@ TEXTS: Final[dict[str, str]] = {
     "do.read-slow": "用 `balsadm doctor` 检查 leader、网络和磁盘。",
     "means.not-published": "成员已运行但尚未加入多数派，因此不提供服务。",
     "do.not-published": "在其他成员启动之前属于正常现象。如果持续出现，请运行 `balsadm status`。",
+    "means.proxy-in-the-way": "连接经过 `HTTP_PROXY` 或 `HTTPS_PROXY` 中的代理，并在代理处失败。",
+    "do.proxy-in-the-way": "请从程序的环境中移除这些变量，或将所有成员的地址加入 `NO_PROXY`，然后重启它。",
     "means.peer-lost": "与另一个成员的连接已断开。",
     "do.peer-lost": "对方重启期间属于正常现象。否则请运行 `balsadm status`，并确认 peer 端口（2380）双向开放。",
     "means.peer-overloaded": "发往对端的消息积压，来不及发送。",
