@@ -45,6 +45,8 @@ OUTAGE_SEEDS = {
     "new-address-with-a-wrong-clock": 215,
     "abandoned-rebuild": 218,
     "stale-removed-member-after-a-rebuild": 234,
+    "restore-after-a-rebuild-and-a-colleague": 371,
+    "chosen-history-has-a-further-member": 374,
     "new-address-beside-a-neighbour-of-the-same-name": 266,
     "new-address-of-the-only-member-without-records": 255,
 }

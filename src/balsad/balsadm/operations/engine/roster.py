@@ -333,10 +333,9 @@ class _Search:
         is_complete = bool(logs) and covers_every_quorum(max(logs, key=lambda log: (log.term, log.index)), logs)
         removed, surplus = self._removed(listed), self._surplus_endpoints(members)
         former = [old for record in self.session.recorded for old in record.members if old.id in removed]
-        if self.record.cluster_id == listed.cluster_id:  # a rebuild has left these behind
-            former += [
-                old for own in self.session.recorded if own.cluster_id != listed.cluster_id for old in own.members
-            ]
+        replaced = [own for own in self.session.recorded if own.cluster_id != self.record.cluster_id]
+        left_behind = (old for own in replaced for old in own.members)  # by a rebuild
+        former += [old for old in left_behind if not any(_is_same_place(old, kept) for kept in self.record.members)]
         unexamined = []
         for lead, problem in self.unreachable.items():
             if lead.name in self.endpoints:

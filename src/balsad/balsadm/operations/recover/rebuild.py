@@ -191,8 +191,9 @@ class RebuildPlanner:
         if roster.unexamined:
             names = ",".join(member.name for member, _ in roster.unexamined)
             raise self._host_silent(roster.unexamined[0][1], names)
-        others = [member for member in (*roster.strays, *roster.declared_gone) if member.name not in known.names]
-        members = sorted((*known.members, *others), key=lambda member: member.name)
+        others = (*_peers_of(self.request.source, roster.responses), *roster.strays, *roster.declared_gone)
+        added = {member.name: member for member in others if member.name not in known.names}
+        members = sorted((*known.members, *added.values()), key=lambda member: member.name)
         return with_defined_members(replace(known, members=tuple(members)))
 
     def _host_silent(self, unreachable: Problem, names: str) -> Problem:
@@ -331,6 +332,17 @@ def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
         cluster.follow([endpoint for endpoint in endpoints if endpoint not in empty])
     if (cluster.serving(cluster.client.endpoints) or _may_elect(cluster)) and cluster.has_quorum():
         raise _has_quorum(session.connection.title)
+
+
+def _peers_of(source: str, responses: Sequence[Membership]) -> list[KnownMember]:
+    """The chosen member may be in another cluster than the endpoints, whose other members must not be left running."""
+    own = (
+        listed
+        for listed in responses
+        for member in listed.members
+        if (member.id, member.name) == (listed.told_by, source)
+    )
+    return [member for listed in own for member in listed.members if member.name and source]
 
 
 def _may_elect(cluster: ClusterClient) -> bool:
