@@ -53,7 +53,7 @@ TEXTS: Final[dict[str, str]] = {
     "evidence.other-peer-url": "添加它时使用的 peer URL 是 {listed}，但 {host} 上的 {name} 配置的是 {url}。",
     "evidence.settings-lost": "它的数据在 {host} 的 {path} 中，但该主机上没有任何单元、容器或清单包含它的配置。如果配置已丢失，请恢复配置，名称为 {member}，对端 URL 为 {url}。如果它是手动启动的，请再次启动。两者都不会丢失写入。",
     "evidence.program-broken": "它的程序（{host} 上的 {program}）无法运行（{reason}）。请在该主机上重新安装同一版本的 etcd。",
-    "evidence.peer-url-unserved": "成员列表中的对端 URL 是 {url}，但它在 {host} 上的配置（{source}）在 {listened} 监听对端。如果配置有误，请更正。如果列表有误，请运行 `etcdctl member update {member_id} --peer-urls=URL`；没有法定人数时，请运行 `balsadm recover quorum --members NAME=URL,...` 并列出所有成员。",
+    "evidence.peer-url-unserved": "成员列表中的对端 URL 是 {url}，但它在 {host} 上的配置（{source}）在 {listened} 监听对端。如果配置有误，请更正。如果列表有误，请运行 `ETCDCTL_ENDPOINTS=URL etcdctl member update {member_id} --peer-urls=PEER-URL`；没有法定人数时，请运行 `balsadm recover quorum --members NAME=URL,...` 并列出所有成员。",
     "evidence.client-url-unserved": "它在 {host} 上的 {listened} 监听客户端，但通告的是 {url}。请更正 listen-client-urls 或 advertise-client-urls，然后重启它。",
     "evidence.connection-limit": "它不再接受客户端连接：它在 {host} 上有 {count} 个套接字，并从 {limit} 个可打开文件中为自己保留 {reserved} 个。请停止占用连接的客户端，或提高上限（LimitNOFILE）后重启它。",
     "evidence.unmounted": "{origin} 中配置的磁盘 {source} 未挂载到 {host} 上的 {path}。该成员的数据很可能在这块磁盘上。",
