@@ -40,6 +40,7 @@ def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> 
         return [*defects, *ca_file_defects(inventory, file, now)]
     defects += leaf_defects(inventory, file, file.certificates, now)
     defects += bundle_defects(about, file.certificates[1:], now)
+    defects += _name_defects(inventory, file)
     if not file.machine.can_read_keys:
         return defects
     try:
@@ -50,6 +51,20 @@ def file_defects(inventory: Inventory, file: CertificateFile, now: datetime) -> 
     except Problem as problem:
         defects.append(Finding(id=problem.id, about=about, remedy="", facts=problem.facts))
     return defects
+
+
+def _name_defects(inventory: Inventory, file: CertificateFile) -> list[Finding]:
+    """The other members may accept only peers with certain common names."""
+    name, dialing = (
+        pem.common_name(file.certificates[0]),
+        {use.member for use in file.uses if use.role is Role.PEER_CLIENT},
+    )
+    for member in inventory.members:
+        allowed = member.server.flags.get("peer-cert-allowed-cn", "") if member.server else ""
+        if allowed and dialing - {member.name} and name not in map(str.strip, allowed.split(",")):
+            facts = {"name": name or "-", "member": member.name, "allowed": allowed}
+            return [Finding(id="cert-name-not-allowed", severity="error", about=str(file), remedy="", facts=facts)]
+    return []
 
 
 def _foreign_block(file: CertificateFile) -> str:

@@ -50,6 +50,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.ca-expiry": "The CA {subject} in {about} expires on {date}. All certificates that it has issued stop working then.",
     "finding.ca-expiry.expired": "The CA {subject} in {about} expired on {date}. No certificate that it has issued is accepted.",
     "finding.cert-missing-name": "The certificate {about} is not valid for {host}, which the member advertises. Its names are: {names}",
+    "finding.cert-name-not-allowed": "{about} has the common name {name}, but {member} accepts only peers named {allowed}. Correct its setting peer-cert-allowed-cn, or issue a certificate with that name.",
     "finding.cert-untrusted": "The issuer of {about} is missing from these CA files: {files}",
     "finding.cert-usage": "The certificate of {about} lacks the extended key usage {usage}, which a {role} certificate needs.",
     "finding.cert-usage.gateway": "The server certificate of {about} lacks the extended key usage clientAuth. gRPC works, but if client certificates are required, etcd's JSON gateway (/v3/..., used by Patroni) returns 503.",

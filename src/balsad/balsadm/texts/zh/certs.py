@@ -50,6 +50,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.ca-expiry": "{about} 中的 CA {subject} 将于 {date} 过期，届时它签发的所有证书都会失效。",
     "finding.ca-expiry.expired": "{about} 中的 CA {subject} 已于 {date} 过期，它签发的证书都不会被接受。",
     "finding.cert-missing-name": "证书 {about} 对成员公布的地址 {host} 无效。证书中的名称为：{names}",
+    "finding.cert-name-not-allowed": "{about} 的通用名称是 {name}，但 {member} 只接受名为 {allowed} 的对端。请更正它的 peer-cert-allowed-cn 配置，或签发带有该名称的证书。",
     "finding.cert-untrusted": "以下 CA 文件中没有 {about} 的签发者：{files}",
     "finding.cert-usage": "{about} 的证书缺少扩展密钥用途 {usage}，{role} 证书需要该用途。",
     "finding.cert-usage.gateway": "{about} 的服务端证书缺少扩展密钥用途 clientAuth。gRPC 可以工作，但在要求客户端证书时，etcd 的 JSON 网关（/v3/...，Patroni 使用）会返回 503。",

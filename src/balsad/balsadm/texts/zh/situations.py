@@ -31,7 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.data-elsewhere": "{about} 正从 {host} 上的 {path} 提供修订版本 {revision}，但 {other} 中有它的数据，修订版本为 {other_revision}。如果 data-dir 设置是误改的，请停止所有成员并改回该设置；修改之后的写入会因此丢失。如果那份数据已经过时，请重命名其中的 `member` 目录。查看两者最后写入的时间：",
     "finding.not-enabled": "{host} 开机时不会启动 {about}。如需开机启动：",
     "finding.members-missing.removed": "{about} 已安装在本机且有数据，但已不是集群的成员。",
-    "finding.cluster-mismatch.ahead": "{about} 拥有其他成员没有的修订版本，因此从不同成员读到的键不同。",
+    "finding.cluster-mismatch.ahead": "{about} 拥有其他成员没有的修订版本，因此从不同成员读到的键可能不同。",
     "finding.cluster-mismatch.rival": "有两个集群在使用这些地址，且都可能接受写入：{about} 在 {endpoint} 上响应，并有自己的历史（集群 {found}）。",
     "finding.member-down.lagging.starting": "{about} 正在与 leader 通信，但尚未为客户端提供服务，因此无法得知它的日志位置。",
     "finding.member-down.unstarted.running": "{about} 已被添加到集群且进程在运行，但尚未加入。",

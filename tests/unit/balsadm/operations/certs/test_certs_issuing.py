@@ -13,6 +13,9 @@ from cryptography import x509
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.files import write_file
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import file_defects, require_replaceable, require_startable
@@ -257,3 +260,15 @@ def test_a_certificate_that_is_its_own_ca_is_renewed_only_as_a_ca(tmp_path: Path
     with pytest.raises(Problem, match="cert-is-ca"):
         renewals(inventory, RenewOptions())
     assert [item.is_ca for item in renewals(inventory, RenewOptions(extends_ca=True))] == [True]
+
+
+@pytest.mark.parametrize(("allowed", "is_rejected"), [("etcd-peer", True), ("m2,m1", False), ("", False)])
+def test_a_common_name_that_another_member_does_not_allow_is_a_defect(allowed, is_rejected, tmp_path):
+    pki, use = Pki(), Use(role=Role.PEER_CLIENT, member="m1", key_path=str(tmp_path / "key.pem"))
+    file = CertificateFile(ssh="", path="/peer.pem", uses=[use], certificates=pem.parse(pki.leaf("m1", pki.new_key())))
+    server = EtcdServer(name="m2", endpoints=(), flags={"peer-cert-allowed-cn": allowed})
+    inventory = Inventory([Installation(host=MemberHost(name="m2"), running=server)], [file], {})
+
+    defects = file_defects(inventory, file, datetime.now(UTC))
+
+    assert ("cert-name-not-allowed" in [defect.id for defect in defects]) == is_rejected
