@@ -173,7 +173,7 @@ def _begin(site: Site) -> None:
     site.member.put("/state", "production")
     first, second = site.new_machine(), site.new_machine()
     flags = site.connection_flags(site.member)
-    site.protect(first, *flags, "--copy", site.targets[1], "--encrypt", f"--max-lag={MAX_LAG_S}s")
+    site.protect(first, *flags, *(f"--copy={url}" for url in site.targets[1:]), "--encrypt", f"--max-lag={MAX_LAG_S}s")
     site.keep_key_of(first)
     site.protect(second, *flags, *(["--identity", site.give_key(second)] if site.chance.random() < 0.5 else []))
 
@@ -181,7 +181,12 @@ def _begin(site: Site) -> None:
 def run_seed(seed: int, directory: Path, events: Sequence[Event] = (), patience_s: float = PATIENCE_S) -> list[str]:
     """Returns the trace. Raises Violation, with the trace and the guards' logs as a note."""
     (directory := directory / f"year-{seed}").mkdir()
-    site = Site(seed, directory, patience_s)
+    # TLS and a second target each cost a third of the CPU time.
+    has_tls, has_copy = (
+        seed % 4 == 1 or change_certificates in plan(seed),
+        seed % 3 == 1 or interrupt_target in plan(seed),
+    )
+    site = Site(seed, directory, patience_s, has_tls=has_tls, has_copy=has_copy)
     try:
         _begin(site)
         for event in events or plan(seed):

@@ -44,6 +44,7 @@ from tests.kit.random_operator.shortcuts import modules_to_preload, use_small_wa
 GUARD_TIMINGS = history.Timings(look_s=2.5, second_look_s=0.7, behind_s=4.0)
 ARCHIVER_TIMINGS = {
     "election_poll_s": 0.4,
+    "leases_poll_s": 3.0,
     "takeover_s": 2.0,
     "pulse_s": 6.0,
     "record_s": 2.0,

@@ -23,20 +23,22 @@ from tests.kit.waiting import WaitTimeout, wait_until
 PATIENCE_S = 120.0
 MAX_LAG_S = 0.3
 _REMEDIES_MAX = 4
+_TIMING = ("--heartbeat-interval=300", "--election-timeout=2000")
 
 
 class TlsMember(Member):
-    """A member with the certificate of its site."""
+    """A member with the certificate of its site, if that uses TLS."""
 
     def __init__(self, site: Site, name: str, *flags: str, data_dir: str = "") -> None:
-        flags = ("--strict-reconfig-check=false", "--bcrypt-cost=4", "--election-timeout=2000", *flags)
+        flags = ("--strict-reconfig-check=false", "--bcrypt-cost=4", *_TIMING, *flags)
         data_dir = data_dir or str(site.directory / f"{name}.etcd")
         super().__init__(*flags, name=name, data_dir=data_dir, users={"root": site.password})
-        self._certificates = site.certificates
+        self._certificates = site.certificates if site.has_tls else None
 
 
 class Site:
-    def __init__(self, seed: int, directory: Path, patience_s: float = PATIENCE_S) -> None:
+    def __init__(self, seed: int, directory: Path, patience_s: float, *, has_tls: bool, has_copy: bool) -> None:
+        self.has_tls = has_tls
         self.chance, self.directory, self.patience_s = random.Random(seed), directory, patience_s
         self.numbers = count(1)
         self.trace: list[str] = []
@@ -47,7 +49,7 @@ class Site:
         self.machines: list[Machine] = []
         self.members: list[Member] = []
         """All that must be closed."""
-        self.targets = ["s3://first", "s3://second"]
+        self.targets = ["s3://first", "s3://second"] if has_copy else ["s3://first"]
         self.laptop = Machine(directory, "laptop")
         for url in self.targets:
             self.bucket(url).mkdir()
@@ -119,17 +121,8 @@ class Site:
         return answer
 
     def connection_flags(self, member: Member) -> list[str]:
-        return [
-            "prod",
-            "--target",
-            self.targets[0],
-            "--endpoints",
-            member.url,
-            "--cacert",
-            self.certificates.ca,
-            "--user",
-            "root",
-        ]
+        tls = ["--cacert", self.certificates.ca] if self.has_tls else []
+        return ["prod", "--target", self.targets[0], "--endpoints", member.url, *tls, "--user", "root"]
 
     def give_key(self, machine: Machine) -> Path:
         (path := machine.directory / "prod.key").write_text(f"{self.key}\n")
