@@ -51,7 +51,7 @@ def move_target(site: Site) -> None:
         site.keep_key_of(machine)
     for finding in (own for own in json.loads(answer.out)["findings"] if own["id"] == "protect-guard-left"):
         other = next(own for own in site.guarded if own.name == finding["about"])
-        site.run(other, *shlex.split(finding["remedy"])[1:], "--yes")
+        site.run_past_obstacle(other, *shlex.split(finding["remedy"])[1:])
 
 
 def empty_target(site: Site) -> None:

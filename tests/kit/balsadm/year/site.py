@@ -115,8 +115,16 @@ class Site:
             self.trace.append(line)
         return answer
 
+    def run_past_obstacle(self, machine: Machine, *arguments: object) -> Answer:
+        """If it fails and names another command, as for a changed password, run that one and try again."""
+        answer = self.run(machine, *arguments, "--yes")
+        for line in json.loads(answer.out).get("next", ())[:1] if answer.code else ():
+            self.run(machine, *shlex.split(line)[1:], "--yes")
+            return self.run(machine, *arguments, "--yes")
+        return answer
+
     def protect(self, machine: Machine, *flags: object) -> Answer:
-        if (answer := self.run(machine, "protect", *flags, "--command-timeout=60s", "--yes")).code:
+        if (answer := self.run_past_obstacle(machine, "protect", *flags, "--command-timeout=60s")).code:
             raise Violation("protect-fails", f"{answer.error}{answer.out}")
         return answer
 
@@ -181,9 +189,7 @@ class Site:
             raise Violation("wrong-advice", f"the cluster is healthy, and an alert advises {alert['remedy']}")
         machine = next((own for own in self.guarded if own.name == alert["about"]), sender)
         if "protect" in words:
-            if (answer := self.run(machine, *words, "--yes")).code:  # A second problem may be in its way.
-                for line in json.loads(answer.out).get("next", ())[:1]:
-                    self.run(machine, *shlex.split(line)[1:], "--yes")
+            self.run_past_obstacle(machine, *words)
         else:
             if words:
                 self.run(machine, *words)
