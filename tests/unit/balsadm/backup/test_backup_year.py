@@ -24,6 +24,23 @@ def test_an_interrupted_key_change_a_move_and_an_emptied_target_leave_the_backup
     events.run_seed(1, tmp_path, [events.interrupt_key_change, events.move_target, events.empty_target])
 
 
+@pytest.mark.parametrize("seed", [0, 4], ids=["one-target", "two-targets"])
+def test_an_outdated_host_does_not_bring_its_key_back_into_an_emptied_target(seed, tmp_path):
+    def repair_outdated_host(site):
+        current, outdated = site.guarded
+        site.protect(current, "--new-key")
+        site.keep_key_of(current)
+        site.await_alert("older than the policy")
+        site.bucket(site.targets[0]).rename(site.directory / "deleted")
+        site.bucket(site.targets[0]).mkdir(exist_ok=True)
+        site.wait(
+            lambda: len(list(site.bucket(site.targets[0]).glob("guard/hosts/*/*/*.json"))) > 1, "stalled", "records"
+        )
+        site.protect(outdated)
+
+    events.run_seed(seed, tmp_path, [repair_outdated_host])
+
+
 @pytest.mark.skipif(not {"BALSAD_SOAK", "BALSAD_SEEDS"} & set(os.environ), reason="set BALSAD_SOAK=1")
 @pytest.mark.parametrize("seed", seeds())
 def test_the_backups_restore_or_an_alert_leads_to_the_repair(seed, tmp_path):

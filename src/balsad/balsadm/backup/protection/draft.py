@@ -8,6 +8,7 @@ Nothing here writes. All functions raise Problem.
 from __future__ import annotations
 
 import os
+import socket
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -16,7 +17,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.generations import RECIPIENTS, Generation, load_generation
+from balsad.balsadm.backup.generations import OUTDATED, RECIPIENTS, Generation, load_generation
 from balsad.balsadm.backup.guard_records import GuardRecord, read_guards
 from balsad.balsadm.backup.policy import load_policy, stored_recipients
 from balsad.balsadm.backup.protection.keys import choose_keys
@@ -137,6 +138,8 @@ def finish(draft: Draft, cluster: ClusterIdentity, directory: str, *, has_guard:
         updates = second.generation.updates_for(copy_table(policy))
         if "keep" in updates and "copy-keep" not in flags:
             _adopt_copy_retention(draft, updates["keep"])
+    if not first.generation.number:
+        _adopt(draft, _key_without_generation(draft))
     given = settings_of_flags(flags)
     keep = {**policy.get("keep", {}), **given.pop("keep", {})}
     policy |= {name: value for name, value in given.items() if name != "target"}
@@ -186,6 +189,18 @@ def _adopt(draft: Draft, updates: Mapping[str, Any]) -> None:
             policy.pop(name, None)
         else:
             policy[name] = deepcopy(value)
+
+
+def _key_without_generation(draft: Draft) -> dict[str, Any]:
+    """The first target is new or was emptied. The second one, or this host's guard, may know that its key is older."""
+    for state in draft.stored[1:]:
+        if RECIPIENTS in (updates := state.generation.updates_for(draft.policy)):
+            return {RECIPIENTS: updates[RECIPIENTS]}
+    running = [guard for guard in draft.stored[0].guards if guard.is_running(time.time())]
+    outdated = {guard.host for guard in running if guard.error_id == OUTDATED}
+    current = (guard.settings.get(RECIPIENTS) for guard in running if guard.host not in outdated)
+    keys = next(filter(None, current), None)
+    return {RECIPIENTS: keys} if keys and socket.gethostname() in outdated else {}
 
 
 def _adopt_copy_retention(draft: Draft, keep: Mapping[str, Any] | None) -> None:
