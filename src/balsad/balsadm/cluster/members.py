@@ -18,7 +18,7 @@ from balsad.client.client import Client
 from balsad.client.errors import is_passing
 from balsad.client.loops import sleep
 from balsad.client.messages import Member, MemberListResponse, StatusResponse
-from balsad.errors import RequestError, UserEmptyError
+from balsad.errors import AuthFailedError, RequestError, UserEmptyError
 
 T = TypeVar("T")
 ALARMS: Final = {1: "NOSPACE", 2: "CORRUPT"}
@@ -284,11 +284,16 @@ async def without_foreign_endpoints(
     it selects those of `other_urls` that belong to the cluster `others_id`.
     """
 
+    rejecting: list[str] = []
+
     async def id_at(endpoint: str) -> str:
         try:
             async with single_endpoint(client, endpoint) as single:
                 await reach(single, _IDENTIFY_TIMEOUT_S)
                 return f"{(await single.maintenance.status(timeout=_IDENTIFY_TIMEOUT_S)).header.cluster_id:x}"
+        except AuthFailedError:
+            rejecting.append(endpoint)
+            return ""
         except RequestError as error:
             return "?" if isinstance(error, UserEmptyError) else ""
 
@@ -305,6 +310,8 @@ async def without_foreign_endpoints(
         others = zip(other_urls, await run_concurrently(client, map(id_at, other_urls)), strict=True)
         if responding := [url for url, id in others if id == cluster_id]:
             own, ids = responding, [cluster_id]
+        elif rejecting and not any(ids) and set(rejecting).isdisjoint(endpoints):
+            own, ids = rejecting, [cluster_id]  # The login there fails, which says more than the silent endpoints.
     is_there = cluster_id in ids or (may_be_silent and 2 * len(own) > len(endpoints))
     if own == list(endpoints) or not is_there:
         return client

@@ -10,6 +10,8 @@ from tests.kit.balsadm.year import events
 
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(1200)]
 
+soak = pytest.mark.skipif(not {"BALSAD_SOAK", "BALSAD_SEEDS"} & set(os.environ), reason="set BALSAD_SOAK=1")
+
 
 def seeds():
     first, _, last = os.environ.get("BALSAD_SEEDS", "0-299" if os.environ.get("BALSAD_SOAK") else "0").partition("-")
@@ -24,7 +26,7 @@ def test_an_interrupted_key_change_a_move_and_an_emptied_target_leave_the_backup
     events.run_seed(1, tmp_path, [events.interrupt_key_change, events.move_target, events.empty_target])
 
 
-@pytest.mark.parametrize("seed", [0, 4], ids=["one-target", "two-targets"])
+@pytest.mark.parametrize("seed", [pytest.param(0, marks=soak), 4], ids=["one-target", "two-targets"])
 def test_an_outdated_host_does_not_bring_its_key_back_into_an_emptied_target(seed, tmp_path):
     def repair_outdated_host(site):
         current, outdated = site.guarded
@@ -41,7 +43,7 @@ def test_an_outdated_host_does_not_bring_its_key_back_into_an_emptied_target(see
     events.run_seed(seed, tmp_path, [repair_outdated_host])
 
 
-@pytest.mark.skipif(not {"BALSAD_SOAK", "BALSAD_SEEDS"} & set(os.environ), reason="set BALSAD_SOAK=1")
+@soak
 @pytest.mark.parametrize("seed", seeds())
 def test_the_backups_restore_or_an_alert_leads_to_the_repair(seed, tmp_path):
     events.run_seed(seed, tmp_path)

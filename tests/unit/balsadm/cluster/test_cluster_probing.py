@@ -1,7 +1,10 @@
-"""Probes with the token of another history."""
+"""Finding and probing members that require a login."""
+
+from contextlib import closing
 
 import pytest
 
+from balsad.balsadm.cluster.members import without_foreign_endpoints
 from balsad.balsadm.cluster.probing import probe_endpoint
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
@@ -23,3 +26,14 @@ def test_a_server_with_a_shorter_log_is_not_taken_for_hung():
 
         loop.run(client.close())
     assert probed.status is not None and probed.probe.served
+
+
+def test_a_changed_password_does_not_hide_the_recorded_members():
+    loop = SmallLoop()
+    with Member("--bcrypt-cost=4", users={"root": "new"}) as member, closing(Member()) as replaced:
+        client = Client([replaced.url], user="root", password="old", loop=loop)
+
+        client = loop.run(without_foreign_endpoints(client, [replaced.url], "abc", [member.url]))
+
+        loop.run(client.close())
+    assert client.endpoints == [member.url]
