@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from balsad.balsadm.backup.protection.findings import remedy_for
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.session import of_cluster
 from balsad.balsadm.doctor.checks import CHECKS, RESOURCES, Alerting, with_alerting
@@ -53,12 +54,13 @@ def finding_keys(result: CheckResult) -> frozenset[Key]:
 
 def _to_alert(context: Context, finding: Mapping[str, Any]) -> Alert:
     id, about = alert_key(finding["id"], finding["about"])
+    is_login = id == "wrong-password"  # `doctor` cannot know that it is a guard's saved password.
     return Alert(
         id=id,
         about=about,
         severity=finding["severity"],
         text=finding_text(context, dict(finding)),
-        remedy=finding["remedy"],
+        remedy=remedy_for(id, context.session.connection.user_name) if is_login else finding["remedy"],
         otherwise=finding.get("otherwise", ""),
         facts=finding["facts"],
         details=[context.text("guard.local-view")] if id in OUTAGES else (),

@@ -85,10 +85,14 @@ class _LiveSettings:
     def read_connection(self) -> Connection:
         """Not cached, because the password file and the members may have changed. Raises Problem."""
         connection = self._read().connection
-        with closing(SilentContext(self._context)) as silent, suppress(*FAILURES):  # The archiver reports it.
+        with closing(SilentContext(self._context)) as silent:
             silent.session.connection = connection
-            if silent.session.other_urls:  # A session turns to these if the configured endpoints are gone.
-                connection = replace(connection, endpoints=tuple(silent.session.client.endpoints))
+            try:
+                if silent.session.other_urls:  # A session turns to these if the configured endpoints are gone.
+                    connection = replace(connection, endpoints=tuple(silent.session.client.endpoints))
+            except FAILURES as error:  # The archiver meets any other failure itself.
+                if isinstance(error, Problem) and error.id == "wrong-password":
+                    raise
         self.endpoints = connection.endpoints
         return connection
 

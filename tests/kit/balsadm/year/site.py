@@ -116,11 +116,11 @@ class Site:
         return answer
 
     def run_past_obstacle(self, machine: Machine, *arguments: object) -> Answer:
-        """If it fails and names another command, as for a changed password, run that one and try again."""
+        """If `protect` fails and asks for further flags, as for a changed password, repeat it with those."""
         answer = self.run(machine, *arguments, "--yes")
         for line in json.loads(answer.out).get("next", ())[:1] if answer.code else ():
-            self.run(machine, *shlex.split(line)[1:], "--yes")
-            return self.run(machine, *arguments, "--yes")
+            if flags := shlex.split(line.partition(" protect ")[2]):
+                return self.run(machine, *arguments, *flags, "--yes")
         return answer
 
     def protect(self, machine: Machine, *flags: object) -> Answer:

@@ -76,7 +76,7 @@ TEXTS: Final[dict[str, str]] = {
     "protect.key-created": "The new key is in {path}. Keep a copy of that file, also if this command is interrupted.",
     "protect.step-outdate": "store the new policy; the guards on these hosts stand by until `balsadm protect` has run there: {hosts}",
     "protect.awaits-other": "The backups of {name} belong to another history. Waiting up to {seconds} s to see whether the guard on {host} still extends it.",
-    "protect.password-unasked": "If the password has been changed, this command asks for the new one: {command}",
+    "protect.password-unasked": "If the password has been changed, add --user to be asked for the new one, as in: {command}",
     "protect.password-changed": "The saved password of {user} was rejected. Enter the current one.",
     "protect.not-withdrawn": "Warning: {url} still has the new policy, so guards with the earlier one stand by ({reason}). Run `balsadm protect` again when it can be written.",
     "protect.partners": "Guards on standby: {hosts}",

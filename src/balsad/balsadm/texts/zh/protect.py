@@ -76,7 +76,7 @@ TEXTS: Final[dict[str, str]] = {
     "protect.key-created": "新密钥在 {path} 中。即使此命令被中断，也请保存该文件的副本。",
     "protect.step-outdate": "存储新策略；以下主机上的 guard 将暂停工作，直到在那里运行 `balsadm protect`：{hosts}",
     "protect.awaits-other": "{name} 的备份属于另一段历史。最多等待 {seconds} 秒，以确认 {host} 上的 guard 是否仍在延续它。",
-    "protect.password-unasked": "如果密码已更改，此命令会询问新密码：{command}",
+    "protect.password-unasked": "如果密码已更改，请加上 --user 以便输入新密码，例如：{command}",
     "protect.password-changed": "已保存的 {user} 的密码被拒绝。请输入当前密码。",
     "protect.not-withdrawn": "警告：{url} 中仍是新策略，使用旧策略的 guard 会暂停工作（{reason}）。请在可以写入后再次运行 `balsadm protect`。",
     "protect.partners": "待命的 guard：{hosts}",
