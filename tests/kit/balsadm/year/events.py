@@ -108,7 +108,8 @@ def lose_host(site: Site) -> None:
     site.machines.remove(lost)
     lost.destroy()
     site.check()
-    site.await_alert(lost.name, severity="warning")
+    if lost.name not in site.forgotten:
+        site.await_alert(lost.name, severity="warning")
     machine = site.new_machine()
     site.protect(machine, *site.connection_flags(site.member), "--identity", site.give_key(machine))
 

@@ -47,6 +47,8 @@ class Site:
         """The secret key that the operator was last told to keep."""
         self.certificates = CertificateFiles(*(str(directory / name) for name in ("ca.crt", "etcd.crt", "etcd.key")))
         self.machines: list[Machine] = []
+        self.forgotten: set[str] = set()
+        """The hosts whose guards `protect` has reported as lost, and no longer expected."""
         self.members: list[Member] = []
         """All that must be closed."""
         self.targets = ["s3://first", "s3://second"] if has_copy else ["s3://first"]
@@ -107,9 +109,9 @@ class Site:
         """With the bucket's secret in the shell. The password is typed if it is asked for."""
         environ = {"AWS_ACCESS_KEY_ID": "backup", "AWS_SECRET_ACCESS_KEY": self.secret}
         answer = machine.run(*arguments, environ=environ, typed=self.password, **options)
-        findings = [
-            (own["id"], own["facts"].get("reason", "")) for own in json.loads(answer.out or "{}").get("findings", ())
-        ]
+        reported = json.loads(answer.out or "{}").get("findings", ())
+        self.forgotten |= {own["about"] for own in reported if own["id"] == "protect-guard-forgotten"}
+        findings = [(own["id"], own["facts"].get("reason", "")) for own in reported]
         line = f"  {machine.name}$ balsadm {' '.join(map(str, arguments))} -> {answer.code} {findings}"
         if self.trace[-1:] != [line]:
             self.trace.append(line)
