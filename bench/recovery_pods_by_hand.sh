@@ -41,7 +41,7 @@ restore_volume() {
     kube create -f - << END
 apiVersion: v1
 kind: Pod
-metadata: {name: restore-$1}
+metadata: {name: restore-$1, labels: {app: restore}}
 spec:
   restartPolicy: Never
   volumes: [{name: data, persistentVolumeClaim: {claimName: data-$1}}]
