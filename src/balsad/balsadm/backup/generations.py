@@ -33,6 +33,7 @@ _SETTINGS: Final = (RECIPIENTS, "keep", "every", "time", "max-lag")
 """What all hosts that write to a target must agree on."""
 _FORMAT: Final = 1
 _LISTING_S: Final = 3600.0
+_REREAD_S: Final = 120.0
 
 
 def agreed_settings(table: Mapping[str, Any]) -> dict[str, Any]:
@@ -141,18 +142,29 @@ class GenerationReader:
     def __init__(self, cluster: str) -> None:
         self._cluster = cluster
         self._generation = Generation()
-        self._list_s = 0.0
+        self._list_s = self._reread_s = 0.0
         self._lock = threading.Lock()
 
     def read(self, target: Target) -> Generation:
         """Raises Problem."""
         with self._lock:
-            if time.monotonic() >= self._list_s:  # A lifecycle rule may have removed the earlier numbers.
-                self._generation = load_generation(target, self._cluster)
-                self._list_s = time.monotonic() + _LISTING_S
+            # A lifecycle rule may have removed the earlier numbers.
+            if time.monotonic() >= self._list_s or self._is_gone(target):
+                stored = load_generation(target, self._cluster)
+                # What was replaced stays so in an emptied target, until `protect` has stored another policy.
+                self._generation = stored if stored.number else replace(self._generation, number=0)
+                self._list_s, self._reread_s = time.monotonic() + _LISTING_S, time.monotonic() + _REREAD_S
             while self._cluster:
                 number = self._generation.number + 1
                 if (data := target.get(_name(self._cluster, number))) is None:
                     break
                 self._generation = _decode(number, data)
             return self._generation
+
+    def _is_gone(self, target: Target) -> bool:
+        """In an emptied target, the numbers begin again."""
+        if not (number := self._generation.number) or time.monotonic() < self._reread_s:
+            return False
+        data = target.get(_name(self._cluster, number))
+        self._reread_s = time.monotonic() + _REREAD_S
+        return data is None or _decode(number, data) != self._generation

@@ -22,7 +22,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from balsad.balsadm.backup import claims, run, verify
+from balsad.balsadm.backup import claims, generations, run, verify
 from balsad.balsadm.backup.changes import verification
 from balsad.balsadm.backup.changes.options import Timings
 from balsad.balsadm.backup.schedule import systemd
@@ -106,6 +106,7 @@ def _simulate(directory: Path, environ: dict[str, str], systemctl: Callable[...,
     known = {field.name for field in fields(Timings)}
     archiving.TIMINGS = timings = Timings(**{name: value for name, value in ARCHIVER_TIMINGS.items() if name in known})
     archiving.Timings = lambda **changes: replace(timings, **changes)
+    generations._REREAD_S = 3.0
     claims.RENEW_S, claims.SILENCE_S, claims._POLL_S = 1.5, 6.0, 0.3
     installation._POLL_S = continuous._POLL_S = 0.25
     daemon._RELOAD_S, daemon.record_samples, protect.ENCRYPTION_CHECK_S = 0.3, lambda *_: None, 1

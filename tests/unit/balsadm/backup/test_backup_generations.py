@@ -5,7 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.generations import Generation, agreed_settings, load_generation, publish_generation
+from balsad.balsadm.backup import generations
+from balsad.balsadm.backup.generations import (
+    Generation,
+    GenerationReader,
+    agreed_settings,
+    load_generation,
+    publish_generation,
+)
 from balsad.balsadm.backup.guard_records import (
     GuardRecord,
     RecordWriter,
@@ -64,6 +71,17 @@ def test_a_failed_installation_brings_the_earlier_settings_back():
     assert load_generation(target, "prod").settings == first.settings
     assert not load_generation(target, "prod").updates_for(OLD)
     assert load_generation(target, "prod").successor(NEW).withdrawn_ms > 0
+
+
+def test_a_reader_follows_a_target_that_was_emptied(monkeypatch):
+    monkeypatch.setattr(generations, "_REREAD_S", 0)
+    reader, target, emptied = GenerationReader("prod"), MemoryTarget({}), MemoryTarget({})
+    publish_generation(target, "prod", Generation().successor(OLD).successor(NEW))
+    assert reader.read(target).number == 2
+
+    assert reader.read(emptied).updates_for(OLD)
+    publish_generation(emptied, "prod", Generation().successor(OLD, [agreed_settings(NEW)]))
+    assert reader.read(emptied).updates_for(NEW)
 
 
 def test_the_stored_samples_are_read():
