@@ -44,9 +44,9 @@ def reduce_idle_work():
 def run_restore_tests_in_process():
     """Another interpreter would need a second to start."""
 
-    def run(drill, path, revision, ask_live, expect, *, pages=True, read_all=False):
+    def run(drill, path, revision, ask_live, expect, *, check="pages", read_all=False):
         live = ask_live()
-        request = {"path": path, "revision": revision, "expect": expect, "pages": pages, "read_all": read_all}
+        request = {"path": path, "revision": revision, "expect": expect, "check": check, "read_all": read_all}
         with tempfile.TemporaryDirectory(dir=Path(path).parent) as scratch:
             return asyncio.run(examine(scratch, lambda: live.compacted if live else 0, **request))
 

@@ -3,7 +3,7 @@
 It runs in its own process (`python -m balsad.balsadm.backup.drill`), so that the upload continues meanwhile and the
 member's memory is released afterwards. The two requests, the progress and the response are lines of JSON:
 
-    {"path": ..., "revision": ..., "expect": {...}, "pages": ..., "read_all": ...}
+    {"path": ..., "revision": ..., "expect": {...}, "check": ..., "read_all": ...}
     48100000      the compaction revision of a running member, once it is known; 0 without one
     ["progress.load", 4096]      a stage begins, and has this size; a number is its progress
     {"hash": ..., "compacted": ..., "keys": ..., "missing": {...}, "contents": {...}} or {"problem": ...}
@@ -22,7 +22,7 @@ import tempfile
 from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack, ExitStack, closing, nullcontext, suppress
 from dataclasses import asdict, dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from balsad.balsadm.backup.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.spool import DRILL
@@ -37,9 +37,13 @@ if TYPE_CHECKING:
 
 PAGE_KEYS: Final = 2000
 PREFIXES_MAX: Final = 2000
+NO_CHECKSUM: Final = "the snapshot does not end with its sha256 checksum"
 _STEPS: Final = 200
 _EVERYTHING: Final = b"\0"
 _FULL: Final = os.strerror(errno.ENOSPC).lower()
+
+Check = Literal["pages", "checksum", "none"]
+"""How damage is found before the member starts: in every page, by the file's checksum, or by the caller."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,15 +78,15 @@ class Drill:
         ask_live: Callable[[], LiveHash | None],
         expect: Mapping[str, int],
         *,
-        pages: bool = True,
+        check: Check = "pages",
         read_all: bool = False,
     ) -> Verdict:
         """Restore a db file beside itself. Raises Problem: `does-not-restore`, or `system` if the disk is full.
 
         `ask_live` is called meanwhile: the restored keys are compacted as far as its hash was.
-        `pages`: check every page of the file. `read_all`: read every key.
+        `read_all`: read every key.
         """
-        self._send({"path": path, "revision": revision, "expect": dict(expect), "pages": pages, "read_all": read_all})
+        self._send({"path": path, "revision": revision, "expect": dict(expect), "check": check, "read_all": read_all})
         live = ask_live()
         self._send(0 if live is None else live.compacted)
         response = self._await_response()
@@ -173,7 +177,7 @@ async def examine(
     path: str,
     revision: int,
     expect: dict[str, int],
-    pages: bool,
+    check: Check,
     read_all: bool,
 ) -> Verdict:
     """Restore a db file in `scratch` and query it. `live_compacted` may block."""
@@ -183,11 +187,11 @@ async def examine(
     from balsad.server.offline.restore import trial_member
 
     data, size = f"{scratch}/data", os.path.getsize(path)
-    if not pages:
+    if check == "checksum":
         _check_hash(path)
     async with AsyncExitStack() as stack:
         with stage("progress.check-pages", size) as advance:
-            disk = stack.enter_context(trial_member(path, data, check_it=pages, advance=advance))
+            disk = stack.enter_context(trial_member(path, data, check_it=check == "pages", advance=advance))
         _disable_auth(disk, disk.path)
         with stage("progress.load", size) as advance:
             disk.reads.restart(advance)
@@ -239,7 +243,7 @@ def _check_hash(path: str) -> None:
             digest.update(piece)
             advance(len(piece))
     if not digest.ends_with_checksum:
-        raise ValueError("the snapshot does not end with its sha256 checksum")
+        raise ValueError(NO_CHECKSUM)
 
 
 def _disable_auth(disk: Disk, path: str) -> None:

@@ -27,7 +27,7 @@ from balsad.balsadm.backup import manifest as manifests
 from balsad.balsadm.backup.ahead import THREADS, in_order
 from balsad.balsadm.backup.archive import CONTENTS, Archive, Backup, Failures
 from balsad.balsadm.backup.claims import Claim, OtherRunner, claim, is_newest, renewing, wait_for_runner
-from balsad.balsadm.backup.drill import Drill, Verdict
+from balsad.balsadm.backup.drill import NO_CHECKSUM, Check, Drill, Verdict
 from balsad.balsadm.backup.manifest import FileFacts, ForeignManifestError, Manifest, manifest_of, part_name
 from balsad.balsadm.backup.packing import AGE, Packer
 from balsad.balsadm.backup.retention import Keep, expired_backups
@@ -169,6 +169,7 @@ class BackupRun:
         self._progress = progress
         self._clock = clock
         self._outcome = BackupOutcome()
+        self._is_readable = AGE not in options.packer.steps or bool(options.identities)
         self._cluster = ClusterIdentity(options.cluster, options.cluster_id, options.addresses)
 
     def run(self) -> BackupOutcome:
@@ -199,7 +200,7 @@ class BackupRun:
                 with renewing(target, held, self._clock):
                     if resumed is None:
                         draft = self._take_snapshot(held, placement)
-                    manifest = self._make(draft, drill, placement)
+                    manifest = self._make(draft, drill, placement, self._file_check(is_resumed=resumed is not None))
             except BaseException:
                 if spool.unfinished() is None:  # no later run can resume it: another runner may try at once
                     with suppress(Problem):
@@ -287,21 +288,35 @@ class BackupRun:
 
     # ---- parts, and the concurrent restore test
 
-    def _make(self, draft: Manifest, drill: Drill | None, placement: Placement) -> Manifest:
+    def _file_check(self, *, is_resumed: bool) -> Check:
+        """Reading the parts back already compares the spool with the checksum, if they can be decrypted.
+
+        A resumed run may have sent its parts before the spool was damaged.
+        """
+        if self._options.read_all:
+            return "pages"
+        return "none" if self._is_readable and not is_resumed else "checksum"
+
+    def _make(self, draft: Manifest, drill: Drill | None, placement: Placement, check: Check) -> Manifest:
         """Upload and test the snapshot, then write the manifest."""
         begin = time.monotonic()
         options, outcome = self._options, self._outcome
         with ThreadPoolExecutor(1) as pool:  # also waits for the parts if the restore test fails
             sending = pool.submit(copy_context().run, self._send_parts, draft)
             if drill is not None:
-                outcome.verdict = self._drill(drill, draft)
+                outcome.verdict = self._drill(drill, draft, check)
+        try:
             manifest = replace(draft, parts=tuple(sending.result()))
+        except Problem as problem:
+            if problem.id != "backup-altered":
+                raise
+            self._spool.clear()
+            raise Problem("does-not-restore", member=draft.member.name, reason=NO_CHECKSUM) from problem
         if outcome.verdict is not None:
             contents = self._put_contents(manifest.name, outcome.verdict.contents)
             manifest = replace(manifest, hash=outcome.verdict.hash, keys=outcome.verdict.keys, contents=contents)
-        is_readable = AGE not in options.packer.steps or bool(options.identities)
-        how = "read back" if is_readable else "before packing"
-        if options.prove and not is_readable:
+        how = "read back" if self._is_readable else "before packing"
+        if options.prove and not self._is_readable:
             manifest = replace(manifest, proof=how)
         self._check_member(manifest)
         source_fault = next((finding for finding, _ in outcome.failures if finding in SOURCE_FAULTS), "")
@@ -325,9 +340,9 @@ class BackupRun:
         outcome.seconds["all"] = time.monotonic() - begin
         return manifest
 
-    def _drill(self, drill: Drill, draft: Manifest) -> Verdict:
+    def _drill(self, drill: Drill, draft: Manifest, check: Check) -> Verdict:
         """Raises Problem if the snapshot does not restore: it is no backup, and must not be resumed."""
-        member, thorough = draft.member.name, self._options.read_all
+        member = draft.member.name
 
         def ask_live() -> LiveHash | None:
             self._outcome.live = self._source.hash_of_another(member, draft.revision)
@@ -335,7 +350,7 @@ class BackupRun:
 
         try:
             path, expect = self._spool.snapshot, self._options.expect
-            return drill.run(path, draft.revision, ask_live, expect, pages=thorough, read_all=thorough)
+            return drill.run(path, draft.revision, ask_live, expect, check=check, read_all=self._options.read_all)
         except Problem as problem:
             self._spool.clear()
             if problem.id == "system":
@@ -382,6 +397,8 @@ class BackupRun:
             with stage("progress.read-back", manifest.file.size) as advance:
                 self._archive.read(Backup(manifest), self._options.identities, None, advance)
         except Problem as problem:
+            if problem.id == "backup-altered":  # each part is what was sent, so the spool has changed
+                raise
             self._outcome.failures.append((problem.id, problem.facts))
 
     def _put_contents(self, backup: str, contents: Mapping[str, int]) -> FileFacts:

@@ -67,6 +67,24 @@ def test_a_backup_is_verified_and_restores(etcd: Member, target: DirectoryTarget
     )
 
 
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_a_snapshot_that_changes_in_the_spool_is_no_backup(
+    etcd: Member, target: DirectoryTarget, tmp_path: Path, is_encrypted: bool
+) -> None:
+    snapshot = tmp_path / "spool" / "snapshot.db"
+
+    class Damaging(Progress):
+        def snapshot_taken(self, draft: object) -> None:
+            snapshot.write_bytes(snapshot.read_bytes().replace(b"/registry/pods/", b"/registry/podz/"))
+
+    recipients = [str(pyrage.x25519.Identity.generate().to_public())] if is_encrypted else []
+    with pytest.raises(Problem, match="does-not-restore") as caught:
+        back_up([etcd.endpoint], target, snapshot.parent, recipients=recipients, progress=Damaging())
+
+    assert "sha256 checksum" in caught.value.facts["reason"]
+    assert not snapshot.exists() and not Archive(target).backups()
+
+
 def test_any_flipped_byte_or_missing_part_is_reported(etcd: Member, target: DirectoryTarget, tmp_path: Path) -> None:
     back_up([etcd.endpoint], target, tmp_path / "spool", prove=False)
     archive = Archive(target)
