@@ -19,6 +19,8 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import journal
 from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.balsadm.operations.recover import rebuild_goal
+from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.client.sync import Client
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.storage import Backend, schema
@@ -394,6 +396,37 @@ def test_a_restore_that_installs_other_keys_fails(single, monkeypatch):
     monkeypatch.setattr(placement, "place", place_other_keys)
 
     run(f"restore {save_snapshot(single, 'b.db')} --yes", 1, "goal-other-data")
+
+
+def after_the_last_step(monkeypatch, action):
+    outcome = NewCluster.outcome
+    monkeypatch.setattr(NewCluster, "outcome", lambda operation: (action(operation), outcome(operation))[1])
+
+
+@pytest.mark.parametrize(("kind", "reads_after_a_write"), [("3.4", 1), ("3.5", 0), ("3.7", 0), ("balsad", 0)])
+def test_a_restore_reads_the_keys_only_if_a_member_has_no_hash_of_them(
+    tmp_path, monkeypatch, kind, reads_after_a_write
+):
+    reads, read_digest = [], rebuild_goal.read_digest
+    monkeypatch.setattr(rebuild_goal, "read_digest", lambda *args: (reads.append(1), read_digest(*args))[1])
+    with operated(tmp_path, kind, monkeypatch, size=1) as hosts:
+        for value in ("old", "restored"):
+            hosts.put("key", value)
+        run(f"restore {save_snapshot(hosts, 'first.db')} --yes")
+        assert not reads
+
+        after_the_last_step(monkeypatch, lambda _: hosts.put("key", "later"))
+        run(f"restore {save_snapshot(hosts, 'second.db')} --yes")
+
+        assert len(reads) == reads_after_a_write
+        assert not list(hosts.state.glob("repairs/*/new.db"))
+
+
+def test_a_restore_fails_if_it_has_lost_the_source_to_compare_with(single, monkeypatch):
+    single.put("key", "restored")
+    after_the_last_step(monkeypatch, lambda operation: operation.journal.discard("new.db"))
+
+    run(f"restore {save_snapshot(single, 'b.db')} --yes", 1, "source-copy-unreadable")
 
 
 def test_a_recovery_reports_that_a_start_command_runs_a_newer_series(tmp_path, monkeypatch):

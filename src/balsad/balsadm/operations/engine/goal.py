@@ -37,6 +37,8 @@ class Survey:
     members: Sequence[MemberStatus]
     """The cluster's own member list; empty if no member responds."""
     baseline: Baseline = field(default_factory=Baseline)
+    directory: str = ""
+    """That of the operation, with the files that its steps have made."""
     _restarted: set[str] = field(default_factory=set)
 
     def healthy(self, name: str) -> MemberStatus:

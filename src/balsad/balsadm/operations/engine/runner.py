@@ -18,7 +18,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pkgutil import resolve_name
 from typing import Any, Final, TypeVar
@@ -41,7 +41,7 @@ from balsad.balsadm.operations.engine.cluster_record import record_cluster, reco
 from balsad.balsadm.operations.engine.data_gate import DataGate
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import Disruption
-from balsad.balsadm.operations.engine.goal import Goal
+from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.host_checks import check_disks, check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
@@ -334,9 +334,12 @@ class Runner:
         outcome, output = operation.outcome(), self.output
         output.result.update(outcome.result)
         output.report(*outcome.findings)
+
+        def require_goal(survey: Survey) -> None:
+            operation.goal.require(replace(survey, directory=operation.journal.directory), operation.plan)
+
         try:
             record_cluster(self.session, output, outcome, operation.cluster)
-            require_goal = partial(operation.goal.require, plan=operation.plan)
             verification.verify(self.session, operation.cluster, output, operation.intent(), baseline, require_goal)
         except FAILURES as error:
             output.note("operation.unverified")

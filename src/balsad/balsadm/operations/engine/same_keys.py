@@ -10,6 +10,8 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -20,8 +22,9 @@ from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClien
 from balsad.balsadm.output.progress import Advance, stage
 from balsad.client.client import Client
 from balsad.client.messages import HashKVResponse, KeyValue
-from balsad.errors import CompactedError
+from balsad.errors import CompactedError, RequestError
 from balsad.server.offline.db_file import open_view
+from balsad.server.offline.hashkv import hashkv
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue as StoredKeyValue
 from balsad.server.storage import schema
@@ -46,30 +49,36 @@ def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
         ]
         return _Compared(differing, leader.name, digests.revision)
 
-    def hashes(compared: list[MemberStatus], revision: int) -> _Digests | None:
-        try:
-            responses = _hashes(cluster, compared, revision)
-        except CompactedError:
-            # Nothing was written since the history was dropped: compare what there is now.
-            responses = _hashes(cluster, compared, 0)
-            revision = responses[0].header.revision
-            if any(response.header.revision != revision for response in responses):
-                return None
-        if len({response.compact_revision for response in responses}) > 1:
-            return None  # one of them has just compacted
-        return _Digests([response.hash for response in responses], revision)
-
     def keys(compared: list[MemberStatus], revision: int) -> _Digests:
         read = partial(read_digest, revision=revision)
         return _Digests([cluster.at(member.endpoint, read) for member in compared], revision)
 
     try:
-        comparison = cluster.until("hash", partial(compare, hashes), _QUIET_S)
+        comparison = cluster.until("hash", partial(compare, partial(_comparable_hashes, cluster)), _QUIET_S)
     except Problem:
         comparison = cluster.until("keys", partial(compare, keys))
     if comparison.differing:
         name = comparison.differing[0]
         raise Problem("other-keys", member=name, leader=comparison.leader, revision=comparison.revision)
+
+
+def have_hash_of_file(cluster: ClusterClient, members: Sequence[MemberStatus], path: str, revision: int) -> bool:
+    """Whether all members have the hash of a db file at its revision. They hash while the file is read.
+
+    False proves nothing: a release may hash other rows, or none at a compacted revision. Raises OpsError.
+    """
+
+    def hash_file() -> int:
+        with stage("progress.source-keys", 2 * os.path.getsize(path)) as advance:  # for the index, and for the hash
+            return hashkv(path, disk=ScanDisk(advance)).hash
+
+    with ThreadPoolExecutor(1) as pool:
+        expected = pool.submit(copy_context().run, hash_file)
+        try:
+            found = _comparable_hashes(cluster, members, revision)
+        except RequestError:  # only root may ask
+            return False
+        return found is not None and found.revision == revision and set(found.values) == {expected.result()}
 
 
 class _Digests(NamedTuple):
@@ -82,6 +91,20 @@ class _Compared(NamedTuple):
     differing: list[str]
     leader: str
     revision: int
+
+
+def _comparable_hashes(cluster: ClusterClient, members: Sequence[MemberStatus], revision: int) -> _Digests | None:
+    try:
+        responses = _hashes(cluster, members, revision)
+    except CompactedError:
+        # Nothing was written since the history was dropped: compare what there is now.
+        responses = _hashes(cluster, members, 0)
+        revision = responses[0].header.revision
+        if any(response.header.revision != revision for response in responses):
+            return None
+    if len({response.compact_revision for response in responses}) > 1:
+        return None  # one of them has just compacted
+    return _Digests([response.hash for response in responses], revision)
 
 
 def _hashes(cluster: ClusterClient, members: Sequence[MemberStatus], revision: int) -> list[HashKVResponse]:

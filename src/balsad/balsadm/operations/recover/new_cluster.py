@@ -19,8 +19,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from google.protobuf.message import DecodeError
-
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem, os_errors_as
@@ -41,16 +39,16 @@ from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.histories import Verdict, has_same_history
 from balsad.balsadm.operations.engine.intent import Intent
-from balsad.balsadm.operations.engine.journal import Journal, OutdatedError
+from balsad.balsadm.operations.engine.journal import END, Journal, OutdatedError
 from balsad.balsadm.operations.engine.kept_data import Kept, KeptLog, SnapshotMark
 from balsad.balsadm.operations.engine.kept_evidence import examine_snapshot, read_mark, with_samples
 from balsad.balsadm.operations.engine.positions import REVISIONS_AHEAD, DataPosition, read_copy, read_positions
-from balsad.balsadm.operations.engine.same_keys import file_digest
 from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_data import (
+    NEW_DB,
     cluster_series,
     revision_of,
     storage_version,
@@ -65,7 +63,6 @@ from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import find_v2_content
 
-NEW_DB: Final = "new.db"
 SALVAGED: Final = "salvaged.db"
 _NEWEST: Final = "newest_member"
 """The journal fact with the member that has acknowledged writes after the source was copied."""
@@ -98,7 +95,7 @@ class ClusterPlan:
     """The highest release series that the members ran, or that their old data or the source records."""
     source_mark: SnapshotMark | None = None
     source_digest: str = ""
-    """Of all keys of the source. It is computed once the members serve."""
+    """Of all keys of the source. Only journals whose `compare-all` has removed the db file have it."""
     db_id: str = ""
     """Of the members' db file, once it is made. Also empty if each member's archive contains a copy instead."""
     stages_first: bool = False
@@ -193,6 +190,15 @@ class NewCluster(Operation[ClusterPlan]):
             is_new_cluster=True,
             left_behind=self.plan.gone,
         )
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """The goal compares the members with the db file."""
+        try:
+            yield
+        finally:
+            if END in self.journal.done and "compare-all" in self.journal.done:
+                self.journal.discard(NEW_DB)
 
     def implied_goal(self) -> RebuildGoal:
         return RebuildGoal(wanted=self.plan.members)
@@ -423,14 +429,5 @@ class NewCluster(Operation[ClusterPlan]):
         # The source brought its alarms along. All have its keys, so this one would only refuse every write.
         was_corrupt = cluster.has_alarm("CORRUPT")
         cluster.clear_alarm("CORRUPT")
-        if self.plan.db_id and not self.plan.source_digest:
-            self.journal.write("compare-all", StepState.BEGUN, source_digest=self._read_digest())
-        self.journal.discard(NEW_DB, SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))
+        self.journal.discard(SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))
         return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}", was_corrupt=was_corrupt)
-
-    def _read_digest(self) -> str:
-        path = self.journal.path(NEW_DB)
-        try:
-            return file_digest(path)
-        except (OpsError, ValueError, DecodeError) as error:
-            raise Problem("local-copy-damaged", path=path) from error

@@ -13,6 +13,7 @@ import tarfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
+from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
@@ -38,6 +39,9 @@ from balsad.server.offline.seed import seed_empty
 from balsad.server.offline.unpublished_dir import UnpublishedDir
 from balsad.server.storage import Backend, DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
+
+NEW_DB: Final = "new.db"
+"""The name of the members' db file in the directory of the operation."""
 
 
 def membership_in(path: str) -> Membership:

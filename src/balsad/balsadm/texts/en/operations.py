@@ -128,6 +128,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.goal-certs-unknown": "The certificates of {member} could not be read, so they may still be the old ones: {reason}",
     "problem.goal-cert-remains": "{file} still has a certificate that was to be replaced.",
     "problem.goal-cert-lacks-name": "The new certificate {file} is not valid for {names}.",
+    "problem.source-copy-unreadable": "The members serve the new cluster, but their keys cannot be compared with the source, because {path} is missing or damaged. Check your data with a client before you rely on it.",
     "finding.source-not-compared": "A client has compacted revision {revision} already, so the keys could not be compared with the source. The members have the cluster ID of the restored data, and equal keys.",
     "problem.cluster-replaced": "The endpoints now belong to cluster {found}, but the operation was planned for {expected}. Nothing was changed. Give it up: balsadm recover abandon",
     "problem.members-added": "The cluster has gained members since the plan was made ({urls}), and the remaining steps would leave them out. Give the operation up, then run it again: balsadm recover abandon",

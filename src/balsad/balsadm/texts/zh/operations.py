@@ -128,6 +128,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.goal-certs-unknown": "无法读取 {member} 的证书，它们可能仍是旧证书：{reason}",
     "problem.goal-cert-remains": "{file} 中仍有应被替换的证书。",
     "problem.goal-cert-lacks-name": "新证书 {file} 对 {names} 无效。",
+    "problem.source-copy-unreadable": "各成员已作为新集群提供服务，但 {path} 缺失或已损坏，因此无法将它们的键与数据源比较。请先用客户端检查数据，再投入使用。",
     "finding.source-not-compared": "客户端已压缩修订版本 {revision}，因此无法将键与数据源比较。各成员具有所恢复数据的集群 ID，且键彼此一致。",
     "problem.cluster-replaced": "这些地址现在属于集群 {found}，而此操作是为 {expected} 计划的。未做任何更改。请放弃它：balsadm recover abandon",
     "problem.members-added": "生成计划之后集群增加了成员（{urls}），剩余步骤会遗漏它们。请放弃此操作，然后重新运行：balsadm recover abandon",
