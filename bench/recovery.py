@@ -66,7 +66,8 @@ class Benchmark:
         if row in _RECOVER_ROWS:
             procedure, survivors, arguments = _RECOVER_ROWS[row]
             lost = hosts[survivors:]
-            return self._by_hand(lost, procedure), self._with_balsadm(lost, "recover", *arguments, "--yes")
+            # `recover --yes` does not accept that writes may be lost, so the bare command is confirmed at its prompt.
+            return self._by_hand(lost, procedure), self._with_balsadm(lost, "recover", *arguments, typed="prod\n")
         if row == "restore-file":
             return self._restore_by_hand, self._with_balsadm(hosts, "restore", str(self._snapshot), "--yes")
         if not self._has_backup:
@@ -77,13 +78,13 @@ class Benchmark:
         self._clean()
         return self._time(["sh", str(ROOT / "bench" / "recovery_by_hand.sh"), *arguments], lost)
 
-    def _with_balsadm(self, lost: Sequence[SystemdHost], *arguments: str) -> Cost:
+    def _with_balsadm(self, lost: Sequence[SystemdHost], *arguments: str, typed: str = "") -> Cost:
         self._clean()
         endpoints = json.dumps([f"http://{host.address}:2379" for host in self._site.hosts])
         (self._work / "clusters.toml").write_text(f'default = "prod"\n[clusters.prod]\nendpoints = {endpoints}\n')
         # It records the members, as any earlier command would have.
         subprocess.run([*self._balsadm, "status"], env=self._environment(), capture_output=True)
-        return self._time([*self._balsadm, *arguments], lost)
+        return self._time([*self._balsadm, *arguments], lost, typed)
 
     def _clean(self) -> None:
         self._site.remove_leftovers()
@@ -101,7 +102,7 @@ class Benchmark:
             "DATA_DIR": DATA_DIR,
         }
 
-    def _time(self, command: Sequence[str], lost: Sequence[SystemdHost]) -> Cost:
+    def _time(self, command: Sequence[str], lost: Sequence[SystemdHost], typed: str = "") -> Cost:
         if len(lost) == 1:
             time.sleep(_CONNECTED_S)
         self._site.erase(lost)
@@ -111,7 +112,7 @@ class Benchmark:
         affected = self._site.hosts[::-1] if len(lost) > 1 else lost
         has_service = (lambda: all(serves_at(host.address) for host in affected)) if lost else None
         log = self._site.directory.parent / "commands.log"
-        return measure_command(command, self._work, self._environment(), log, has_service)
+        return measure_command(command, self._work, self._environment(), log, has_service, typed)
 
 
 def _run_size(options: argparse.Namespace) -> None:

@@ -8,9 +8,9 @@ import shlex
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from datetime import date
 from pathlib import Path
@@ -37,20 +37,24 @@ class Cost:
 
 
 def measure_command(
-    command: Sequence[str], work: Path, environment: Mapping[str, str], log: Path, serves: Callable[[], bool] | None
+    command: Sequence[str],
+    work: Path,
+    environment: Mapping[str, str],
+    log: Path,
+    serves: Callable[[], bool] | None,
+    typed: str = "",
 ) -> Cost:
     """Run a command in `work`, and append its output to `log`. Raises LoadError.
 
-    `serves` tells whether the service is back. Without it, the clock stops when the command ends.
+    `serves` tells whether the service is back. Without it, the clock stops when the command ends. `typed` is
+    waiting in its terminal.
     """
     os.sync()
     cost, sent_before, began = Cost(), _sent_bytes(), time.monotonic()
-    with log.open("a") as output, ThreadPoolExecutor(1) as pool:
+    with log.open("a") as output, _keyboard(typed) as keyboard, ThreadPoolExecutor(1) as pool:
         print("$", shlex.join(command), file=output, flush=True)
         start = output.tell()
-        process = subprocess.Popen(
-            command, cwd=work, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output
-        )
+        process = subprocess.Popen(command, cwd=work, env=environment, stdin=keyboard, stdout=output, stderr=output)
 
         def await_service() -> None:
             while serves is not None and not serves() and not process.returncode:
@@ -74,6 +78,21 @@ def measure_command(
     if serves is None:
         cost.service_s, cost.sent_until_service_bytes = cost.end_s, cost.sent_bytes
     return cost
+
+
+@contextmanager
+def _keyboard(typed: str) -> Iterator[int]:
+    """The standard input of a command. A question beyond the typed text reads the end of the input."""
+    if not typed:
+        yield subprocess.DEVNULL
+        return
+    keys, terminal = os.openpty()
+    try:
+        os.write(keys, f"{typed}\x04".encode())
+        yield terminal
+    finally:
+        os.close(keys)
+        os.close(terminal)
 
 
 def _sent_bytes() -> int:
