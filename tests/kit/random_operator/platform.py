@@ -17,7 +17,7 @@ from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
 from balsad.balsadm.hosts.transport import machine, ssh
-from balsad.balsadm.hosts.transport.connection import ConnectionPool
+from balsad.balsadm.hosts.transport.connection import Connection, ConnectionPool
 from balsad.balsadm.hosts.transport.interface import Transport
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 
@@ -82,7 +82,7 @@ class ThreadHosts:
 
 @cache
 def _shells(*command):
-    return ConnectionPool(command)
+    return ConnectionPool(lambda: Connection(command))
 
 
 class _Transport(Transport):

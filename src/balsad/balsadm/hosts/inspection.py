@@ -25,6 +25,7 @@ from balsad.balsadm.hosts.model.installers import Installer, Task, recognize
 from balsad.balsadm.hosts.model.release import Release, release_of_image
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.programs import release_of_process
+from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 
@@ -42,7 +43,8 @@ def surveying_once() -> Iterator[None]:
     """For a block that changes no host, such as one plan: its inspections of a member share one survey."""
     token = _surveys.set({})
     try:
-        yield
+        with reusing_shells():
+            yield
     finally:
         _surveys.reset(token)
 

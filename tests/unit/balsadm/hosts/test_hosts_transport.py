@@ -7,8 +7,9 @@ from contextlib import closing
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.transport.connection import ConnectionPool, Interrupted, Request
-from balsad.balsadm.hosts.transport.machine import HostFailed, HostTimeout, Machine
+from balsad.balsadm.hosts.transport.connection import Connection, ConnectionPool, Interrupted, Request
+from balsad.balsadm.hosts.transport.interface import reusing_shells
+from balsad.balsadm.hosts.transport.machine import HostFailed, HostTimeout, Machine, on_all
 from balsad.balsadm.hosts.transport.script import Script
 
 HERE = Machine("", "m1")
@@ -117,10 +118,32 @@ def test_arguments_arrive_unchanged():
 
 
 def test_a_shell_that_stays_open_keeps_no_state_and_is_replaced_when_it_breaks():
-    with closing(ConnectionPool(["sh"])) as pool:
+    with closing(ConnectionPool(lambda: Connection(["sh"]))) as pool:
         code, pid, errors = pool.call(Request("cat; name=set; cd /; echo $$; echo why >&2; exit 7", 120))
         assert (code, errors) == (7, "why")
         assert pool.call(Request('echo "$$$name$PWD"', 120)).output == pid + os.getcwd()
         with pytest.raises(Interrupted):
             pool.call(Request("kill -9 $$", 120))
         assert pool.call(Request("cat", 120, send=[b"again"])) == (0, "again", "")
+
+
+def test_a_block_that_reuses_shells_logs_in_once_and_ends_its_shell(login, tmp_path):
+    machine = login(f"echo $$ >> {tmp_path}/logins; exec sh")
+
+    with reusing_shells():
+        assert machine.run("echo first") == "first"
+        with pytest.raises(HostFailed):
+            machine.run("exit 1")
+        assert on_all([machine], lambda host: host.run("echo second")) == ["second"]
+
+    [pid] = (tmp_path / "logins").read_text().split()
+    with pytest.raises(ProcessLookupError):
+        os.kill(int(pid), 0)
+    assert machine.run("echo $$") != pid
+
+
+def test_a_block_that_reuses_shells_reports_a_missing_ssh(monkeypatch, tmp_path):
+    monkeypatch.setenv("PATH", str(tmp_path))
+
+    with reusing_shells(), pytest.raises(Problem, match="no-ssh"):
+        Machine("far", "m1").run("true")

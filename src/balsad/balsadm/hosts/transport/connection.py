@@ -139,9 +139,8 @@ class Connection:
 class ConnectionPool:
     """Shells that stay open between calls. A slow call does not delay another one, such as the renewal of a lock."""
 
-    def __init__(self, command: Sequence[str], *, linger_s: int = 0) -> None:
-        self._command = command
-        self._linger_s = linger_s
+    def __init__(self, connect: Callable[[], Connection]) -> None:
+        self._connect = connect
         self._idle: list[Connection] = []
         self._mutex = threading.Lock()
 
@@ -168,7 +167,7 @@ class ConnectionPool:
                 if (connection := self._idle.pop()).is_usable:
                     return connection
                 connection.close()
-        return Connection(self._command, linger_s=self._linger_s)
+        return self._connect()
 
 
 class _Exchange:

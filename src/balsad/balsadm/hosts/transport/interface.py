@@ -3,17 +3,34 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from contextvars import ContextVar
 from typing import ClassVar, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import place_of
-from balsad.balsadm.hosts.transport.connection import Completed, Connection, Interrupted, Request
+from balsad.balsadm.hosts.transport.connection import Completed, Connection, ConnectionPool, Interrupted, Request
 from balsad.balsadm.hosts.transport.script import load_script
 
 LOGIN: Final = load_script(__name__, "login.sh")
 _REASON_LINES: Final = 3
 _REASON_LINE_CHARACTERS: Final = 500
+_shells: Final[ContextVar[dict[str, ConnectionPool] | None]] = ContextVar("shells", default=None)
+"""By the host's address."""
+
+
+@contextmanager
+def reusing_shells() -> Iterator[None]:
+    """For a block that only reads hosts: its calls share their shells. Starting one takes longer than most scripts."""
+    pools: dict[str, ConnectionPool] = {}
+    token = _shells.set(pools)
+    try:
+        yield
+    finally:
+        _shells.reset(token)
+        for pool in pools.values():
+            pool.close()
 
 
 class HostUnreachable(Problem):
@@ -82,12 +99,16 @@ class Transport(ABC):
 
     def call(self, request: Request) -> Completed:
         """Raises Interrupted."""
+        if (pools := _shells.get()) is None:
+            with closing(self._connect()) as connection:
+                return connection.call(request)
+        return pools.setdefault(self.address, ConnectionPool(self._connect)).call(request)
+
+    def _connect(self) -> Connection:
         try:
-            connection = Connection(self.command())
+            return Connection(self.command())
         except OSError as error:
             raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
-        with closing(connection):
-            return connection.call(request)
 
     def failure(self, completed: Completed) -> Problem:
         """The error of a script that has failed."""

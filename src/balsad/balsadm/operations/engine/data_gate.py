@@ -22,6 +22,7 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.histories import Verdict
@@ -158,6 +159,7 @@ class DataGate:
         self.record()
         return assessment.positions
 
+    @reusing_shells()
     def _assess(self, displacement: Displacement, *, are_stopped: bool = False) -> _Assessment:
         are_placed = on_all(displacement.hosts, self._is_placed)
         hosts = [host for host, is_placed in zip(displacement.hosts, are_placed, strict=True) if not is_placed]

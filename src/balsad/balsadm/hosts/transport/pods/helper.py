@@ -20,7 +20,7 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import POD_PREFIX
-from balsad.balsadm.hosts.transport.connection import ConnectionPool
+from balsad.balsadm.hosts.transport.connection import Connection, ConnectionPool
 from balsad.balsadm.hosts.transport.interface import FilesInUse, HostUnreachable
 from balsad.balsadm.hosts.transport.pods.held import is_held
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod, file_sources
@@ -98,7 +98,7 @@ class Helpers:
         command = tuple(self.command(name, with_data=with_data))
         with self._mutexes[name, with_data]:
             if command not in self._shells:
-                self._shells[command] = ConnectionPool(command, linger_s=_LINGER_S)
+                self._shells[command] = ConnectionPool(lambda: Connection(command, linger_s=_LINGER_S))
                 self._statefulset.cleanups.callback(self._shells[command].close)
             return self._shells[command]
 
