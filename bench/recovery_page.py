@@ -1,7 +1,7 @@
 """Write the recovery benchmark into docs/PERFORMANCE.md and the READMEs: `python -m bench.recovery_page run.ndjson`.
 
-The files mark their part with `<!-- bench-recovery -->` and `<!-- end -->`. Nothing is written unless all results are
-from one commit, and the compiled build has every row at some size.
+The files mark their part with `<!-- bench-recovery -->` and `<!-- end -->`. Nothing is written unless the results of
+each table are from one commit, and the compiled build has every row at some size.
 """
 
 from __future__ import annotations
@@ -36,6 +36,8 @@ HEADLINES: Final = {
         "| 修复，{runs} 次运行的中位数（范围） | balsadm，包含全部检查 | 不做检查的脚本 |"
     ),
 }
+_HEADLINE_NAMES: Final = ("restore-file", "member")
+"""balsadm and the script start from the same source in these rows."""
 _HEADLINE_ROWS: Final = """
 |---|---|---|
 | `restore` | {restore[0]} s | {restore[1]} s |
@@ -83,27 +85,29 @@ def _seconds(runs: Sequence[Row], side: str) -> str:
 
 def _tables(results: Results) -> str:
     """Raises RunError."""
-    conditions = [row["conditions"] for rows in results.values() for runs in rows.values() for row in runs]
-    if len(commits := {condition["commit"] for condition in conditions}) > 1:
-        raise RunError(f"the results are from several commits: {', '.join(sorted(commits))}")
-    parts = ["The figures come from commit `{commit}` on {date}.".format(**conditions[0])]
+    parts = []
     for build, gib in sorted(results, key=lambda key: (key[0] != COMPILED, key[0], -key[1])):
-        rows = (_cells(label, results[build, gib][row]) for row, label in LABELS.items() if row in results[build, gib])
-        etcd = next(iter(results[build, gib].values()))[0]["conditions"]["etcd"]
-        parts.append(markdown_table([f"{gib:g} GiB, etcd {etcd}, {build}", *_COLUMNS], rows))
+        runs_by_row = results[build, gib]
+        conditions = [run["conditions"] for runs in runs_by_row.values() for run in runs]
+        if len(commits := {condition["commit"] for condition in conditions}) > 1:
+            raise RunError(f"the results at {gib:g} GiB are from several commits: {', '.join(sorted(commits))}")
+        rows = (_cells(label, runs_by_row[row]) for row, label in LABELS.items() if row in runs_by_row)
+        parts.append("Commit `{commit}` on {date}, with etcd {etcd}:".format(**conditions[0]))
+        parts.append(markdown_table([f"{gib:g} GiB, {build}", *_COLUMNS], rows))
     return "\n\n".join(parts)
 
 
 def render(results: Results, root: Path) -> dict[str, str]:
     """The new content of each file, by its path below `root`. Raises RunError."""
-    sizes = [gib for (build, gib), rows in results.items() if build == COMPILED and rows.keys() >= LABELS.keys()]
-    if not sizes:
+    sizes = {gib: rows for (build, gib), rows in results.items() if build == COMPILED}
+    if not any(rows.keys() >= LABELS.keys() for rows in sizes.values()):
         raise RunError(f"the {COMPILED} build must have all rows at one size: {', '.join(LABELS)}")
-    rows = results[COMPILED, max(sizes)]
-    if len(rows["restore-backup"]) != len(rows["member"]):
-        raise RunError("the rows restore-backup and member must have the same number of runs for the headline")
-    restore, member = ([_seconds(rows[name], side) for side in _SIDES] for name in ("restore-backup", "member"))
-    figures = {"gib": max(sizes), "restore": restore, "member": member, "runs": len(rows["member"])}
+    gib = max(gib for gib, rows in sizes.items() if rows.keys() >= set(_HEADLINE_NAMES))
+    rows = sizes[gib]
+    if len({len(rows[name]) for name in _HEADLINE_NAMES}) > 1:
+        raise RunError(f"the rows {' and '.join(_HEADLINE_NAMES)} must have the same number of runs for the headline")
+    restore, member = ([_seconds(rows[name], side) for side in _SIDES] for name in _HEADLINE_NAMES)
+    figures = {"gib": gib, "restore": restore, "member": member, "runs": len(rows["member"])}
     parts = {name: (text + _HEADLINE_ROWS).format(**figures) for name, text in HEADLINES.items()}
     return {name: _replace_part(root / name, part) for name, part in {PAGE: _tables(results), **parts}.items()}
 

@@ -1,6 +1,7 @@
 """The recovery benchmark's table and headline come from one complete run."""
 
 import json
+import re
 from dataclasses import asdict
 
 import pytest
@@ -35,6 +36,23 @@ def test_repeated_rows_show_their_median_and_range() -> None:
 
     assert files[PAGE].count("| 3 | 66.0 (88.0) | 0.75x (0.50–1.50) |") == len(recovery.ROWS)
     assert [files[name].count("| 66 (44–132) s | 88 s |") for name in READMES] == [2, 2]
+
+
+def test_headline_is_from_the_largest_size_that_has_its_rows() -> None:
+    lines = [result(row, gib=0.4) for row in recovery.ROWS]
+    lines += [result("restore-file", seconds=55), result("member", seconds=55), result("backup", gib=8)]
+
+    files = recovery_page.render(recovery_page.read_results(lines), ROOT)
+
+    assert [files[name].count("| 55 s | 88 s |") for name in READMES] == [2, 2]
+
+
+def test_each_table_names_its_commit() -> None:
+    lines = [*map(result, recovery.ROWS), result("member", gib=0.4, commit="other")]
+
+    text = recovery_page.render(recovery_page.read_results(lines), ROOT)[PAGE]
+
+    assert re.findall(r"Commit `(\w+)`.*\n\n\| ([\d.]+) GiB", text) == [("abc", "4"), ("other", "0.4")]
 
 
 def test_headline_rows_with_different_numbers_of_runs_are_refused() -> None:
