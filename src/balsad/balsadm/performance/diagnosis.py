@@ -118,10 +118,10 @@ def needs_sockets(sample: ClusterSample) -> bool:
 
 
 def awaits_sockets(sample: ClusterSample) -> bool:
-    """Whether a host that can be read has yet to supply the clients of a finding."""
+    """Whether a host that can be read has yet to supply its member's clients, which takes two readings."""
     unread = {gap.about for gap in sample.gaps if gap.source == "sockets"}
     waiting = [member for member in sample.measured if member.usage and member.addresses is None]
-    return any(member.name not in unread for member in waiting) and needs_sockets(sample)
+    return any(member.name not in unread for member in waiting)
 
 
 def needs_log(sample: ClusterSample, member: MemberSample) -> bool:

@@ -106,7 +106,7 @@ class Sampler:
         await sleep(self._client.loop, max(0.0, self._read_at + interval_s - time.monotonic()))
         await self._await_hosts(host_wait_s)
         sample = await self._with_host_reports(await self._read())
-        self._wants_clients = self._lists_clients or diagnosis.needs_sockets(sample)
+        self._wants_clients = self._needs_clients(sample)
         return sample
 
     async def observe(self, seconds: float) -> ClusterSample:
@@ -118,7 +118,7 @@ class Sampler:
         while (
             sample.seconds < seconds
             or (sample.seconds < WINDOW_S and diagnosis.is_suspicious(sample))
-            or (len(steps) < _STEPS_FOR_CLIENTS and diagnosis.awaits_sockets(sample))
+            or (len(steps) < _STEPS_FOR_CLIENTS and self._needs_clients(sample) and diagnosis.awaits_sockets(sample))
             or (sample.seconds < _ROUND_TRIP_WAIT_S and diagnosis.awaits_round_trips(sample))
         ):
             self._wants_clients |= diagnosis.needs_sockets(sample)
@@ -127,6 +127,9 @@ class Sampler:
         reason = self._texts("problem.top-host-slow", seconds=int(_HOST_WAIT_S))
         silent = [Gap("resources", reader.member.name, reason) for reader in self._silent_hosts()]
         return replace(sample, gaps=(*sample.gaps, *silent))
+
+    def _needs_clients(self, sample: ClusterSample) -> bool:
+        return self._lists_clients or diagnosis.needs_sockets(sample)
 
     def _begin_host_readings(self) -> None:
         pause_s = 0.0 if self._lists_clients else _BUSY_HOST_PAUSE_S if self._wants_clients else _HOST_PAUSE_S

@@ -145,6 +145,13 @@ def test_an_idle_member_has_no_client_although_it_is_probed(tmp_path):
         assert_eventually_equal(load, ([], [], 0))
 
 
+def test_clients_are_listed_although_the_first_reading_of_the_host_fills_the_window(tmp_path):
+    with start(real(), tmp_path / "data") as member, posting(CULPRIT, member, "kv/range", 2, key=encoded("a")):
+        result = run(member, "top", "--window=1s")["result"]
+
+    assert CULPRIT in [row["address"] for row in result["addresses"]]
+
+
 @pytest.mark.skipif(not shutil.which("tmux"), reason="tmux is not installed")
 def test_the_first_screen_has_the_resource_and_the_client_of_causes_without_a_rule(tmp_path):
     variables = clean_environment() | {name: value for name, value in os.environ.items() if name.startswith("BALSAD_")}
