@@ -21,8 +21,7 @@ from balsad.server.peer.codec import frame_message
 from balsad.server.peer.pipeline import PostRefusedError, post
 from balsad.server.peer.snapshot_backoff import SnapshotBackoff
 from balsad.server.raft.messages import Message
-from balsad.server.storage import StorageError
-from balsad.server.transport.http1_client import RequestFailedError, go_error
+from balsad.server.transport.http1_client import go_error
 from balsad.server.transport.task_set import TaskSet
 
 if TYPE_CHECKING:
@@ -89,7 +88,7 @@ class SnapshotSender:
         log.info("sending database snapshot", extra=fields)
         try:
             await self._post(frame, db)
-        except (RequestFailedError, PostRefusedError, StorageError, OSError) as error:
+        except Exception as error:  # without a report, raft would never send this member another snapshot
             self._on_failure(error, begun, fields)
         else:
             self._backoff.reset()

@@ -22,6 +22,7 @@ from balsad.server.transport import (
     DialError,
     go_error,
     request_head,
+    write_to,
 )
 
 if TYPE_CHECKING:
@@ -126,10 +127,9 @@ class Forwarder:
             response_reader = AnswerReader()
             body = b""
             try:
-                writer.write(
-                    request_head(request.method, request.target, url.address, _sent(request), len(request.body))
-                )
-                writer.write(request.body)
+                head = request_head(request.method, request.target, url.address, _sent(request), len(request.body))
+                write_to(writer, head)
+                write_to(writer, request.body)
                 async with asyncio.timeout(self._write_timeout_s):
                     await writer.drain()
                 while not response_reader.status:

@@ -91,6 +91,13 @@ def go_error(error: BaseException) -> str:
     return str(error) or type(error).__name__
 
 
+def write_to(writer: asyncio.StreamWriter, data: bytes) -> None:
+    """Raises: ConnectionResetError if the connection is lost, for which uvloop would raise a RuntimeError."""
+    if writer.is_closing():
+        raise ConnectionResetError
+    writer.write(data)
+
+
 @dataclass(slots=True, eq=False)
 class _Connection:
     reader: asyncio.StreamReader
@@ -279,15 +286,15 @@ class HttpClient:
         reading = asyncio.ensure_future(_read_response(connection.reader, AnswerReader(), BODY_BYTES_MAX))
         try:
             try:
-                writer.write(request_head("POST", path, url.address, headers, None))
+                write_to(writer, request_head("POST", path, url.address, headers, None))
                 async for chunk in chunks:
-                    writer.write(b"%x\r\n%b\r\n" % (len(chunk), chunk))
+                    write_to(writer, b"%x\r\n%b\r\n" % (len(chunk), chunk))
                     async with asyncio.timeout(STALL_S_MAX):
                         await writer.drain()
                     if reading.done():
                         break
                 else:
-                    writer.write(b"0\r\n\r\n")
+                    write_to(writer, b"0\r\n\r\n")
                     await writer.drain()
             except ConnectionError:
                 # The response may have the reason; without one the reader fails, too.
@@ -342,7 +349,7 @@ class HttpClient:
         response_reader = AnswerReader()
         keep = False
         try:
-            connection.writer.write(data)
+            write_to(connection.writer, data)
             response = await _read_response(connection.reader, response_reader, body_bytes_max)
             keep = response_reader.may_stay_open and not self._closed
         finally:

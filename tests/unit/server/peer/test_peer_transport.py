@@ -8,6 +8,8 @@ import logging
 import os
 import select
 import socket
+import struct
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -554,6 +556,49 @@ def test_a_disk_that_fails_while_it_is_read_fails_the_snapshot(run_once: Run, tm
             await until(lambda: other.transport.counts[1].snapshot_receive_failures == 1)
             assert not other.inbox.messages
             assert list((tmp_path / "b").iterdir()) == []
+
+    run_once(work())
+
+
+def test_a_receiver_that_dies_between_two_chunks_fails_the_snapshot(
+    run: Run, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    has_died = threading.Event()
+
+    class Slow(Db):
+        def read(self, offset: int, count: int) -> bytes:
+            has_died.wait()
+            return super().read(offset, count)
+
+    async def die(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        is_snapshot = (await reader.read(4096)).startswith(b"POST /raft/snapshot")
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        writer.transport.abort()
+        if is_snapshot:
+            asyncio.get_running_loop().call_later(0.05, has_died.set)  # the sender notices the reset meanwhile
+
+    async def work() -> None:
+        async with await asyncio.start_server(die, "127.0.0.1", 0) as server, end(1, tmp_path / "a") as one:
+            one.transport.add_peer(2, [f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"])
+            db = Slow(b"database")
+            one.transport.send_snapshot(Message(MessageType.SNAP, to=2, from_=1, snapshot=Snapshot(5, 3)), db)
+            await until(lambda: db.is_closed)
+            assert not [record for record in caplog.records if record.levelno >= logging.ERROR]
+            await until(lambda: one.inbox.snapshots == [(2, False)])
+
+    run(work())
+
+
+def test_a_snapshot_that_fails_for_an_unforeseen_reason_is_reported(run_once: Run, tmp_path: Path) -> None:
+    class Huge(Db):
+        def read(self, offset: int, count: int) -> bytes:
+            raise MemoryError
+
+    async def work() -> None:
+        async with end(1, tmp_path / "a") as one, end(2, tmp_path / "b") as other:
+            await join(one, other)
+            one.transport.send_snapshot(Message(MessageType.SNAP, to=2, from_=1, snapshot=Snapshot(5, 3)), Huge(b"x"))
+            await until(lambda: one.inbox.snapshots == [(2, False)])
 
     run_once(work())
 
