@@ -384,6 +384,19 @@ def test_two_restores_that_begin_at_the_same_time_both_install_their_data(single
         assert value_at(single[0], "key") == name
 
 
+@pytest.mark.parametrize(("command", "last_step"), [("recover member m2", 5), ("restore {snapshot}", 4)])
+def test_resuming_starts_a_member_that_has_stopped_since_it_got_its_data(cluster, command, last_step):
+    cluster.put("key", "kept")
+    member = next(host for host in cluster.hosts if host.name == "m2")
+    kill_before_step(last_step, command.format(snapshot=save_snapshot(cluster, "b.db")))
+    cluster.wait()
+    member.kill()
+
+    run("recover resume")
+
+    assert value_at(member, "key") == "kept"
+
+
 def test_a_restore_that_installs_other_keys_fails(single, monkeypatch):
     single.put("key", "original")
     place = placement.place

@@ -55,6 +55,7 @@ from balsad.balsadm.operations.engine.journal import (
     unfinished,
 )
 from balsad.balsadm.operations.engine.lock import TargetClaim
+from balsad.balsadm.operations.engine.member_hosts import has_data
 from balsad.balsadm.operations.engine.steps import (
     COMMAND_LINE,
     GOAL,
@@ -325,6 +326,8 @@ class Runner:
         )
         with _releasing_members(cluster_lock, journal), operation.running(), _explaining_failure(operation):
             steps = operation.steps()
+            started = [host for step in steps if step.id in journal.done for host in step.starts]
+            on_all(started, partial(_start_if_stopped, output))
             perform(journal, steps, on_step)
             output.result["done"] = [step.id for step in steps]
             cluster_lock.refuse_overtaken()
@@ -423,6 +426,15 @@ def _require_disks_if_reachable(intent: Intent, host: MemberHost) -> None:
     """A host may have booted without a disk during the interruption. The remaining steps may not need every host."""
     with suppress(HostUnreachable):
         check_disks(host, intent)
+
+
+def _start_if_stopped(output: Output, host: MemberHost) -> None:
+    """Without its data, a member would found an empty cluster. An unreachable host is reported by the next wait."""
+    with suppress(HostUnreachable):
+        supervisor = supervisor_of(host)
+        if not supervisor.state().running and has_data(host):
+            output.note("recover.starts-again", member=host.name, host=host.place)
+            supervisor.start()
 
 
 def plan_again(output: Output, confirmed: Operation[P], plan: Callable[[], Operation[P] | None]) -> Operation[P]:

@@ -69,6 +69,8 @@ class Step:
     """Replaces `step.ID`. The ID itself cannot change, because journals store it."""
     saves: str = ""
     """The snapshot that it writes. The operation does not continue without that file."""
+    starts: Sequence[MemberHost] = ()
+    """The members that it starts for later steps. Resuming starts those that have stopped since."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -276,7 +276,7 @@ class NewCluster(Operation[ClusterPlan]):
             Step("stop-all", self._stop, {"hosts": ", ".join(dict.fromkeys(host.place for host in self._all))}),
             *(make if plan.source else []),
             *plan.relocation.steps_after_stop(plan.stamp),
-            Step("place-all", self._place, {"aside": moved_dirs}),
+            Step("place-all", self._place, {"aside": moved_dirs}, starts=[work.host for work in self._hosts]),
             Step("compare-all", self._compare),
         ]
 

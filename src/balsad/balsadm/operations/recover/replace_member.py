@@ -220,7 +220,7 @@ class ReplaceMember(Operation[MemberPlan]):
             Step("stop-member", self._stop, places | {"host": host.place}, disruption),
             exchange,
             make,
-            Step("place-data", self._place, places | {"aside": host.old_data_dir}),
+            Step("place-data", self._place, places | {"aside": host.old_data_dir}, starts=(plan.host,)),
             *([] if plan.old_id else [Step("promote", self._promote, places)]),
             Step("compare", self._compare, places),
         ]
