@@ -433,7 +433,7 @@ def _start_if_stopped(output: Output, host: MemberHost) -> None:
     with suppress(HostUnreachable):
         supervisor = supervisor_of(host)
         if not supervisor.state().running and has_data(host):
-            output.note("recover.starts-again", member=host.name, host=host.place)
+            output.note("recover.starts-stopped", member=host.name, host=host.place)
             supervisor.start()
 
 

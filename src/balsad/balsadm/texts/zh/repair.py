@@ -46,7 +46,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.done": "  {number}  完成，{seconds} 秒",
     "recover.partly": "操作尚未完成。没有删除任何数据目录。",
     "recover.none": "没有被中断的修复，无需操作。",
-    "recover.starts-again": "{member} 由本操作启动后又已停止，正在 {host} 上重新启动。",
+    "recover.starts-stopped": "{member} 由本操作启动后又已停止，正在 {host} 上重新启动。",
     "recover.resumes": "正在继续修复 {id}。",
     "space.full": "{name} 的数据库已满，拒绝写入。占用最多的前缀：",
     "space.not-full": "{name} 没有 NOSPACE 告警。占用最多的前缀：",
