@@ -570,15 +570,20 @@ def test_a_receiver_that_dies_between_two_chunks_fails_the_snapshot(
             has_died.wait()
             return super().read(offset, count)
 
-    async def die(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        is_snapshot = (await reader.read(4096)).startswith(b"POST /raft/snapshot")
-        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        writer.transport.abort()
-        if is_snapshot:
-            asyncio.get_running_loop().call_later(0.05, has_died.set)  # the sender notices the reset meanwhile
+    class Dying(asyncio.Protocol):
+        def connection_made(self, transport: Any) -> None:
+            self.transport = transport
+
+        def data_received(self, data: bytes) -> None:
+            if data.startswith(b"POST /raft/snapshot"):
+                linger = struct.pack("ii", 1, 0)
+                self.transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+                self.transport.abort()
+                asyncio.get_running_loop().call_later(0.05, has_died.set)  # the sender notices the reset meanwhile
 
     async def work() -> None:
-        async with await asyncio.start_server(die, "127.0.0.1", 0) as server, end(1, tmp_path / "a") as one:
+        server = await asyncio.get_running_loop().create_server(Dying, "127.0.0.1", 0)
+        async with server, end(1, tmp_path / "a") as one:
             one.transport.add_peer(2, [f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"])
             db = Slow(b"database")
             one.transport.send_snapshot(Message(MessageType.SNAP, to=2, from_=1, snapshot=Snapshot(5, 3)), db)
