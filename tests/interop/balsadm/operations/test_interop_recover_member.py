@@ -192,6 +192,28 @@ def test_the_leader_sends_the_data_and_no_backup_is_taken(
         assert "promote" in learner.json["result"]["done"]
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["3.6", pytest.param("3.7", marks=soak)])
+def test_a_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_published_urls(
+    kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A race inside etcd decides what the snapshot contains, so the repair is repeated until it has happened."""
+    with operated(tmp_path, kind, monkeypatch, "--snapshot-count=100") as cluster:
+        outgrow_the_log(cluster)
+        lost = next(host for host in cluster.hosts if host is not cluster.leader())
+        for _ in range(5):
+            lost.kill()
+            shutil.rmtree(lost.data_dir / "member")
+            (tmp_path / f"{lost.name}.log").write_text("")
+
+            result = balsadm("recover", "member", lost.name, "--yes")
+
+            assert result.code == 0, result.out + result.error
+            if "failed to publish local member" in (tmp_path / f"{lost.name}.log").read_text():
+                break
+        assert (len(keys_of(cluster)), len(cluster.hashes())) == (5200, 1)
+
+
 @soak
 @pytest.mark.parametrize("kind", KINDS)
 def test_another_member_supplies_the_data_if_the_leader_dies_during_the_transfer(

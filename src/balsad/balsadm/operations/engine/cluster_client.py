@@ -306,8 +306,8 @@ class ClusterClient(BlockingClient):
         assert goal.status is not None
         index = goal.status.raftAppliedIndex
 
-        def check() -> MemberStatus | None:
-            for member in self.probe():
+        def check(members: list[MemberStatus]) -> MemberStatus | None:
+            for member in members:
                 if member_id == member.member.ID and member.status is not None and member.status.leader:
                     return member if member.status.raftAppliedIndex >= index else None
                 if member_id == member.member.ID and member.member.isLearner:
@@ -315,7 +315,27 @@ class ClusterClient(BlockingClient):
                     self.run(log_in(self.client))
             return None
 
-        return self.until("catch-up", check, member=name or f"{member_id:x}")
+        return self.await_member(name or f"{member_id:x}", check)
+
+    def await_member(
+        self, name: str, check: Callable[[list[MemberStatus]], T | None], seconds: float | None = None
+    ) -> T:
+        """Wait for a member to catch up: until `check` returns a result for the state of all members. Raises Problem.
+
+        After a snapshot, etcd keeps its old applied index until it applies an entry. From 3.6 on, a starting member
+        with such an index also refuses its own request to publish its URLs, and never serves. An idle cluster has no
+        further entry, so the leader is asked for the alarms: that request goes through the log and changes nothing.
+        """
+
+        def attempt() -> T | None:
+            members = self.probe()
+            result = check(members)
+            if result is None and (leader := next((member for member in members if member.role == "leader"), None)):
+                with suppress(RequestError):  # without a quorum, until the member is back
+                    self.at(leader.endpoint, lambda client: client.maintenance.alarms(timeout=_RESPONSE_S))
+            return result
+
+        return self.until("catch-up", attempt, seconds, member=name)
 
     def save(self, seen: MemberStatus, path: str, receive: Callable[[bytes], object] = len) -> None:
         """Write a member's snapshot, synced. `receive` gets each piece as well. Raises OSError, too."""

@@ -45,9 +45,8 @@ def await_healthy(cluster: ClusterClient, change: MemberChange, old_revision: in
     """Wait until the member serves, has caught up, runs what was intended and has the leader's keys."""
     committed = 0
 
-    def check() -> MemberStatus | None:
+    def check(members: list[MemberStatus]) -> MemberStatus | None:
         nonlocal committed
-        members = cluster.probe()
         member = next((member for member in members if member.name == change.host.name), None)
         leader = next((member.status for member in members if member.role == "leader"), None)
         if member is None or member.status is None or leader is None or not member.is_healthy:
@@ -56,7 +55,7 @@ def await_healthy(cluster: ClusterClient, change: MemberChange, old_revision: in
         return member if member.status.raftAppliedIndex >= committed else None
 
     try:
-        member = cluster.until("catch-up", check, change.timeout_s, member=change.host.name)
+        member = cluster.await_member(change.host.name, check, change.timeout_s)
     except Problem as problem:
         raise Problem("roll-timeout", member=change.host.name, seconds=int(change.timeout_s)) from problem
     # A sole member is its own leader, so only its past shows that it has started with other data.

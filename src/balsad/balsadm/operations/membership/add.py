@@ -290,9 +290,8 @@ class AddMember(MembershipChange[AddPlan]):
         """etcd would promote at 90 % of the leader's log index, which can be millions of entries behind."""
         plan, committed = self.plan, 0
 
-        def check() -> bool | None:
+        def check(members: list[MemberStatus]) -> bool | None:
             nonlocal committed
-            members = self.cluster.probe()
             leader = next((member.status for member in members if member.role == "leader"), None)
             new = next((member for member in members if plan.member_id == member.member.ID and member.is_alive), None)
             if leader is None or new is None or new.status is None:
@@ -305,7 +304,7 @@ class AddMember(MembershipChange[AddPlan]):
             return has_caught_up or None
 
         try:
-            self.cluster.until("catch-up", check, plan.timeout_s, member=plan.installation.host.name)
+            self.cluster.await_member(plan.installation.host.name, check, plan.timeout_s)
         except Problem as problem:
             host = plan.installation.host
             facts = {"member": host.name, "host": host.place, "service": host.service}
