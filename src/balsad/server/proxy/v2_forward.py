@@ -18,11 +18,11 @@ from balsad.server.proxy.v2_director import Director, Endpoint
 from balsad.server.transport import (
     AnswerReader,
     BrokenAnswerError,
+    ClientConnection,
     Dialer,
     DialError,
     go_error,
     request_head,
-    write_to,
 )
 
 if TYPE_CHECKING:
@@ -122,32 +122,32 @@ class Forwarder:
     ) -> None:
         """Pass a request on and its response back. Raises: DialError, _NoResponseError, before any output."""
         url = endpoint.url
-        reader, writer = await self._dialer.open(url, READ_BYTES)
+        connection = await self._dialer.open(url, READ_BYTES)
         try:
             response_reader = AnswerReader()
             body = b""
             try:
                 head = request_head(request.method, request.target, url.address, _sent(request), len(request.body))
-                write_to(writer, head)
-                write_to(writer, request.body)
+                connection.write(head)
+                connection.write(request.body)
                 async with asyncio.timeout(self._write_timeout_s):
-                    await writer.drain()
+                    await connection.drain()
                 while not response_reader.status:
                     async with asyncio.timeout(self._read_timeout_s):
-                        body += response_reader.feed(await _read(reader))
+                        body += response_reader.feed(await _read(connection))
             except (OSError, BrokenAnswerError) as error:
                 raise _NoResponseError(go_error(error)) from error
             handled(response_reader.status)
-            await self._relay_response(request.method, response_reader, body, reader, responder)
+            await self._relay_response(request.method, response_reader, body, connection, responder)
         finally:
-            writer.transport.abort()
+            connection.abort()
 
     async def _relay_response(
         self,
         method: str,
         response_reader: AnswerReader,
         body: bytes,
-        reader: asyncio.StreamReader,
+        connection: ClientConnection,
         responder: HttpResponder,
     ) -> None:
         headers = {
@@ -168,7 +168,7 @@ class Forwarder:
         try:
             while not response_reader.is_complete:
                 async with asyncio.timeout(self._read_timeout_s):
-                    data = await reader.read(READ_BYTES)
+                    data = await connection.read(READ_BYTES)
                 if not data:
                     response_reader.feed_eof()
                     break
@@ -198,8 +198,8 @@ def _cancel(task: asyncio.Task[None]) -> None:
     task.cancel()
 
 
-async def _read(reader: asyncio.StreamReader) -> bytes:
-    data = await reader.read(READ_BYTES)
+async def _read(connection: ClientConnection) -> bytes:
+    data = await connection.read(READ_BYTES)
     if not data:
         raise BrokenAnswerError("EOF")
     return data

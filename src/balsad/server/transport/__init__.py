@@ -11,7 +11,14 @@ if TYPE_CHECKING:
     from balsad.server.transport.accepter import Accepter
     from balsad.server.transport.call import Call
     from balsad.server.transport.http import BodyReader, HttpRequest, HttpResponder
-    from balsad.server.transport.http1_client import Dialer, DialError, dial_error, go_error, request_head, write_to
+    from balsad.server.transport.http1_client import (
+        ClientConnection,
+        Dialer,
+        DialError,
+        dial_error,
+        go_error,
+        request_head,
+    )
     from balsad.server.transport.http1_reader import AnswerReader, BrokenAnswerError
     from balsad.server.transport.http1_response import Http1Answer
     from balsad.server.transport.limits import DESCRIPTORS_RESERVED, Limits, Shares, share_descriptors
@@ -31,12 +38,12 @@ __getattr__ = importer(
         "balsad.server.transport.http": ("BodyReader", "HttpRequest", "HttpResponder"),
         "balsad.server.transport.http1_response": ("Http1Answer",),
         "balsad.server.transport.http1_client": (
+            "ClientConnection",
             "DialError",
             "Dialer",
             "dial_error",
             "go_error",
             "request_head",
-            "write_to",
         ),
         "balsad.server.transport.http1_reader": ("AnswerReader", "BrokenAnswerError"),
         "balsad.server.transport.limits": ("DESCRIPTORS_RESERVED", "Limits", "Shares", "share_descriptors"),

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import os
 import socket
 import ssl
@@ -91,15 +92,14 @@ def go_error(error: BaseException) -> str:
     return str(error) or type(error).__name__
 
 
-def write_to(writer: asyncio.StreamWriter, data: bytes) -> None:
-    """Raises: ConnectionResetError if the connection is lost, for which uvloop would raise a RuntimeError."""
-    if writer.is_closing():
-        raise ConnectionResetError
-    writer.write(data)
-
-
 @dataclass(slots=True, eq=False)
-class _Connection:
+class ClientConnection:
+    """A connection as asyncio's streams.
+
+    The streams keep the error that ended the connection. It is raised as a copy, because its traceback would refer to
+    the streams, which is a reference cycle.
+    """
+
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
     idle_since: float = 0.0
@@ -107,6 +107,29 @@ class _Connection:
     @property
     def is_dead(self) -> bool:
         return self.reader.at_eof() or self.reader.exception() is not None or self.writer.is_closing()
+
+    async def read(self, size_max: int) -> bytes:
+        """The next bytes; none at the end. Raises: OSError."""
+        try:
+            return await self.reader.read(size_max)
+        except OSError as error:
+            raise copy.copy(without_frames(error)) from None
+
+    def write(self, data: bytes) -> None:
+        """Raises: ConnectionResetError if the connection is lost, for which uvloop would raise a RuntimeError."""
+        if self.writer.is_closing():
+            raise ConnectionResetError
+        self.writer.write(data)
+
+    async def drain(self) -> None:
+        """Return when more may be written. Raises: OSError."""
+        try:
+            await self.writer.drain()
+        except OSError as error:
+            raise copy.copy(without_frames(error)) from None
+
+    def abort(self) -> None:
+        self.writer.transport.abort()
 
 
 class Dialer:
@@ -151,12 +174,12 @@ class Dialer:
             raise dial_error(url, error) from error
         return transport
 
-    async def open(self, url: Url, limit: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        """Make a connection as streams, which read up to `limit` bytes ahead. Raises: DialError."""
+    async def open(self, url: Url, limit: int) -> ClientConnection:
+        """Make a connection that reads up to `limit` bytes ahead. Raises: DialError."""
         loop = asyncio.get_running_loop()
         reader = asyncio.StreamReader(limit=limit, loop=loop)
         protocol = asyncio.StreamReaderProtocol(reader, loop=loop)
-        return reader, asyncio.StreamWriter(await self.connect(url, protocol), protocol, reader, loop)
+        return ClientConnection(reader, asyncio.StreamWriter(await self.connect(url, protocol), protocol, reader, loop))
 
     def check(self, transport: asyncio.BaseTransport) -> None:
         """Check that the server's certificate has an allowed name. Raises: DialError."""
@@ -234,7 +257,7 @@ class HttpClient:
 
     def __init__(self, dialer: Dialer) -> None:
         self._dialer = dialer
-        self._idle: dict[str, list[_Connection]] = {}
+        self._idle: dict[str, list[ClientConnection]] = {}
         self._closed = False
 
     async def request(
@@ -282,29 +305,29 @@ class HttpClient:
         Raises: DialError, RequestFailedError, and what `chunks` raises.
         """
         connection = await self._dial(url)
-        writer = connection.writer
-        reading = asyncio.ensure_future(_read_response(connection.reader, AnswerReader(), BODY_BYTES_MAX))
+        reading = asyncio.ensure_future(_read_response(connection, AnswerReader(), BODY_BYTES_MAX))
         try:
             try:
-                write_to(writer, request_head("POST", path, url.address, headers, None))
+                connection.write(request_head("POST", path, url.address, headers, None))
                 async for chunk in chunks:
-                    write_to(writer, b"%x\r\n%b\r\n" % (len(chunk), chunk))
+                    connection.write(b"%x\r\n%b\r\n" % (len(chunk), chunk))
                     async with asyncio.timeout(STALL_S_MAX):
-                        await writer.drain()
+                        await connection.drain()
                     if reading.done():
                         break
                 else:
-                    write_to(writer, b"0\r\n\r\n")
-                    await writer.drain()
+                    connection.write(b"0\r\n\r\n")
+                    await connection.drain()
             except ConnectionError:
                 # The response may have the reason; without one the reader fails, too.
                 pass
             async with asyncio.timeout(response_timeout_s):
                 return await reading
         except (OSError, BrokenAnswerError) as error:
-            raise RequestFailedError(f'Post "{url}{path}": {go_error(error)}') from error
+            # `reading` keeps its error, whose traceback has this frame.
+            raise RequestFailedError(f'Post "{url}{path}": {go_error(error)}') from without_frames(error)
         finally:
-            writer.transport.abort()
+            connection.abort()
             reading.cancel()
             await asyncio.wait((reading,))
             if not reading.cancelled():
@@ -315,10 +338,10 @@ class HttpClient:
         self._closed = True
         for connections in self._idle.values():
             for connection in connections:
-                connection.writer.transport.abort()
+                connection.abort()
         self._idle.clear()
 
-    async def _connect(self, url: Url) -> tuple[_Connection, bool]:
+    async def _connect(self, url: Url) -> tuple[ClientConnection, bool]:
         self._drop_expired()
         if idle := self._idle.get(url.text):
             return idle.pop(), False
@@ -331,37 +354,37 @@ class HttpClient:
         for url, connections in idle.items():
             for connection in connections:
                 if connection.is_dead or connection.idle_since <= oldest:
-                    connection.writer.transport.abort()
+                    connection.abort()
                 else:
                     self._idle.setdefault(url, []).append(connection)
 
-    async def _dial(self, url: Url) -> _Connection:
-        reader, writer = await self._dialer.open(url, READ_BYTES)
+    async def _dial(self, url: Url) -> ClientConnection:
+        connection = await self._dialer.open(url, READ_BYTES)
         try:
-            self._dialer.check(writer.transport)
+            self._dialer.check(connection.writer.transport)
         except DialError:
-            writer.transport.abort()
+            connection.abort()
             raise
-        keep_alive(writer.transport)
-        return _Connection(reader, writer)
+        keep_alive(connection.writer.transport)
+        return connection
 
-    async def _exchange(self, url: Url, connection: _Connection, data: bytes, body_bytes_max: int) -> HttpResponse:
+    async def _exchange(self, url: Url, connection: ClientConnection, data: bytes, body_bytes_max: int) -> HttpResponse:
         response_reader = AnswerReader()
         keep = False
         try:
-            write_to(connection.writer, data)
-            response = await _read_response(connection.reader, response_reader, body_bytes_max)
+            connection.write(data)
+            response = await _read_response(connection, response_reader, body_bytes_max)
             keep = response_reader.may_stay_open and not self._closed
         finally:
             if not keep:
-                connection.writer.transport.abort()
+                connection.abort()
         if keep:
             connection.idle_since = asyncio.get_running_loop().time()
             idle = self._idle.setdefault(url.text, [])
             if len(idle) < IDLE_COUNT_MAX:
                 idle.append(connection)
             else:
-                connection.writer.transport.abort()
+                connection.abort()
         return response
 
 
@@ -377,12 +400,12 @@ def dial_error(url: Url, error: BaseException) -> DialError:
 
 
 async def _read_response(
-    reader: asyncio.StreamReader, response_reader: AnswerReader, body_bytes_max: int
+    connection: ClientConnection, response_reader: AnswerReader, body_bytes_max: int
 ) -> HttpResponse:
     parts: list[bytes] = []
     size = 0
     while not response_reader.is_complete:
-        data = await reader.read(READ_BYTES)
+        data = await connection.read(READ_BYTES)
         if not data:
             response_reader.feed_eof()
             break
