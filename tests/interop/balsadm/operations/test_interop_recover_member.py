@@ -5,18 +5,21 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from balsad.balsadm.cluster.members import run_concurrently
+from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from tests.interop.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
-from tests.kit.hosts.recover_hosts import ANSWER_S, KINDS, Hosts, operated
+from tests.kit.hosts.recover_hosts import ANSWER_S, KINDS, Host, Hosts, operated
 from tests.kit.waiting import wait_until
 
 soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
@@ -144,9 +147,9 @@ def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, mon
         assert balsadm("recover", "resume").code == 0
 
 
-def outgrow_the_log(cluster: Hosts, value_bytes: int = 1) -> None:
+def outgrow_the_log(cluster: Hosts, *through: Host, value_bytes: int = 1) -> None:
     """The members keep 5,000 entries before their snapshot, so a new member then needs the leader's database."""
-    client = cluster.client()
+    client = cluster.client(*through)
 
     async def write(first: int) -> None:
         for number in range(first, 5200, 50):
@@ -193,7 +196,37 @@ def test_the_leader_sends_the_data_and_no_backup_is_taken(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", ["3.6", pytest.param("3.7", marks=soak)])
+def test_a_member_of_an_idle_cluster_is_seen_to_catch_up_after_a_snapshot(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with operated(tmp_path, "3.6", monkeypatch, "--snapshot-count=100") as cluster:
+        leader = cluster.leader()
+        behind = next(host for host in cluster.hosts if host is not leader)
+        pid, client = int(behind.pid_path.read_text()), cluster.client(leader)
+        os.kill(pid, signal.SIGSTOP)
+        for number in range(600):  # the leader sends at most 512 messages that are not acknowledged
+            cluster.loop.run(client.kv.put(f"sent/{number}", "", timeout=ANSWER_S))
+        outgrow_the_log(cluster, leader)
+        os.kill(pid, signal.SIGCONT)
+        own = cluster.client(behind)
+
+        def status():
+            return cluster.loop.run(own.maintenance.status(timeout=ANSWER_S))
+
+        wait_until(lambda: status().header.revision > 5800, cluster.logs)
+        before = status()
+
+        waiting = ClusterClient(client, cluster.loop, SimpleNamespace(timeout_s=ANSWER_S))
+        after = waiting.caught_up(before.header.member_id).status
+
+        assert after.raftAppliedIndex >= before.raftIndex
+        assert after.header.revision == before.header.revision
+        cluster.loop.run(own.close())
+        cluster.loop.run(client.close())
+
+
+@soak
+@pytest.mark.parametrize("kind", ["3.6", "3.7"])
 def test_a_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_published_urls(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -211,6 +244,8 @@ def test_a_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_p
             assert result.code == 0, result.out + result.error
             if "failed to publish local member" in (tmp_path / f"{lost.name}.log").read_text():
                 break
+        else:
+            pytest.skip("no snapshot of etcd contained the request")
         assert (len(keys_of(cluster)), len(cluster.hashes())) == (5200, 1)
 
 

@@ -331,7 +331,7 @@ class ClusterClient(BlockingClient):
             members = self.probe()
             result = check(members)
             if result is None and (leader := next((member for member in members if member.role == "leader"), None)):
-                with suppress(RequestError):  # without a quorum, until the member is back
+                with suppress(RequestError):  # the leader may need this member for a quorum
                     self.at(leader.endpoint, lambda client: client.maintenance.alarms(timeout=_RESPONSE_S))
             return result
 
