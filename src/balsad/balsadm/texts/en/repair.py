@@ -137,7 +137,7 @@ TEXTS: Final[dict[str, str]] = {
     "member.new": "{name} is a new member. It gets the leader's keys.",
     "member.reinstall": "To install {name} again with the release and settings of the other members, run: {command}",
     "member.unlisted": "If {name} was removed, or was added and has never started, pass its address with --peer-url.",
-    "member.printed": "{name} was added to the cluster again. Copy the files in {path} to its host, and run as root: `sh {script} stop`, then `sh {script} start`. Old data is moved aside, not deleted.",
+    "member.printed": '{name} was added to the cluster again. Copy the files in {path} to its host, and run as root: `sh {script} stop`, then `sh {script} start`. Old data is moved aside, not deleted. If the member then logs "too many requests" and does not serve, run `{etcdctl} alarm list`: it needs one request to finish its start.',
     "problem.print-without-source": "--print does not contact any host, so it requires --from: a backup, a snapshot file, or a copy of a stopped member's data directory.",
     "problem.no-clock": "--keep cannot map a duration to a revision, because {name} has no Kubernetes leases. Omit it: the full history is saved to a file before it is dropped.",
     "problem.has-quorum": "{name} has a quorum and is serving; nothing was changed. To replace a failed member: `balsadm recover member NAME`. To salvage a single member that still runs, stop it first.",

@@ -137,7 +137,7 @@ TEXTS: Final[dict[str, str]] = {
     "member.new": "{name} 是新成员，将获得 leader 的键。",
     "member.reinstall": "要用其他成员的版本和设置重新安装 {name}，请运行：{command}",
     "member.unlisted": "如果 {name} 已被移除，或已添加但从未启动，请用 --peer-url 指定其地址。",
-    "member.printed": "{name} 已重新加入集群。请把 {path} 中的文件复制到其主机，并以 root 身份依次运行 `sh {script} stop` 和 `sh {script} start`。旧数据只会移走，不会删除。",
+    "member.printed": '{name} 已重新加入集群。请把 {path} 中的文件复制到其主机，并以 root 身份依次运行 `sh {script} stop` 和 `sh {script} start`。旧数据只会移走，不会删除。如果该成员随后在日志中报告 "too many requests" 且不提供服务，请运行 `{etcdctl} alarm list`：它需要一个请求才能完成启动。',
     "problem.print-without-source": "--print 不连接任何主机，因此需要 --from：备份、快照文件，或已停止成员的数据目录副本。",
     "problem.no-clock": "{name} 中没有 Kubernetes 的 Lease，--keep 无法把时长换算为修订版本。请去掉该参数：完整历史会在丢弃前保存到文件。",
     "problem.has-quorum": "{name} 有多数派且正在服务，未做任何更改。要替换宕机的成员：`balsadm recover member NAME`。要抢救仍在运行的单个成员，请先停止它。",
