@@ -12,6 +12,7 @@ import shlex
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -21,6 +22,7 @@ from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cli.diagnosis.doctor import say_redundancy, say_state
 from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import CHECKS
@@ -328,6 +330,9 @@ class _Recovery:
             are_up = all(item.health.is_running or item.health is Health.TLS_REJECTED for item in waiting)
             if not waiting or has_exited or (are_up and elapsed_s >= TIMING.settle_s):
                 return
+            if any(item.health is Health.HEALTHY for item in survey.facts.members):
+                with suppress(Problem):  # commits an entry; see `ClusterClient.await_member`
+                    self.session.call(alarms(self.session.client))
 
 
 def _hung(report: Report, situation: Situation) -> list[str]:
