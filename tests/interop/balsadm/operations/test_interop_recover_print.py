@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Sequence
@@ -36,6 +37,8 @@ def test_printed_repair_scripts_work_when_run_manually(tmp_path: Path, monkeypat
 
         assert replaced.code == 0, replaced.error
         carry(tmp_path / "one", [dead])
+        (advised,) = re.findall(r"`([^`]* alarm list)`", replaced.out)
+        subprocess.run(advised, shell=True, check=True, timeout=60)
         cluster.wait()
         assert len(cluster.hashes()) == 1
 
