@@ -250,6 +250,27 @@ def test_a_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_p
 
 
 @soak
+@pytest.mark.parametrize("kind", ["3.6", "3.7"])
+def test_a_started_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_published_urls(
+    kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A race inside etcd decides what the snapshot contains, so the member is stopped and started many times."""
+    with operated(tmp_path, kind, monkeypatch, "--snapshot-count=100") as cluster:
+        leader = cluster.leader()
+        stopped = next(host for host in cluster.hosts if host is not leader)
+        assert balsadm("status").code == 0
+        for _ in range(12):
+            stopped.kill()
+            outgrow_the_log(cluster, leader)
+
+            result = balsadm("recover", "--yes")
+
+            assert result.code == 0, result.out + result.error
+            assert "a start is enough" in result.out and "recover member" not in result.out, result.out
+        assert (len(keys_of(cluster)), len(cluster.hashes())) == (5200, 1)
+
+
+@soak
 @pytest.mark.parametrize("kind", KINDS)
 def test_another_member_supplies_the_data_if_the_leader_dies_during_the_transfer(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
