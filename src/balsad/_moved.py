@@ -187,6 +187,21 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.cli.repairs": "balsad.balsadm.operations.engine.runner",
     "balsad.balsadm.cli.recover_cluster": "balsad.balsadm.operations.recover.rebuild",
     "balsad.balsadm.operations.recover.living": "balsad.balsadm.operations.engine.cluster_client",
+    # balsadm: survey
+    **_moved_into("balsad.balsadm.doctor", "balsad.balsadm.survey", "evidence facts host_evidence obstacles"),
+    **_moved_into("balsad.balsadm.doctor", "balsad.balsadm.survey", "conditions situations missing_members"),
+    **_moved_into(
+        "balsad.balsadm.doctor", "balsad.balsadm.survey.logs", "member_log log_ranking messages application_messages"
+    ),
+    "balsad.balsadm.doctor.survey": "balsad.balsadm.survey.cluster_survey",
+    **_moved_into(
+        "balsad.balsadm.operations.engine",
+        "balsad.balsadm.survey.data",
+        "histories positions kept_data kept_evidence sampled_writes lost_writes remote_db auth_and_leases",
+    ),
+    **_moved_into("balsad.balsadm.operations.engine", "balsad.balsadm.survey", "roster member_hosts cluster_client"),
+    **_moved_into("balsad.balsadm.operations.engine", "balsad.balsadm.base", "timing journal"),
+    **_moved_into("balsad.balsadm.operations.engine", "balsad.balsadm.hosts", "installed_program"),
     # balsadm: doctor
     "balsad.balsadm.cli.health": "balsad.balsadm.doctor.health",
     # balsadm: guard
@@ -243,7 +258,7 @@ NAMES: dict[str, str] = {
     "balsad.balsadm.backup.changes.scheduler:Keeper": "Scheduler",
     # balsadm: history
     # balsadm: repair
-    "balsad.balsadm.operations.engine.cluster_client:Living": "ClusterClient",
+    "balsad.balsadm.survey.cluster_client:Living": "ClusterClient",
     # balsadm: doctor
     "balsad.balsadm.hosts.model.host:noted_host": "balsad.balsadm.hosts.detection:configured_host",
     "balsad.balsadm.hosts.model.host:configured_host": "balsad.balsadm.hosts.detection:configured_host",
@@ -262,7 +277,7 @@ NAMES: dict[str, str] = {
     "balsad.balsadm.doctor.health:refuse_ended": "refuse_expired_certificates",
     "balsad.balsadm.doctor.health:first_facts": "initial_facts",
     "balsad.balsadm.doctor.machine:look": "inspect_machine",
-    "balsad.balsadm.doctor.facts:AsideDir": "OldDataDir",
+    "balsad.balsadm.survey.facts:AsideDir": "OldDataDir",
     # balsadm: guard
     "balsad.balsadm.guard.history:Pace": "Timings",
     "balsad.balsadm.cli.monitoring.guard:stay": "balsad.balsadm.guard.daemon:serve",
@@ -300,16 +315,16 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         },
         "hosts.files": {"Hunk": "hosts.model.file_change:Hunk"},
         "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.settings:FULL_BACKUP_INTERVAL"},
-        "operations.engine.lost_writes": {
-            name: f"operations.engine.kept_data:{name}" for name in ("Kept", "KeptLog", "SnapshotMark")
+        "survey.data.lost_writes": {
+            name: f"survey.data.kept_data:{name}" for name in ("Kept", "KeptLog", "SnapshotMark")
         },
-        "operations.engine.positions": {
-            name: f"operations.engine.histories:{name}" for name in ("has_same_history", "covers_every_quorum")
+        "survey.data.positions": {
+            name: f"survey.data.histories:{name}" for name in ("has_same_history", "covers_every_quorum")
         },
         "operations.membership.installation": {
             "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"
         },
-        "operations.recover.survivors": {"read_survivor": "operations.engine.positions:read_log_end"},
+        "operations.recover.survivors": {"read_survivor": "survey.data.positions:read_log_end"},
     }.items()
 }
 """A module that still has its released path -> old name -> `module:name`. Resolved on first use."""

@@ -11,7 +11,7 @@ from contextlib import closing
 
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from balsad.balsadm.operations.engine.journal import unfinished
+from balsad.balsadm.base.journal import unfinished
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, TlsCluster, run_scenarios
 from tests.kit.hosts.upgrades import scripted_release
 from tests.operator.scenario_lifecycle import finding_ids

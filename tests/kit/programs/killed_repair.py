@@ -11,9 +11,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.cli import main
 from balsad.balsadm.operations.engine import steps
-from balsad.balsadm.operations.engine.journal import Journal
 
 MOMENTS = ("before", "during", "after", "noted")
 DURING_S = 0.1

@@ -3,7 +3,7 @@
 import signal
 import sys
 
-from balsad.balsadm.operations.engine.journal import Journal
+from balsad.balsadm.base.journal import Journal
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 write = Journal.write

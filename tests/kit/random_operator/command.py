@@ -18,9 +18,9 @@ from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from unittest.mock import patch
 
+from balsad.balsadm.base.journal import END, PLAN, Journal
 from balsad.balsadm.cli.app import run
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine.journal import END, PLAN, Journal
 from balsad.balsadm.operations.engine.steps import Action
 from balsad.balsadm.output.printer import Output
 from balsad.ctl.console import Console

@@ -5,16 +5,16 @@ from __future__ import annotations
 import os
 from functools import partial
 
+from balsad.balsadm.base.journal import refuse_second
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.doctor.member_log import report_member
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.guard.maintenance import Window
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.operations.engine.file_access import FileAccess
-from balsad.balsadm.operations.engine.journal import refuse_second
 from balsad.balsadm.operations.engine.runner import Runner
-from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.balsadm.survey.logs.member_log import report_member
 
 
 def make_runner(context: Context) -> Runner:

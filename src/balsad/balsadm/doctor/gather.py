@@ -10,8 +10,8 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.members import call_endpoint, why_unreachable
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor.evidence import HostAccess
-from balsad.balsadm.doctor.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
+from balsad.balsadm.survey.evidence import HostAccess
+from balsad.balsadm.survey.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
 from balsad.base.load import PROBE_KEY
 from balsad.errors import RequestError
 
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
     from balsad.balsadm.backup.archive import Backup
-    from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.texts import Texts
     from balsad.client.client import Client
     from balsad.client.loops import SmallLoop
@@ -31,40 +30,6 @@ HASHED_BYTES_MAX: Final = 256 << 20
 BACKUPS_READ: Final = 48
 _CLIENT_PORT: Final = ":2379"
 _PEER_PORT: Final = ":2380"
-
-
-def members_of(statuses: Sequence[MemberStatus]) -> tuple[MemberFacts, ...]:
-    return tuple(map(_member, statuses))
-
-
-def _member(probed: MemberStatus) -> MemberFacts:
-    member, status = probed.member, probed.status
-    known = MemberFacts(
-        name=probed.name,
-        id=f"{max(0, member.ID):x}",
-        client_urls=tuple(member.clientURLs),
-        peer_urls=tuple(member.peerURLs),
-        is_learner=member.isLearner,
-        error=probed.error,
-        health=probed.health,
-    )
-    if status is None:
-        return known
-    return replace(
-        known,
-        error="",
-        endpoint=probed.endpoint,
-        role=probed.role,
-        cluster_id=f"{status.header.cluster_id:x}",
-        leader_id=status.leader,
-        version=status.version,
-        size=status.dbSize,
-        in_use=status.dbSizeInUse,
-        quota=max(0, status.dbSizeQuota),
-        revision=status.header.revision,
-        applied=status.raftAppliedIndex,
-        term=status.raftTerm,
-    )
 
 
 def _is_off(member: MemberFacts) -> bool:

@@ -30,19 +30,19 @@ from balsad.balsadm.doctor.checks import (
     diagnose,
     needs,
 )
-from balsad.balsadm.doctor.facts import Facts, address
-from balsad.balsadm.doctor.gather import Gatherer, members_of
-from balsad.balsadm.doctor.survey import Depth, take_survey
-from balsad.balsadm.doctor.survey import Sources as Sources
-from balsad.balsadm.doctor.survey import initial_facts as initial_facts
-from balsad.balsadm.doctor.survey import probe_facts as probe_facts
-from balsad.balsadm.doctor.survey import recorded_members as recorded_members
+from balsad.balsadm.doctor.gather import Gatherer
+from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+from balsad.balsadm.survey.cluster_survey import Sources as Sources
+from balsad.balsadm.survey.cluster_survey import initial_facts as initial_facts
+from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
+from balsad.balsadm.survey.cluster_survey import recorded_members as recorded_members
+from balsad.balsadm.survey.facts import Facts, address, members_of
 from balsad.client.client import Client
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
-    from balsad.balsadm.doctor.host_evidence import Visit
-    from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+    from balsad.balsadm.survey.cluster_client import ClusterClient
+    from balsad.balsadm.survey.host_evidence import Visit
 
 _NO_SHELL: Final = "no-ssh"
 """balsad's image has no shell, and no member to find with one. A guard there must still check the cluster."""

@@ -7,9 +7,6 @@ from dataclasses import replace
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.doctor.evidence import HostAccess
-from balsad.balsadm.doctor.facts import Facts, MemberFacts, Unread
-from balsad.balsadm.doctor.host_evidence import Visit
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
@@ -20,6 +17,9 @@ from balsad.balsadm.hosts.transport.machine import HostUnreachable, SshMissing, 
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.evidence import HostAccess
+from balsad.balsadm.survey.facts import Facts, MemberFacts, Unread
+from balsad.balsadm.survey.host_evidence import Visit
 
 
 def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output, *, is_requested: bool) -> Facts:

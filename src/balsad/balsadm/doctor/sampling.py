@@ -11,11 +11,11 @@ from typing import Final
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import RESOURCES, needs
-from balsad.balsadm.doctor.facts import Facts, Unread
-from balsad.balsadm.doctor.survey import ClusterSurvey, Sources
 from balsad.balsadm.performance.sampler import TAIL_PROBES, WINDOW_S, Sampler, reachable_members
 from balsad.balsadm.performance.samples import ClusterSample, MemberSample
 from balsad.balsadm.performance.store import open_store, store_path
+from balsad.balsadm.survey.cluster_survey import ClusterSurvey, Sources
+from balsad.balsadm.survey.facts import Facts, Unread
 
 _SAMPLE_S: Final = 1.1
 """Long enough to notice a client that acts once a second. Anything suspicious extends it."""

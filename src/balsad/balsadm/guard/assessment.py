@@ -13,7 +13,6 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import cluster_health
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import METRICS
-from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.doctor.health import gather, probe_facts
 from balsad.balsadm.guard.alerts import Key
 from balsad.balsadm.guard.history import Facts, Member
@@ -27,10 +26,11 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.subcommand import CONNECTION, error_texts, finding_text, run_balsadm
-from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.leftovers import on_host
-from balsad.balsadm.operations.engine.member_hosts import inspect_member
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
+from balsad.balsadm.survey.cluster_client import connect
+from balsad.balsadm.survey.facts import MemberFacts
+from balsad.balsadm.survey.member_hosts import inspect_member
 from balsad.errors import RequestError
 
 REPAIR_FLAGS: Final = tuple(name for name in CONNECTION if name not in ("target", "identity"))

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base import journal
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine import journal
-from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.recover import rebuild_goal
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.client.sync import Client

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.balsadm.base.timing import TIMING
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
 

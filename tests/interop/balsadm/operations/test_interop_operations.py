@@ -18,6 +18,8 @@ from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
+from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts import data_transfer
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -26,15 +28,13 @@ from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import gate, observation, verification
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.host_lock import LockedError
-from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.lease_lock import LOCK_ID
 from balsad.balsadm.operations.engine.leftovers import Leftover
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.engine.steps import Operation
-from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.auth_and_leases import LOCK_ID
 from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
 from balsad.errors import MemberNotFoundError, RequestError

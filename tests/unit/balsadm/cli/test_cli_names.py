@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.cli.etcdctl_names import EQUIVALENTS
 from balsad.balsadm.commands import make_root
-from balsad.balsadm.operations.engine.journal import Journal
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 KEPT = '# The other one.\n[clusters.test]\nendpoints = ["http://127.0.0.1:2"]\n'

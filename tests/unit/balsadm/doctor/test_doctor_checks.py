@@ -14,8 +14,9 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
-from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence, Obstacle
-from balsad.balsadm.doctor.facts import (
+from balsad.balsadm.doctor.machine import inspect_machine
+from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle
+from balsad.balsadm.survey.facts import (
     BackupFacts,
     CertificateFacts,
     CronLine,
@@ -26,7 +27,6 @@ from balsad.balsadm.doctor.facts import (
     OpenRepair,
     Unread,
 )
-from balsad.balsadm.doctor.machine import inspect_machine
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.kit.balsadm.sample_builder import SHORT, SLOW
 from tests.kit.certs.pki import Pki

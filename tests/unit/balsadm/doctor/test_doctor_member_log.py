@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.doctor.checks import diagnose
-from balsad.balsadm.doctor.evidence import HostAccess, HostEvidence
-from balsad.balsadm.doctor.host_evidence import is_about_other_certificate
-from balsad.balsadm.doctor.member_log import MemberDiagnosis, with_log
+from balsad.balsadm.survey.evidence import HostAccess, HostEvidence
+from balsad.balsadm.survey.host_evidence import is_about_other_certificate
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, with_log
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.unit.balsadm.doctor.test_doctor_checks import SILENT, with_member
 

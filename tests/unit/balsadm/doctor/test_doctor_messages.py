@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.commands import make_root
-from balsad.balsadm.doctor.log_ranking import rank_messages
-from balsad.balsadm.doctor.messages import catalogue, found, id_of, may_be_unrelated, nearest, table
+from balsad.balsadm.survey.logs.log_ranking import rank_messages
+from balsad.balsadm.survey.logs.messages import catalogue, found, id_of, may_be_unrelated, nearest, table
 from balsad.balsadm.texts.en.messages import TEXTS as ENGLISH
 from balsad.balsadm.texts.zh.messages import TEXTS as CHINESE
 from balsad.errors import RequestError, status_text

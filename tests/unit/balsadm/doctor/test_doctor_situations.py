@@ -11,10 +11,10 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import ClusterState, Contact, Health, Probe, Progress, Read, quorum_of
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
-from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence, Obstacle, Rival
-from balsad.balsadm.doctor.facts import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
-from balsad.balsadm.doctor.situations import START, Answers, Question, situations
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
+from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle, Rival
+from balsad.balsadm.survey.facts import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
+from balsad.balsadm.survey.situations import START, Answers, Question, situations
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.client.messages import Member
 

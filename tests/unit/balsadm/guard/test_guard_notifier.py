@@ -9,6 +9,7 @@ from dataclasses import replace
 
 import pytest
 
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.guard.action_log import open_action_log
 from balsad.balsadm.guard.alerts import Alert, CheckResult
 from balsad.balsadm.guard.channels import Channel
@@ -18,7 +19,6 @@ from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Reason
 from balsad.balsadm.guard.maintenance import GuardBusyError, Window
 from balsad.balsadm.guard.notifier import Notifier
 from balsad.balsadm.operations.engine.host_lock import Owner
-from balsad.balsadm.operations.engine.timing import TIMING
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.guard_process import guard_context
 from tests.kit.fakes.shared_target import SharedTarget

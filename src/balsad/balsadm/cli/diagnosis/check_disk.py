@@ -15,9 +15,7 @@ from balsad.balsadm.hosts.detection import find_running
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, Machine, machine_of
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.file_access import open_files, with_files_in_use
-from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.performance.disk_check import (
     DURATION_S_MIN,
@@ -27,6 +25,8 @@ from balsad.balsadm.performance.disk_check import (
     measure,
     wal_directory,
 )
+from balsad.balsadm.survey.cluster_client import connect
+from balsad.balsadm.survey.member_hosts import inspect_members
 
 _PERCENTILES: Final = {"p50": 50, "p99": 99, "p999": 99.9, "max": 100}
 

@@ -8,12 +8,12 @@ from typing import IO, Final
 
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
 from balsad.balsadm.cli.diagnosis.top_view import LOGGED_COLUMNS, logged_cells
-from balsad.balsadm.doctor import messages
-from balsad.balsadm.doctor.log_ranking import LoggedMessage, rank_messages
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.slow_log import SlowLog
+from balsad.balsadm.survey.logs import messages
+from balsad.balsadm.survey.logs.log_ranking import LoggedMessage, rank_messages
 from balsad.balsadm.texts import Texts
 
 _ROWS_MAX: Final = 5

@@ -22,10 +22,10 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
-from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.intent import known_member
-from balsad.balsadm.operations.engine.member_hosts import inspect_member, list_members
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import connect
+from balsad.balsadm.survey.member_hosts import inspect_member, list_members
 
 _SHARES_SHOWN: Final = 5
 _FULL_SHARE: Final = 0.9

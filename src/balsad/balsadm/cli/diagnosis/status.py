@@ -14,11 +14,11 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cli.diagnosis.doctor import report_failure, say_state
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.doctor.health import Report, summarize
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.leftovers import of_journals
 from balsad.balsadm.output.terminal import Color, Colored
+from balsad.balsadm.survey.facts import MemberFacts
 from balsad.ctl.go_text import humanize_bytes
 
 WATCH_S: Final = 2.0

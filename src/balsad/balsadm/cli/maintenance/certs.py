@@ -24,8 +24,8 @@ from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
 from balsad.balsadm.operations.certs.renewal import CertificatesGoal, Renewal, RenewalPlan, Replacement
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
-from balsad.balsadm.operations.engine.member_hosts import inspect_members
+from balsad.balsadm.survey.cluster_client import ClusterClient, connect
+from balsad.balsadm.survey.member_hosts import inspect_members
 
 
 def list_all(context: Context) -> None:

@@ -12,12 +12,12 @@ from balsad.balsadm.cli.setup.clusters import require_new_name, require_valid_na
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.keys import KeyFile, parse_key_file
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.membership.add import AddGoal, AddMember, AddRequest, plan_add
 from balsad.balsadm.operations.membership.addresses import parse_address, parse_destination, parse_member_name
 from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan, check_plan, parse_hosts
 from balsad.balsadm.operations.membership.move import MoveGoal, MoveMember, plan_move
 from balsad.balsadm.operations.membership.remove import RemoveGoal, RemoveMember, plan_remove
+from balsad.balsadm.survey.cluster_client import ClusterClient, connect
 
 
 def add(context: Context) -> None:

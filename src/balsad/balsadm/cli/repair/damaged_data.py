@@ -7,13 +7,13 @@ import shutil
 from dataclasses import asdict
 from typing import Final
 
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.history.log_entries import export_entries, operation_of, store_request, written_keys
 from balsad.balsadm.history.salvage import Loss, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.recover.new_cluster import SALVAGED
 from balsad.server.offline.wal_scan import scan_log
 from balsad.server.storage import DataDir

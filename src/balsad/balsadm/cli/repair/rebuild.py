@@ -10,6 +10,7 @@ from typing import Any
 
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.base.journal import Journal, new_stamp
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, refuse_for_pods, start
@@ -25,8 +26,6 @@ from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.keys import parse_key_file
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
-from balsad.balsadm.operations.engine.journal import Journal, new_stamp
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.balsadm.operations.recover.new_data import members_and_zombies, write_archives
@@ -39,6 +38,7 @@ from balsad.balsadm.operations.recover.rebuild import (
 )
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import reached_revision
+from balsad.balsadm.survey.cluster_client import ClusterClient, connect
 
 
 def quorum(context: Context) -> None:

@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cache
 from typing import Final
 
+from balsad.balsadm.base.journal import Journal, refuse_second, unfinished
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration, parse_past_time
@@ -19,26 +20,19 @@ from balsad.balsadm.cli.operation import file_access, make_runner, start
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden, report_removed_pods
-from balsad.balsadm.doctor.member_log import diagnose_member
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.inspection import find_host
+from balsad.balsadm.hosts.installed_program import ProgramTooOld
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.operations.engine.abandon import locked_hosts
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.gate import is_in_quorum
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
-from balsad.balsadm.operations.engine.installed_program import ProgramTooOld
-from balsad.balsadm.operations.engine.journal import Journal, refuse_second, unfinished
 from balsad.balsadm.operations.engine.leftovers import Leftover, journaled_stamps, of_journals, on_host
-from balsad.balsadm.operations.engine.member_hosts import (
-    has_data,
-    list_members,
-)
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.engine.steps import plan_of
 from balsad.balsadm.operations.recover.clean import removal
@@ -61,6 +55,12 @@ from balsad.balsadm.operations.recover.replace_member import (
     reinstall_commands,
 )
 from balsad.balsadm.operations.upgrade.records import upgraded_to
+from balsad.balsadm.survey.cluster_client import ClusterClient, connect
+from balsad.balsadm.survey.logs.member_log import diagnose_member
+from balsad.balsadm.survey.member_hosts import (
+    has_data,
+    list_members,
+)
 from balsad.ctl.go_text import humanize_bytes
 
 _ALL: Final = "all"

@@ -20,21 +20,21 @@ from balsad.balsadm.backup.access import require_backup_access
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cli.diagnosis.doctor import say_redundancy, say_state
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import CHECKS
-from balsad.balsadm.doctor.evidence import HostAccess
 from balsad.balsadm.doctor.health import Report, examine
-from balsad.balsadm.doctor.situations import RECOVER, START, Answers, Question, Situation, situations
-from balsad.balsadm.doctor.survey import Depth, take_survey
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
-from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.addresses import parse_destination, with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
+from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+from balsad.balsadm.survey.evidence import HostAccess
+from balsad.balsadm.survey.situations import RECOVER, START, Answers, Question, Situation, situations
 
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
 _ALSO_REPORTED: Final = ("data-lost", "data-elsewhere", "port-taken", "scaled-down", "pod-not-member", "member-hidden")

@@ -20,9 +20,9 @@ from balsad.balsadm.cluster.member_records import Membership, forget, listed_mem
 from balsad.balsadm.cluster.members import reach
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
-from balsad.balsadm.doctor.survey import Depth, find_members, visiting_hosts
 from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.survey.cluster_survey import Depth, find_members, visiting_hosts
 from balsad.client.client import Client
 from balsad.client.messages import MemberListResponse
 from balsad.errors import RequestError
@@ -115,7 +115,7 @@ def _find_on_hosts(context: Context) -> Membership:
 
 def _refuse_two_clusters(context: Context) -> None:
     """Also names the endpoints that do not respond, because the saved ones are those that the members advertise."""
-    from balsad.balsadm.operations.engine.cluster_client import connect
+    from balsad.balsadm.survey.cluster_client import connect
 
     endpoints = context.session.client.endpoints
     if len(endpoints) < 2:
@@ -236,7 +236,7 @@ def use(context: Context) -> None:
 def remove(context: Context) -> None:
     """Its settings may hold the only copy of a target's credentials, so they are saved in the state directory."""
     from balsad.balsadm.backup.schedule.installed import installed_jobs
-    from balsad.balsadm.operations.engine.journal import unfinished
+    from balsad.balsadm.base.journal import unfinished
 
     known = context.session.cluster_file
     cluster = known.get(context.args[0])

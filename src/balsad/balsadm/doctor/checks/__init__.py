@@ -15,8 +15,8 @@ from balsad.balsadm.doctor.checks import availability, certificates, members, re
 from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING
 from balsad.balsadm.doctor.checks.declaration import Alerting as Alerting
 from balsad.balsadm.doctor.checks.declaration import Check as Check
-from balsad.balsadm.doctor.facts import Facts, Finding
-from balsad.balsadm.doctor.situations import situation_of
+from balsad.balsadm.survey.facts import Facts, Finding
+from balsad.balsadm.survey.situations import situation_of
 
 METRICS: Final = "metrics"
 SAMPLE: Final = "sample"

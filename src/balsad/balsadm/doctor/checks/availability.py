@@ -7,9 +7,9 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
-from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence
-from balsad.balsadm.doctor.facts import Facts, MemberFacts, address
-from balsad.balsadm.doctor.situations import url_test_command
+from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence
+from balsad.balsadm.survey.facts import Facts, MemberFacts, address
+from balsad.balsadm.survey.situations import url_test_command
 
 _REJECTING: Final = (Health.TLS_REJECTED, Health.ACCESS_DENIED)
 _REPORTED_ELSEWHERE: Final = (Health.HEALTHY, Health.UNREACHABLE, Health.CORRUPT, Health.FOREIGN)

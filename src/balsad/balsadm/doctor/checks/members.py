@@ -11,9 +11,9 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.availability import host_fields
-from balsad.balsadm.doctor.facts import Facts, Finding, MemberFacts, address, is_loopback, urls_of
-from balsad.balsadm.doctor.situations import url_test_command
 from balsad.balsadm.hosts.model.release import intermediate_series, series_name
+from balsad.balsadm.survey.facts import Facts, Finding, MemberFacts, address, is_loopback, urls_of
+from balsad.balsadm.survey.situations import url_test_command
 
 T = TypeVar("T")
 _IN_SYNC: Final = 1000

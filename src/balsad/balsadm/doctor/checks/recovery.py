@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.doctor.facts import Facts, Finding
-from balsad.balsadm.doctor.situations import situation_of
+from balsad.balsadm.survey.facts import Facts, Finding
+from balsad.balsadm.survey.situations import situation_of
 
 _HOUR_S: Final = 3600
 _OLD_HOURS: Final = 25

@@ -16,6 +16,7 @@ from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import exists
 from balsad.balsadm.hosts.host_script import file_stem
+from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
@@ -35,12 +36,11 @@ from balsad.balsadm.operations.certs.issuing import Issuer, find_issuer, require
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas, reloads_ca
 from balsad.balsadm.operations.certs.renewal import Check, RenewalPlan, Replacement, Target, run_check
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready
-from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

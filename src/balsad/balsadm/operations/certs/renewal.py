@@ -19,6 +19,7 @@ from typing import Final
 from cryptography import x509
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.connection import make_client
 from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -39,14 +40,13 @@ from balsad.balsadm.operations.certs.inventory import (
 from balsad.balsadm.operations.certs.issuing import Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
-from balsad.balsadm.operations.engine.cluster_client import WaitExpired
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import TIMEOUT_S, Intent, MemberChange
-from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step
-from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.balsadm.survey.cluster_client import WaitExpired
+from balsad.balsadm.survey.member_hosts import inspect_members
 from balsad.balsadm.texts import Note
 from balsad.errors import RequestError
 

@@ -7,9 +7,9 @@ from contextlib import suppress
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.cluster_file import replace_values
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.steps import Outcome
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.errors import RequestError
 
 

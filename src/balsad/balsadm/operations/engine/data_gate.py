@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import placement
@@ -24,14 +25,13 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.histories import Verdict
-from balsad.balsadm.operations.engine.journal import PLAN, Journal, OutdatedError
-from balsad.balsadm.operations.engine.kept_data import Kept
-from balsad.balsadm.operations.engine.kept_evidence import examine_cluster
-from balsad.balsadm.operations.engine.lost_writes import Bound, LossKind, LostWrites
-from balsad.balsadm.operations.engine.positions import DataPosition, read_positions
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.histories import Verdict
+from balsad.balsadm.survey.data.kept_data import Kept
+from balsad.balsadm.survey.data.kept_evidence import examine_cluster
+from balsad.balsadm.survey.data.lost_writes import Bound, LossKind, LostWrites
+from balsad.balsadm.survey.data.positions import DataPosition, read_positions
 
 LOST_WRITES: Final = "lost_writes"
 """The journal fact with the confirmed statement, and the field of the JSON result."""

@@ -19,10 +19,10 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.release import series_name, series_of
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.intent import Baseline, known_member, observe_process
-from balsad.balsadm.operations.engine.member_hosts import has_data, inspect_member
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.member_hosts import has_data, inspect_member
 
 P = TypeVar("P")
 

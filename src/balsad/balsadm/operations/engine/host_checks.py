@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.installed_program import check_same_series, require_can_open
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
-from balsad.balsadm.operations.engine.installed_program import check_same_series, require_can_open
 from balsad.balsadm.operations.engine.intent import Intent
 
 

@@ -16,13 +16,13 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final
 
+from balsad.balsadm.base.journal import STAMP, Journal, new_stamp, time_of
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.repair_lock import MISSING, LockStore
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.engine.journal import STAMP, Journal, new_stamp, time_of
-from balsad.balsadm.operations.engine.timing import TIMING
 
 _UNRENEWED_TTL_S: Final = 60
 """For a lock whose mark has no `#`. Its holder never renews it."""

@@ -18,8 +18,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.rejoining import forces_new_cluster
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
 
 TIMEOUT_S: Final = 300.0
 

@@ -14,15 +14,14 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any, Final
 
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.operations.engine.host_lock import LockedError, Owner
-from balsad.balsadm.operations.engine.timing import TIMING
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.auth_and_leases import LOCK_ID
 from balsad.client.client import Client
 from balsad.client.loops import sleep
 from balsad.errors import LeaseExistError, LeaseNotFoundError, RequestError
 
-LOCK_ID: Final = 0x62616C73 << 32
-LOCK_IDS: Final = range(LOCK_ID, LOCK_ID + (1 << 32))
 _WAIT_S_MAX: Final = 60
 _SLACK_S: Final = 3.0
 """The remaining time is rounded, and an expired lease is revoked a moment later."""

@@ -17,9 +17,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.base.journal import END, FILE, STAMP, Journal, time_of
 from balsad.balsadm.hosts.directories import remove_tree, sizes_beside
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.operations.engine.journal import END, FILE, STAMP, Journal, time_of
 
 if TYPE_CHECKING:
     from balsad.balsadm.hosts.model.host import MemberHost

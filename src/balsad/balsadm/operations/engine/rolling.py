@@ -23,6 +23,7 @@ from typing import ClassVar, Final, TypeVar
 
 from balsad.balsadm.backup.drill import Drill
 from balsad.balsadm.backup.source import LiveHash
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
@@ -30,17 +31,16 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import require_content
 from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, machine_of
 from balsad.balsadm.operations.engine import observation
-from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, check_ready
-from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import MemberChange
-from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Operation, Step
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient
 from balsad.errors import CompactedError, RequestError
 
 P = TypeVar("P")

@@ -23,10 +23,20 @@ from functools import partial
 from pkgutil import resolve_name
 from typing import Any, Final, TypeVar
 
+from balsad.balsadm.base.journal import (
+    CHANGED_MEMBERS,
+    END,
+    PLAN,
+    Journal,
+    OutdatedError,
+    refuse_second,
+    unfinished,
+)
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.commands import operation_kinds
@@ -36,7 +46,6 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient, connect
 from balsad.balsadm.operations.engine.cluster_record import record_cluster, record_progress
 from balsad.balsadm.operations.engine.data_gate import DataGate
 from balsad.balsadm.operations.engine.file_access import FileAccess
@@ -45,17 +54,7 @@ from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.host_checks import check_disks, check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
-from balsad.balsadm.operations.engine.journal import (
-    CHANGED_MEMBERS,
-    END,
-    PLAN,
-    Journal,
-    OutdatedError,
-    refuse_second,
-    unfinished,
-)
 from balsad.balsadm.operations.engine.lock import TargetClaim
-from balsad.balsadm.operations.engine.member_hosts import has_data
 from balsad.balsadm.operations.engine.steps import (
     COMMAND_LINE,
     GOAL,
@@ -71,8 +70,9 @@ from balsad.balsadm.operations.engine.steps import (
     perform,
     set_timeout,
 )
-from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient, connect
+from balsad.balsadm.survey.member_hosts import has_data
 
 P = TypeVar("P")
 _BASELINE: Final = "baseline"

@@ -21,20 +21,20 @@ from enum import StrEnum
 from typing import Any, ClassVar, Final, Generic, TypeVar
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.journal import END, Journal
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.data_gate import DataGate, Displacement
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.intent import Baseline, Intent
-from balsad.balsadm.operations.engine.journal import END, Journal
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.texts import Note
 
 P = TypeVar("P")

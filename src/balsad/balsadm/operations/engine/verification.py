@@ -27,11 +27,11 @@ from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.engine import peer_ports
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.goal import Survey
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
 from balsad.balsadm.operations.engine.observation import await_dependents
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.errors import RequestError
 
 _FULL_SHARE: Final = 0.95

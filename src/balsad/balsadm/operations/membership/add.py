@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -20,6 +21,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import NoSupervisor, installed_release
+from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Installer, Task
 from balsad.balsadm.hosts.model.release import numbers
@@ -27,15 +29,11 @@ from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine import peer_ports
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.gate import require_healthy
 from balsad.balsadm.operations.engine.goal import Goal, Survey
-from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange, report_forced_members
 from balsad.balsadm.operations.engine.joining import free_replayed_history
-from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Outcome, Step
@@ -60,6 +58,8 @@ from balsad.balsadm.operations.membership.installation import (
     report_installation,
 )
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.member_hosts import inspect_members
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotLearnerError

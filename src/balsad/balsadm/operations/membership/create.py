@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, replace_file
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.connection import Connection, make_client
@@ -33,7 +34,6 @@ from balsad.balsadm.operations.certs.issuing import CA_DAYS_MIN, LEAF_DAYS_MIN, 
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
-from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.membership import addresses, installation, program

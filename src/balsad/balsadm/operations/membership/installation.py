@@ -17,6 +17,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.detection import supervisor_of, survey_host
 from balsad.balsadm.hosts.directories import create_directories, locate, nonempty_directories
@@ -32,7 +33,6 @@ from balsad.balsadm.hosts.transport.machine import Machine, machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import Inventory, Role
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership import addresses, certificates, program
 from balsad.balsadm.operations.membership.certificates import CertificateOrder, NewUrls

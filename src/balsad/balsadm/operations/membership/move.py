@@ -19,6 +19,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
+from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
@@ -27,17 +28,9 @@ from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine.cluster_client import WaitExpired
 from balsad.balsadm.operations.engine.gate import Disruption, probe_after_election, require_healthy
 from balsad.balsadm.operations.engine.goal import Goal, Survey
-from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
-from balsad.balsadm.operations.engine.member_hosts import (
-    has_data,
-    inspect_member,
-    refuse_host_of_another,
-    select_member,
-)
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.rolling import BACKUP, announce, transfer_leadership
 from balsad.balsadm.operations.engine.steps import Outcome, Step
@@ -50,6 +43,13 @@ from balsad.balsadm.operations.membership.certificates import (
 )
 from balsad.balsadm.operations.membership.change import MembershipChange, require_unused, working_endpoints
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import WaitExpired
+from balsad.balsadm.survey.member_hosts import (
+    has_data,
+    inspect_member,
+    refuse_host_of_another,
+    select_member,
+)
 from balsad.balsadm.texts import Note
 
 _RESTARTED = "has_restarted"

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.files import create_private
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts import programs
 from balsad.balsadm.hosts.directories import free_bytes, mount_options
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, Machine, machine_of
-from balsad.balsadm.operations.engine.journal import Journal
 
 ARCHIVE: Final = "program.tar"
 _PLAIN_PATH: Final = re.compile(r"/[\w./+-]*")

@@ -16,21 +16,21 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, machine_of, on_all
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.engine.intent import MemberChange
-from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.engine.rolling import print_diffs
 from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership import addresses

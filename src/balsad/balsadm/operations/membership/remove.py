@@ -21,12 +21,10 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Installer, Task
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.operations.engine import gate
-from balsad.balsadm.operations.engine.cluster_client import connect
 from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
-from balsad.balsadm.operations.engine.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.operations.engine.rolling import BACKUP, transfer_leadership
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership.change import (
@@ -35,6 +33,8 @@ from balsad.balsadm.operations.membership.change import (
     working_endpoints,
 )
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import connect
+from balsad.balsadm.survey.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.texts import Note
 
 

@@ -25,13 +25,13 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.defragmentation import available_bytes, remove_abandoned_copies
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable
-from balsad.balsadm.operations.engine.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import Facts, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.recover.defrag_space import require_room
+from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.texts import Note
 from balsad.base.load import PROBE_KEY
 from balsad.errors import CompactedError, RequestError

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
@@ -10,18 +11,11 @@ from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import defined_peer_url
 from balsad.balsadm.hosts.inspection import host_for_script, reinspect
+from balsad.balsadm.hosts.installed_program import require_not_newer
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import oldest_series, probe_after_election, report_finalizing
-from balsad.balsadm.operations.engine.installed_program import require_not_newer
-from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.member_hosts import (
-    inspect_member,
-    refuse_host_of_another,
-    report_data_dir,
-)
 from balsad.balsadm.operations.recover.replace_member import (
     MemberGoal,
     MemberPlan,
@@ -29,6 +23,12 @@ from balsad.balsadm.operations.recover.replace_member import (
     reinstall_commands,
 )
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.member_hosts import (
+    inspect_member,
+    refuse_host_of_another,
+    report_data_dir,
+)
 
 
 class MemberPlanner:

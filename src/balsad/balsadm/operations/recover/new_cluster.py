@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.journal import END, Journal, OutdatedError
 from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import is_scratch_file
@@ -35,15 +36,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import verification
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.data_gate import Displacement
-from balsad.balsadm.operations.engine.histories import Verdict, has_same_history
 from balsad.balsadm.operations.engine.intent import Intent
-from balsad.balsadm.operations.engine.journal import END, Journal, OutdatedError
-from balsad.balsadm.operations.engine.kept_data import Kept, KeptLog, SnapshotMark
-from balsad.balsadm.operations.engine.kept_evidence import examine_snapshot, read_mark, with_samples
-from balsad.balsadm.operations.engine.positions import REVISIONS_AHEAD, DataPosition, read_copy, read_positions
-from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.relocation import Relocation
@@ -57,6 +51,12 @@ from balsad.balsadm.operations.recover.new_data import (
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, db_of, survey
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.histories import Verdict, has_same_history
+from balsad.balsadm.survey.data.kept_data import Kept, KeptLog, SnapshotMark
+from balsad.balsadm.survey.data.kept_evidence import examine_snapshot, read_mark, with_samples
+from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition, read_copy, read_positions
+from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.texts import Note
 from balsad.errors import AuthFailedError, RequestError
 from balsad.server.offline.db_file import open_view

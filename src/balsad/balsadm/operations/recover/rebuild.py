@@ -14,6 +14,7 @@ from functools import cached_property
 from typing import Any
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
@@ -31,11 +32,7 @@ from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.file_access import FileAccess
-from balsad.balsadm.operations.engine.journal import Journal
-from balsad.balsadm.operations.engine.member_hosts import has_data, report_data_dir
-from balsad.balsadm.operations.engine.roster import Roster, take_roster
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data, with_applied_log
@@ -45,6 +42,9 @@ from balsad.balsadm.operations.recover.source_choice import show_logs, verified_
 from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
 from balsad.balsadm.operations.recover.survivors import SNAPSHOT
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.member_hosts import has_data, report_data_dir
+from balsad.balsadm.survey.roster import Roster, take_roster
 from balsad.client.messages import Member
 from balsad.errors import RequestError
 

@@ -35,10 +35,10 @@ from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
-from balsad.balsadm.operations.engine.member_hosts import select_member
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
+from balsad.balsadm.survey.member_hosts import select_member
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotFoundError, MemberNotLearnerError

@@ -19,9 +19,9 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import find_any_data
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.recover.new_data import storage_version
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, Survivor, choose, db_of, survey
+from balsad.balsadm.survey.cluster_client import ClusterClient
 
 HostSettings = Callable[[str], Mapping[str, str]]
 

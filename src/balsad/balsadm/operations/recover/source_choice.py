@@ -17,11 +17,11 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.recover.new_data import storage_version
 from balsad.balsadm.operations.recover.search import HostSearch
 from balsad.balsadm.operations.recover.survivors import Survivor
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.client.messages import Member
 from balsad.errors import RequestError
 

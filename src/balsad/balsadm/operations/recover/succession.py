@@ -13,16 +13,16 @@ from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin, highest_revision, record_restore
 from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.base.journal import FILE, Journal
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.journal import FILE, Journal
-from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
 from balsad.client.client import Client
 from balsad.errors import RequestError
 

@@ -16,16 +16,16 @@ from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.settings import Changes
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
 from balsad.balsadm.operations.engine.goal import Goal, Survey
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
-from balsad.balsadm.operations.engine.member_hosts import has_data, inspect_members
 from balsad.balsadm.operations.engine.observation import require_applied
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation, announce
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.engine.verification import quota_command
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.member_hosts import has_data, inspect_members
 from balsad.balsadm.texts import Note
 from balsad.server.config.flag_table import FLAGS
 

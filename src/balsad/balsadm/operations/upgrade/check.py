@@ -20,7 +20,6 @@ from balsad.balsadm.hosts.model.installers import Task, own_command
 from balsad.balsadm.hosts.model.release import Release, intermediate_series, numbers, series_name, series_of
 from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
 from balsad.balsadm.hosts.transport.machine import FilesInUse
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.membership import program
@@ -29,6 +28,7 @@ from balsad.balsadm.operations.upgrade.stored_data import read_stored_state, rea
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_obstacles, find_unsupported
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.errors import RequestError
 from balsad.server.config.versions import level_for
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.settings import Changes
-from balsad.balsadm.operations.engine.installed_program import check_installed_program
 from balsad.balsadm.operations.upgrade.stored_settings import check_stored_settings
 from balsad.balsadm.operations.upgrade.translation import find_unsupported
 from balsad.balsadm.output.printer import Output

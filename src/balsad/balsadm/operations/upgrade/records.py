@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from dataclasses import dataclass
 
+from balsad.balsadm.base.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.state_dir import state_dir
-from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.operations.engine.steps import plan_of
 from balsad.balsadm.operations.upgrade.plan import KIND, LAST_STEP, Action, UpgradePlan
 

@@ -10,11 +10,11 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts.model.release import Release, release_of_image, series_name, series_of
 from balsad.balsadm.hosts.programs import release_of_program, unpack_archive
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.membership import program
 from balsad.server.config.versions import LEVELS
 

@@ -14,7 +14,6 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import is_reversible
 from balsad.balsadm.hosts.model.release import series_name
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
 from balsad.balsadm.operations.engine.rolling import announce, print_diffs, restarting_member
 from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, has_risen_above
@@ -29,6 +28,7 @@ from balsad.balsadm.operations.upgrade.translation import (
     find_obstacles,
 )
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
 
 
 def plan_rollback(

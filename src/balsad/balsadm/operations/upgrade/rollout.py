@@ -7,12 +7,12 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final
 
+from balsad.balsadm.base.journal import END
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
-from balsad.balsadm.operations.engine.journal import END
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program

@@ -19,7 +19,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.directories import fetch_by_suffix
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
+from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import V2Content, find_v2_content

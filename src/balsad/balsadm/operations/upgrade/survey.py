@@ -15,9 +15,9 @@ from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.member_hosts import inspect_members
 from balsad.balsadm.operations.upgrade.translation import LEVEL
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.member_hosts import inspect_members
 from balsad.errors import RequestError
 
 

@@ -1,4 +1,4 @@
-"""English: `balsadm explain`. `means.ID` and `do.ID` for each message of `balsad.balsadm.doctor.messages`."""
+"""English: `balsadm explain`. `means.ID` and `do.ID` for each message of `balsad.balsadm.survey.logs.messages`."""
 
 from __future__ import annotations
 

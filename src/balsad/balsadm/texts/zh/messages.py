@@ -1,4 +1,4 @@
-"""Chinese: `balsadm explain`. `means.ID` and `do.ID` for each message of `balsad.balsadm.doctor.messages`."""
+"""Chinese: `balsadm explain`. `means.ID` and `do.ID` for each message of `balsad.balsadm.survey.logs.messages`."""
 
 from __future__ import annotations
 

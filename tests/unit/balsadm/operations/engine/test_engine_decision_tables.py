@@ -10,9 +10,9 @@ import pytest
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.operations.engine.auth_and_leases import MANY, ROWS_MAX, StateMark, StoredState
-from balsad.balsadm.operations.engine.histories import Verdict, compare_logs
-from balsad.balsadm.operations.engine.kept_data import (
+from balsad.balsadm.survey.data.auth_and_leases import LOCK_ID, MANY, ROWS_MAX, StateMark, StoredState
+from balsad.balsadm.survey.data.histories import Verdict, compare_logs
+from balsad.balsadm.survey.data.kept_data import (
     KeptCluster,
     KeptLog,
     KeptSnapshot,
@@ -22,10 +22,9 @@ from balsad.balsadm.operations.engine.kept_data import (
     compare_leases,
     continues_snapshot,
 )
-from balsad.balsadm.operations.engine.lease_lock import LOCK_ID
-from balsad.balsadm.operations.engine.lost_writes import LostWrites
-from balsad.balsadm.operations.engine.positions import DataPosition
-from balsad.balsadm.operations.engine.sampled_writes import compare_with_data_dir
+from balsad.balsadm.survey.data.lost_writes import LostWrites
+from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.data.sampled_writes import compare_with_data_dir
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import Backend, schema

@@ -12,16 +12,16 @@ from pkgutil import resolve_name
 import pytest
 
 import balsad.balsadm
+from balsad.balsadm.base.journal import Journal, new_stamp
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.engine.histories import covers_every_quorum
-from balsad.balsadm.operations.engine.journal import Journal, new_stamp
-from balsad.balsadm.operations.engine.kept_data import KeptLog
-from balsad.balsadm.operations.engine.lost_writes import LostWrites
-from balsad.balsadm.operations.engine.positions import DataPosition
+from balsad.balsadm.survey.data.histories import covers_every_quorum
+from balsad.balsadm.survey.data.kept_data import KeptLog
+from balsad.balsadm.survey.data.lost_writes import LostWrites
+from balsad.balsadm.survey.data.positions import DataPosition
 
 MEMBERS = tuple(KnownMember(name=f"m{number}", id=str(number)) for number in (1, 2, 3))
 

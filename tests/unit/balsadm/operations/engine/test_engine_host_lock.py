@@ -14,10 +14,10 @@ from types import SimpleNamespace
 import pytest
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine import host_lock
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
-from balsad.balsadm.operations.engine.timing import TIMING
 
 OTHER = Owner("20261218-151200", 2)
 

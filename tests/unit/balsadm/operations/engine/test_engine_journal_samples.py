@@ -10,18 +10,18 @@ from pkgutil import resolve_name
 import pytest
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.base.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.intent import Baseline
-from balsad.balsadm.operations.engine.journal import END, FILE, PLAN, Journal
-from balsad.balsadm.operations.engine.lost_writes import Bound, LossKind, LostWrites
 from balsad.balsadm.operations.engine.runner import Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
-from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
+from balsad.balsadm.survey.data.lost_writes import Bound, LossKind, LostWrites
 from balsad.balsadm.texts import Texts
 
 SAMPLES = sorted((Path(__file__).parent / "journals").glob("*.jsonl"))

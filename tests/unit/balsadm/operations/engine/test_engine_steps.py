@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.journal import Journal, unfinished
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.engine.journal import Journal, unfinished
 from balsad.balsadm.operations.engine.steps import Step, facts_of, perform, plan_of
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
 from balsad.balsadm.operations.recover.replace_member import MemberPlan

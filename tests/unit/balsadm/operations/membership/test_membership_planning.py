@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus
@@ -18,7 +19,6 @@ from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory, Role, Trust, Use
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
-from balsad.balsadm.operations.engine.journal import Journal
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.addresses import parse_address, readdressed, require_free
 from balsad.balsadm.operations.membership.certificates import NewUrls, issue, order_for_addresses

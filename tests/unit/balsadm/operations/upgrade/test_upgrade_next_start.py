@@ -12,13 +12,13 @@ import pytest
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts import installed_program
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.programs import release_of_service
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.operations.engine import installed_program
 from balsad.balsadm.operations.engine.host_checks import check_host
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.upgrade import next_start

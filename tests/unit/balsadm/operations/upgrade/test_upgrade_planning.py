@@ -8,13 +8,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from balsad.balsadm.base.journal import END, Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
-from balsad.balsadm.operations.engine.journal import END, Journal
 from balsad.balsadm.operations.upgrade import planner, rollback
 from balsad.balsadm.operations.upgrade.plan import LAST_STEP, Action, Setup, UpgradePlan, plan_switch
 from balsad.balsadm.operations.upgrade.records import Record

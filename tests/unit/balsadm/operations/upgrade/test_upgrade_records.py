@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
+from balsad.balsadm.base.journal import END, Journal
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.release import Release, release_of_image
-from balsad.balsadm.operations.engine.journal import END, Journal
 from balsad.balsadm.operations.upgrade.plan import LAST_STEP, Action, UpgradePlan
 from balsad.balsadm.operations.upgrade.records import Record, upgrades_in_effect
 from balsad.balsadm.operations.upgrade.stored_data import StoredState

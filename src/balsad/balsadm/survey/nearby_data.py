@@ -8,15 +8,15 @@ from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.doctor.evidence import HostEvidence, Obstacle
-from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.hosts.directories import nonempty_directories, usual_data_dirs
 from balsad.balsadm.hosts.evidence import member_id_in_wal
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.operations.engine.positions import stored_members
-from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.data.positions import stored_members
+from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.evidence import HostEvidence, Obstacle
+from balsad.balsadm.survey.facts import MemberFacts
 
 
 def data_nearby(host: MemberHost) -> str:

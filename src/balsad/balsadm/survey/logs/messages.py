@@ -16,7 +16,7 @@ from functools import cache
 from typing import Final
 
 from balsad import errors
-from balsad.balsadm.doctor.application_messages import APPLICATION_PHRASES
+from balsad.balsadm.survey.logs.application_messages import APPLICATION_PHRASES
 from balsad.errors import RequestError
 
 SHOWN_MAX: Final = 3

@@ -11,12 +11,12 @@ from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact_log
-from balsad.balsadm.doctor.log_ranking import find_last_error
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.interface import MemberState
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import printable
+from balsad.balsadm.survey.logs.log_ranking import find_last_error
 from balsad.balsadm.texts import Note, Texts
 
 _LOG_LINES: Final = 300

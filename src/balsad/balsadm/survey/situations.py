@@ -47,10 +47,10 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cluster.verdict import Health, quorum_of
-from balsad.balsadm.doctor.conditions import Answers as Answers
-from balsad.balsadm.doctor.conditions import Condition, condition_of, has_new_address
-from balsad.balsadm.doctor.evidence import DataState, HostAccess
-from balsad.balsadm.doctor.facts import Facts, MemberFacts
+from balsad.balsadm.survey.conditions import Answers as Answers
+from balsad.balsadm.survey.conditions import Condition, condition_of, has_new_address
+from balsad.balsadm.survey.evidence import DataState, HostAccess
+from balsad.balsadm.survey.facts import Facts, MemberFacts
 
 RECOVER: Final = "balsadm recover"
 START: Final = ("start",)

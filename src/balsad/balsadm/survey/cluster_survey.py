@@ -17,6 +17,7 @@ from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
+from balsad.balsadm.base.journal import CHANGED_MEMBERS, unfinished
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
@@ -24,18 +25,16 @@ from balsad.balsadm.cluster.members import MemberStatus, cluster_health, probe_m
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.cluster.zombies import find_zombies
-from balsad.balsadm.doctor.evidence import HostAccess
-from balsad.balsadm.doctor.facts import Facts, MemberFacts, OpenRepair, Unread, address
-from balsad.balsadm.doctor.gather import members_of
-from balsad.balsadm.doctor.missing_members import LOWERED_STATES, find_missing_members
-from balsad.balsadm.doctor.rivals import with_members_ahead, with_rivals
-from balsad.balsadm.operations.engine.journal import CHANGED_MEMBERS, unfinished
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.evidence import HostAccess
+from balsad.balsadm.survey.facts import Facts, MemberFacts, OpenRepair, Unread, address, members_of
+from balsad.balsadm.survey.missing_members import LOWERED_STATES, find_missing_members
+from balsad.balsadm.survey.rivals import with_members_ahead, with_rivals
 from balsad.client.messages import Member
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
-    from balsad.balsadm.doctor.host_evidence import Visit
+    from balsad.balsadm.survey.host_evidence import Visit
 
 _NO_MEMBER_LIST: Final = ("unreachable", "no-answer", "no-login")
 """Problems after which the members are looked for elsewhere."""
@@ -150,9 +149,9 @@ def find_members(sources: Sources, depth: Depth) -> Membership:
     recorded = next(reversed(session.recorded), Membership())
     if not _reads_roster(session, depth):
         return recorded
-    from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-    from balsad.balsadm.operations.engine.member_hosts import configured_members
-    from balsad.balsadm.operations.engine.roster import take_roster
+    from balsad.balsadm.survey.cluster_client import ClusterClient
+    from balsad.balsadm.survey.member_hosts import configured_members
+    from balsad.balsadm.survey.roster import take_roster
 
     _announce(sources, depth, session.connection.endpoints)
     with suppress(Problem, OSError):
@@ -301,10 +300,10 @@ def _with_replicas(sources: Sources, facts: Facts) -> Facts:
 
 
 def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus], depth: Depth) -> dict[str, Visit]:
-    from balsad.balsadm.doctor.host_evidence import HostExaminer, closed_peer_port
     from balsad.balsadm.hosts.inspection import start_of, surveying_once
     from balsad.balsadm.hosts.transport.machine import on_all
     from balsad.balsadm.hosts.transport.ssh import ssh_to
+    from balsad.balsadm.survey.host_evidence import HostExaminer, closed_peer_port
 
     session = sources.session
     cluster_id = next((f"{status.cluster_id:x}" for status in statuses if status.cluster_id), "")

@@ -11,12 +11,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.storage import StorageError, schema
 from balsad.server.storage.bolt import View
 
 ROWS_MAX: Final = 500
+LOCK_ID: Final = 0x62616C73 << 32
+LOCK_IDS: Final = range(LOCK_ID, LOCK_ID + (1 << 32))
+"""The leases of balsadm's own lock, which are no client's data."""
 MANY: Final = "many"
 """In place of the digest of more than `ROWS_MAX` leases."""
 

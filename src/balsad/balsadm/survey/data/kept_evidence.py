@@ -11,10 +11,10 @@ from balsad.balsadm.base.problem import ignored
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.engine.auth_and_leases import read_state
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.histories import Verdict
-from balsad.balsadm.operations.engine.kept_data import (
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.auth_and_leases import read_state
+from balsad.balsadm.survey.data.histories import Verdict
+from balsad.balsadm.survey.data.kept_data import (
     KeptCluster,
     KeptLog,
     KeptSnapshot,
@@ -22,9 +22,9 @@ from balsad.balsadm.operations.engine.kept_data import (
     SnapshotMark,
     continues_snapshot,
 )
-from balsad.balsadm.operations.engine.positions import DataPosition, stored_members
-from balsad.balsadm.operations.engine.remote_db import read_db
-from balsad.balsadm.operations.engine.sampled_writes import Sample, compare_with_member, read_sample
+from balsad.balsadm.survey.data.positions import DataPosition, stored_members
+from balsad.balsadm.survey.data.remote_db import read_db
+from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_member, read_sample
 from balsad.errors import PermissionDeniedError, UserEmptyError
 from balsad.server.offline.db_file import last_revision, store_revision
 from balsad.server.offline.db_store import FileBuckets

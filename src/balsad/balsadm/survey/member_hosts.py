@@ -16,9 +16,9 @@ from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of, on_all
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.roster import take_roster
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.roster import take_roster
 
 
 def inspect_members(session: ClusterSession, cluster: ClusterClient) -> list[Installation]:

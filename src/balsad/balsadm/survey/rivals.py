@@ -10,8 +10,8 @@ from balsad.balsadm.cluster.members import MemberStatus, reach, run_concurrently
 from balsad.balsadm.cluster.probing import probe_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor.evidence import Rival
-from balsad.balsadm.doctor.facts import Facts, Unread, address
+from balsad.balsadm.survey.evidence import Rival
+from balsad.balsadm.survey.facts import Facts, Unread, address
 from balsad.client.messages import MemberListResponse, StatusResponse
 from balsad.errors import RequestError
 

@@ -9,8 +9,8 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor.evidence import DataState, HostAccess
-from balsad.balsadm.doctor.facts import Facts, MemberFacts
+from balsad.balsadm.survey.evidence import DataState, HostAccess
+from balsad.balsadm.survey.facts import Facts, MemberFacts
 
 
 class Condition(Enum):

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
-from balsad.balsadm.doctor.evidence import HostEvidence, Rival
+from balsad.balsadm.survey.evidence import HostEvidence, Rival
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.timelines.health import BackupHealth
     from balsad.balsadm.cluster.member_records import KnownMember
-    from balsad.balsadm.doctor.member_log import MemberDiagnosis
+    from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.performance.samples import ClusterSample
+    from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
 
 __all__ = ["Finding"]
 
@@ -279,6 +280,40 @@ class Facts:
     def flags(self) -> Mapping[str, str]:
         """The flags of the member on this machine; empty without one."""
         return {} if self.machine is None else self.machine.flags
+
+
+def members_of(statuses: Sequence[MemberStatus]) -> tuple[MemberFacts, ...]:
+    return tuple(map(_member, statuses))
+
+
+def _member(probed: MemberStatus) -> MemberFacts:
+    member, status = probed.member, probed.status
+    known = MemberFacts(
+        name=probed.name,
+        id=f"{max(0, member.ID):x}",
+        client_urls=tuple(member.clientURLs),
+        peer_urls=tuple(member.peerURLs),
+        is_learner=member.isLearner,
+        error=probed.error,
+        health=probed.health,
+    )
+    if status is None:
+        return known
+    return replace(
+        known,
+        error="",
+        endpoint=probed.endpoint,
+        role=probed.role,
+        cluster_id=f"{status.header.cluster_id:x}",
+        leader_id=status.leader,
+        version=status.version,
+        size=status.dbSize,
+        in_use=status.dbSizeInUse,
+        quota=max(0, status.dbSizeQuota),
+        revision=status.header.revision,
+        applied=status.raftAppliedIndex,
+        term=status.raftTerm,
+    )
 
 
 def urls_of(flags: Mapping[str, str], name: str) -> list[str]:

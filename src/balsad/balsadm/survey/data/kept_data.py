@@ -63,10 +63,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from balsad.balsadm.operations.engine.auth_and_leases import MANY, StateMark
-from balsad.balsadm.operations.engine.histories import Verdict, compare_logs, covers_every_quorum, has_same_history
-from balsad.balsadm.operations.engine.lost_writes import Bound, Loss, LossKind
-from balsad.balsadm.operations.engine.positions import DataPosition
+from balsad.balsadm.survey.data.auth_and_leases import MANY, StateMark
+from balsad.balsadm.survey.data.histories import Verdict, compare_logs, covers_every_quorum, has_same_history
+from balsad.balsadm.survey.data.lost_writes import Bound, Loss, LossKind
+from balsad.balsadm.survey.data.positions import DataPosition
 from balsad.server.storage import schema
 
 

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeVar
 from balsad.balsadm.backup.source import Source
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.connection import make_client, page_tls
 from balsad.balsadm.cluster.member_records import Membership, listed_members
@@ -32,7 +33,6 @@ from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Read
-from balsad.balsadm.operations.engine.timing import TIMING
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.progress import stage
 from balsad.balsadm.texts import Texts

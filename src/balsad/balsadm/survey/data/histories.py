@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import StrEnum
 
-from balsad.balsadm.operations.engine.positions import DataPosition
+from balsad.balsadm.survey.data.positions import DataPosition
 
 
 class Verdict(StrEnum):

@@ -16,15 +16,11 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor import obstacles
-from balsad.balsadm.doctor.evidence import DataState, HostAccess, HostEvidence, Obstacle
-from balsad.balsadm.doctor.facts import MemberFacts
-from balsad.balsadm.doctor.member_log import MemberDiagnosis, diagnose_member
-from balsad.balsadm.doctor.nearby_data import data_nearby, data_without_settings, with_later_data
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.installed_program import require_program
 from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
@@ -32,8 +28,12 @@ from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.network import assigned_addresses
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files, require_rejoins
 from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing, machine_of
-from balsad.balsadm.operations.engine.installed_program import require_program
-from balsad.balsadm.operations.engine.positions import read_positions
+from balsad.balsadm.survey import obstacles
+from balsad.balsadm.survey.data.positions import read_positions
+from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle
+from balsad.balsadm.survey.facts import MemberFacts
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
+from balsad.balsadm.survey.nearby_data import data_nearby, data_without_settings, with_later_data
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_in
 

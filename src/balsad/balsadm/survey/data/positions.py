@@ -24,10 +24,9 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, HostUnreachable, on_all
-from balsad.balsadm.operations.engine.auth_and_leases import StateMark, StoredState, read_state
-from balsad.balsadm.operations.engine.cluster_client import ClusterClient
-from balsad.balsadm.operations.engine.lease_lock import LOCK_IDS
-from balsad.balsadm.operations.engine.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.auth_and_leases import LOCK_IDS, StateMark, StoredState, read_state
+from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
 from balsad.errors import RequestError
 from balsad.server.env import Disk
 from balsad.server.env.real import real_env

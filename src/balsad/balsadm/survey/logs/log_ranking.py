@@ -21,8 +21,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Final
 
-from balsad.balsadm.doctor.application_messages import SYMPTOMS
-from balsad.balsadm.doctor.messages import GENERIC, SHOWN_MAX, Message, found
+from balsad.balsadm.survey.logs.application_messages import SYMPTOMS
+from balsad.balsadm.survey.logs.messages import GENERIC, SHOWN_MAX, Message, found
 
 _PAST_AFTER: Final = timedelta(hours=1)
 _DISTINCT_LINES_MAX: Final = 20_000

@@ -19,8 +19,8 @@ from google.protobuf.message import DecodeError
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
-from balsad.balsadm.operations.engine.histories import Verdict, combine
-from balsad.balsadm.operations.engine.remote_db import read_db
+from balsad.balsadm.survey.data.histories import Verdict, combine
+from balsad.balsadm.survey.data.remote_db import read_db
 from balsad.client.client import Client
 from balsad.errors import CompactedError
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_view, store_revision

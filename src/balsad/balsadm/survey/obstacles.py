@@ -12,8 +12,6 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.doctor.evidence import Obstacle
-from balsad.balsadm.doctor.facts import MemberFacts
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files
 from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
@@ -23,6 +21,8 @@ from balsad.balsadm.hosts.mounts import check_mounts
 from balsad.balsadm.hosts.processes import count_sockets
 from balsad.balsadm.hosts.programs import program_error
 from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.survey.evidence import Obstacle
+from balsad.balsadm.survey.facts import MemberFacts
 
 _FULL_BYTES: Final = 1 << 20
 _WAL_SEGMENT_BYTES: Final = 64_000_000
