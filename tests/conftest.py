@@ -10,7 +10,7 @@ import hypothesis
 import pytest
 from hypothesis.internal.conjecture import providers
 
-from tests.kit.examples import examples
+from tests.kit import tiers
 from tests.kit.processes import started
 
 pytest_plugins = [
@@ -27,9 +27,9 @@ hypothesis.settings.register_profile(
     "balsad",
     deadline=None,
     suppress_health_check=[hypothesis.HealthCheck.too_slow],
-    derandomize=not os.environ.get("BALSAD_SOAK"),
+    derandomize=not tiers.FULL_SOAK,
     database=None,
-    max_examples=examples(100),
+    max_examples=tiers.examples(100),
 )
 hypothesis.settings.load_profile("balsad")
 # By default Hypothesis also draws constants from the imported modules, which makes examples depend on the test order.
@@ -105,9 +105,8 @@ def spread_slow_tests(items: list[pytest.Item], workers: int) -> list[pytest.Ite
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Start the slowest tests first, and skip those marked `long` unless they were requested."""
+    """Start the slowest tests first, and skip those of the tiers that were not requested."""
     items[:] = spread_slow_tests(items, getattr(config, "workerinput", {}).get("workercount", 1))
-    if not (os.environ.get("BALSAD_LONG") or os.environ.get("BALSAD_SOAK")):
-        for item in items:
-            if item.get_closest_marker("long"):
-                item.add_marker(pytest.mark.skip(reason="long test: set BALSAD_LONG=1 to run it, as CI does"))
+    for item in items:
+        if reason := tiers.skip_reason(item):
+            item.add_marker(pytest.mark.skip(reason=reason))

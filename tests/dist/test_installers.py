@@ -13,7 +13,6 @@ import pytest
 from tools.release import client, source, wheels
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
-needs_registry = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="downloads packages: set BALSAD_SOAK=1")
 COMMANDS = ("balsad --version", "etcd --version", "etcdctl version", "etcdutl version", "balsadm version")
 
 
@@ -46,7 +45,7 @@ def installers(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory / "bin"
 
 
-@needs_registry
+@pytest.mark.soak
 @pytest.mark.parametrize("origin", ["wheel", "sdist", "git"])
 @pytest.mark.parametrize("installer", ["pip", "pipx", "uv"])
 def test_all_commands_start(

@@ -12,8 +12,8 @@ import pytest
 
 from tests.fuzz.engine import Target, run
 from tests.fuzz.targets import TARGETS
+from tests.kit.tiers import FULL_SOAK
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 SECONDS = float(os.environ.get("FUZZ_SECONDS", "120"))
 SEED = int(os.environ.get("FUZZ_SEED", "0"))
 INPUTS = 500
@@ -21,7 +21,7 @@ INPUTS = 500
 
 @pytest.mark.parametrize("target", [pytest.param(target, id=target.name) for target in TARGETS])
 def test_any_bytes(target: Target) -> None:
-    if SOAK:
+    if FULL_SOAK:
         seed = SEED or random.SystemRandom().randrange(1 << 32)
         report = run(target, seed, cpu_s=SECONDS)
         print(f"{target.name}: FUZZ_SEED={seed}, {report.inputs} inputs, {len(report.outcomes)} outcomes")

@@ -227,7 +227,7 @@ async def chaos(members: Members) -> Seen:
 
 
 @pytest.mark.timeout(SECONDS + 900)
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes an hour: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 def test_clients_under_faults(tmp_path: Path) -> None:
     print(f"CHAOS_SEED={SEED}")
     members = Members(tmp_path)

@@ -6,16 +6,13 @@ members converge. BALSAD_SOAK=1 adds ten minutes of random faults (NEMESIS_SECON
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
 from tests.kit.processes.sandbox import run
-from tests.kit.processes.variants import long
+from tests.kit.processes.variants import long, soak
 from tests.nemesis.scenario_faults import FAULTS
-
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 
 # One cluster meets those of a line one after the other.
 TOGETHER = (
@@ -37,7 +34,7 @@ LONG = (
 ONLY_SOAK = ("next_leader_killed,restless",)
 
 
-@pytest.mark.parametrize("faults", [*TOGETHER, *long(*LONG), *(ONLY_SOAK if SOAK else ())])
+@pytest.mark.parametrize("faults", [*TOGETHER, *long(*LONG), *soak(*ONLY_SOAK)])
 def test_faults(faults: str, tmp_path: Path) -> None:
     run(faults, tmp_path, 150.0)
 
@@ -47,6 +44,6 @@ def test_all_faults_are_covered() -> None:
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.skipif(not SOAK, reason="takes ten minutes: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 def test_faults_at_random(tmp_path: Path) -> None:
     run("random", tmp_path, 3500.0)

@@ -22,10 +22,11 @@ import pytest
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.processes.servers import Member, balsad, etcdutl, real, start
+from tests.kit.tiers import sized
 
 pytestmark = [pytest.mark.real]
 
-ROUNDS = 200 if os.environ.get("BALSAD_SOAK") else 10
+ROUNDS = sized(10, full=200)
 SEED = int(os.environ.get("NEMESIS_SEED", "0")) or 20
 WRITERS = 3
 TTL_S = 600

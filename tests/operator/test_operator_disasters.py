@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ from tests.kit.processes.sandbox import run
 from tests.kit.processes.servers import newest
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes some minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.skipif(not Path("/lib/systemd/systemd").exists(), reason="systemd is not installed")
 @pytest.mark.parametrize("cluster", ["pg", "kube"])
 def test_a_repair_touches_nothing_but_its_own_cluster(cluster: str, tmp_path: Path) -> None:

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
 from tests.kit.hosts.operator_guide import tool
 from tests.kit.processes.sandbox import run
+from tests.kit.processes.variants import soak
 
 
 @pytest.mark.real
-@pytest.mark.parametrize("ctl", ["ours", "3.5", "3.4"] if os.environ.get("BALSAD_SOAK") else ["ours"])
+@pytest.mark.parametrize("ctl", ["ours", *soak("3.5", "3.4")])
 @pytest.mark.long
 def test_the_operator_guide_works_as_written(ctl: str, tmp_path: Path) -> None:
     tool(ctl)  # skips where it is not installed

@@ -13,19 +13,20 @@ import pytest
 from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.processes import sandbox
 from tests.kit.processes.servers import newest
+from tests.kit.processes.variants import soak
+from tests.kit.tiers import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 DIRECTORY = Path(__file__).with_name("on_host")
+CHECKS = sorted(path.stem for path in DIRECTORY.glob("check_*.py"))
 
 
-@pytest.mark.parametrize("name", sorted(path.stem for path in DIRECTORY.glob("check_*.py")))
+@pytest.mark.parametrize("name", [soak(name)[0] if name == "check_syntax" else name for name in CHECKS])
 def test_on_a_systemd_host(name: str, tmp_path: Path) -> None:
     if not Path("/lib/systemd/systemd").exists():
         pytest.skip("systemd is not installed")
     newest("3.6")
-    if name == "check_syntax" and not os.environ.get("BALSAD_SOAK"):
-        pytest.skip("takes many minutes: BALSAD_SOAK=1")
-    seeds = 30 if os.environ.get("BALSAD_SOAK") else 1  # The sandbox does not inherit this variable.
+    seeds = sized(1, full=30)
     sandbox.run(f"{name},{seeds}", tmp_path, 1100, body="tests.operator.test_operator_host_model")
 
 

@@ -1,34 +1,31 @@
 """Every operation on every installation. The checks are in scenario_installations.py."""
 
-import os
-
 import pytest
 
 from tests.kit.installations.catalog import INSTALLATIONS, OPERATIONS, REFUSED
 from tests.kit.installations.cluster import run_in_sandbox
 from tests.kit.processes.sandbox import ROOT
+from tests.kit.processes.variants import soak_except
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.timeout(2500)
-@pytest.mark.parametrize("name", INSTALLATIONS)
+@pytest.mark.parametrize("name", soak_except("debian", INSTALLATIONS))
 def test_each_operation_works_or_is_refused_before_any_change(name, tmp_path):
-    if name != "debian" and not os.environ.get("BALSAD_SOAK"):
-        pytest.skip("takes many minutes: BALSAD_SOAK=1")
     run_in_sandbox("tests.operator.scenario_installations", name, "+".join(OPERATIONS), tmp_path)
 
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_membership_changes_on_a_hardened_host(tmp_path):
     run_in_sandbox("tests.operator.scenario_single_member", "hardened", "add_and_remove", tmp_path)
 
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_membership_changes_with_all_settings_in_the_unit(tmp_path):
     run_in_sandbox("tests.operator.scenario_single_member", "contrib", "add_without_drop_in", tmp_path)
 
@@ -36,7 +33,7 @@ def test_membership_changes_with_all_settings_in_the_unit(tmp_path):
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.timeout(1500)
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_with_a_real_kubelet(tmp_path):
     names = "external_etcd_steps+missing_image+stray_manifest+restore_in_crash_loop"
     names += "+restart_without_api_server+stand_in_behaves_like_the_kubelet"

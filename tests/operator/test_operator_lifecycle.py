@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,6 @@ from tests.kit.hosts.tls_cluster import play
 
 SCENARIOS = "tests.operator.scenario_lifecycle"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
-soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 
 
 @pytest.mark.parametrize(
@@ -26,7 +24,7 @@ def test_scenario(scenario: str, layout: str, server: str, tmp_path: Path) -> No
     play(SCENARIOS, scenario, tmp_path, layout=layout, server=server)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("server", ["3.5", "3.7", "balsad"])
 @pytest.mark.parametrize("layout", ["guide", "kubeadm", "kubespray"])
 @pytest.mark.parametrize(
@@ -42,12 +40,12 @@ def test_matrix(scenarios: str, layout: str, server: str, tmp_path: Path) -> Non
     play(SCENARIOS, scenarios, tmp_path, layout=layout, server=server)
 
 
-@soak
+@pytest.mark.soak
 def test_restart_is_refused_until_all_members_are_healthy(tmp_path: Path) -> None:
     play(SCENARIOS, "restart_refused_while_degraded+restart_with_setting", tmp_path)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("server", ["3.5", "balsad"])
 def test_restart_refuses_a_broken_manual_edit(server: str, tmp_path: Path) -> None:
     play(SCENARIOS, "broken_edit_is_refused", tmp_path, server=server)

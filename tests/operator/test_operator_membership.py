@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,6 @@ from tests.kit.hosts.tls_cluster import play, server_command
 
 SCENARIOS = "tests.operator.scenario_membership"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
-soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 
 
 def test_a_single_member_is_replaced_by_one_on_a_new_host(tmp_path: Path) -> None:
@@ -23,7 +21,7 @@ def test_neither_a_replaced_program_nor_a_mistyped_address_enters_the_cluster(tm
     play(SCENARIOS, "replaced_program_is_not_copied+move_to_another_server_is_undone", tmp_path)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("server", ["3.5", "3.7", "balsad"])
 @pytest.mark.parametrize(
     ("scenarios", "layout"),
@@ -44,7 +42,7 @@ def test_matrix(scenarios: str, layout: str, server: str, tmp_path: Path) -> Non
     play(SCENARIOS, scenarios, tmp_path, layout=layout, server=server)
 
 
-@soak
+@pytest.mark.soak
 def test_no_command_restarts_a_member_as_another_release_series(tmp_path: Path) -> None:
     server_command("3.7")  # skips the test without that release
     play(SCENARIOS, "replaced_program_is_refused", tmp_path)

@@ -1,7 +1,5 @@
 """etcd in StatefulSets on a real Kubernetes node. The checks are in scenario_pod*.py."""
 
-import os
-
 import pytest
 
 from tests.kit.pods.cluster import SHAPES
@@ -10,7 +8,6 @@ from tests.kit.pods.kubernetes import run_on_node
 REPAIRS = "tests.operator.scenario_pods"
 DISASTERS = "lost_volume+full_database+all_data_lost+lost_majority"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
-soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 
 
 @pytest.mark.timeout(1200)
@@ -18,48 +15,48 @@ def test_a_repair_the_supervisor_contract_and_the_placement_of_helpers(tmp_path)
     run_on_node(tmp_path, REPAIRS, "tls,lost_volume+contract+helpers_apart")
 
 
-@soak
+@pytest.mark.soak
 def test_a_lost_node_blocks_no_repair(tmp_path):
     run_on_node(tmp_path, "tests.operator.scenario_pod_nodes", "lost_node")
 
 
-@soak
+@pytest.mark.soak
 def test_a_running_member_is_mounted_only_if_the_plan_says_so(tmp_path):
     run_on_node(tmp_path, REPAIRS, "plain,healthy_member+crash_loop+silent_survivor")
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("shape", [*SHAPES, "balsad"])
 def test_one_command_repairs_each_disaster(shape, tmp_path):
     run_on_node(tmp_path, REPAIRS, f"{shape},{DISASTERS}+restart+contract")
 
 
-@soak
+@pytest.mark.soak
 def test_a_pod_that_kubernetes_does_not_recreate_is_repaired(tmp_path):
     run_on_node(tmp_path, REPAIRS, "tls,missing_pod")
 
 
-@soak
+@pytest.mark.soak
 def test_members_that_a_full_database_has_removed_are_brought_back(tmp_path):
     run_on_node(tmp_path, REPAIRS, "hook,full_for_minutes")
 
 
-@soak
+@pytest.mark.soak
 def test_certificates_and_rollouts_are_left_to_their_owners(tmp_path):
     run_on_node(tmp_path, REPAIRS, "tls,expiring_certificates+restart_during_rollout")
 
 
-@soak
+@pytest.mark.soak(release=False)
 def test_with_a_database_of_1_gib(tmp_path):
     run_on_node(tmp_path, REPAIRS, f"plain,large+{DISASTERS}")
 
 
-@soak
+@pytest.mark.soak
 def test_access_and_refusals(tmp_path):
     run_on_node(tmp_path, "tests.operator.scenario_pod_access", "all")
 
 
-@soak
+@pytest.mark.soak(release=False)
 @pytest.mark.parametrize("first", [0, 5, 10, 15])
 def test_the_random_operator(first, tmp_path):
     run_on_node(tmp_path, "tests.kit.random_operator.pods", f"{first}-{first + 4}")

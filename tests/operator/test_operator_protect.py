@@ -1,7 +1,5 @@
 """`balsadm protect` under real systemd, and its manifests on a real Kubernetes node."""
 
-import os
-
 import pytest
 
 from tests.kit.hosts.tls_cluster import play
@@ -9,7 +7,6 @@ from tests.kit.pods.kubernetes import run_on_node
 
 SCENARIOS = "tests.operator.scenario_protect"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
-soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 
 
 @pytest.fixture(autouse=True)
@@ -23,22 +20,22 @@ def test_the_sheet_the_key_and_the_second_target_restore_a_lost_cluster(tmp_path
     play(SCENARIOS, "disaster", tmp_path)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.timeout(1800)
 def test_the_commands_of_the_maintenance_guide_keep_the_cluster_protected(tmp_path):
     play(SCENARIOS, "year", tmp_path)
 
 
-@soak
+@pytest.mark.soak
 def test_a_mistake_leaves_the_earlier_setup(tmp_path):
     play(SCENARIOS, "mistakes", tmp_path)
 
 
-@soak
+@pytest.mark.soak
 def test_encryption_also_stops_the_unencrypted_archiver_of_another_host(tmp_path):
     play(SCENARIOS, "second_host", tmp_path)
 
 
-@soak
+@pytest.mark.soak
 def test_the_manifests_run_in_a_restricted_namespace_and_on_the_node(tmp_path):
     run_on_node(tmp_path, "tests.operator.scenario_pod_guard", "tls")

@@ -1,6 +1,5 @@
 """The random operator. docs/internals/random-operator.md describes its commands, faults and rules."""
 
-import os
 import re
 import subprocess
 import sys
@@ -10,12 +9,12 @@ import pytest
 from tests.kit.installations.catalog import INSTALLATIONS
 from tests.kit.installations.cluster import require_hosts
 from tests.kit.processes import sandbox
+from tests.kit.processes.variants import soak_except
 from tests.kit.random_operator.planted import PLANTED
 from tests.kit.random_operator.real_hosts import SETTINGS_PATHS
 
 PROGRAM = "tests.kit.random_operator"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
-soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 SEEDS = {
     "two-restores-in-one-second": 5,
     "only-endpoint-is-gone": 102,
@@ -53,7 +52,9 @@ OUTAGE_SEEDS = {
 
 
 def cases(seeds, in_ci):
-    return [pytest.param(seed, id=name, marks=() if seed in in_ci else soak) for name, seed in seeds.items()]
+    return [
+        pytest.param(seed, id=name, marks=() if seed in in_ci else pytest.mark.soak) for name, seed in seeds.items()
+    ]
 
 
 @pytest.mark.parametrize("seed", cases(SEEDS, in_ci=(5, 21, 256, 382, 1542)))
@@ -66,14 +67,14 @@ def test_the_printed_commands_end_an_outage(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
 
 
-@soak
+@pytest.mark.soak(release=False)
 @pytest.mark.parametrize("first", range(1, 1001, 25))
 def test_many_seeds_on_thread_hosts(first, tmp_path):
     sandbox.run(f"threads,{first}-{first + 24}", tmp_path, 7000, body=PROGRAM)
 
 
-@soak
-@pytest.mark.parametrize("seed", range(1, 11))
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", soak_except(1, range(1, 11), release=False))
 def test_a_seed_on_real_systemd_with_real_etcd(seed, tmp_path):
     require_hosts()
     for name in SETTINGS_PATHS:
@@ -81,14 +82,14 @@ def test_a_seed_on_real_systemd_with_real_etcd(seed, tmp_path):
     sandbox.run(f"real,{seed}-{seed}", tmp_path, 2400, body=PROGRAM)
 
 
-@soak
+@pytest.mark.soak(release=False)
 @pytest.mark.parametrize("fault", PLANTED)
 def test_a_planted_fault_is_found(fault, tmp_path):
     first = PLANTED[fault].first_seed
     sandbox.run(f"threads,{first}-{first + 40},{fault}", tmp_path, 7000, body=PROGRAM)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("subcommand", ["resume", "abandon"])
 def test_operations_that_the_previous_release_left_unfinished(subcommand, tmp_path):
     require_hosts()

@@ -1,6 +1,5 @@
 """A step that silently does nothing must prevent exit code 0. docs/internals/random-operator.md describes the cases."""
 
-import os
 from random import Random
 
 import pytest
@@ -47,7 +46,7 @@ def test_one_case_of_each_kind(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 @pytest.mark.parametrize("name", [name for names in BY_KIND.values() for name in names])
 def test_each_step_and_host(name, tmp_path):
     sandbox.run(name, tmp_path, 3600, body=PROGRAM)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,7 @@ import pytest
 from tests.kit.processes.sandbox import run
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="waits for a timer of a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.skipif(not Path("/lib/systemd/systemd").exists(), reason="systemd is not installed")
 def test_systemd_runs_the_scheduled_backups(tmp_path: Path) -> None:
     pytest.importorskip("obstore")

@@ -1,6 +1,5 @@
 """One contract for the random operator's thread hosts and the real supervisors. The pod tests run it for pods."""
 
-import os
 import sys
 from pathlib import Path
 from random import Random
@@ -16,6 +15,7 @@ from tests.kit.installations.catalog import INSTALLATIONS
 from tests.kit.installations.cluster import InstalledCluster, peer_url, run_in_sandbox
 from tests.kit.installations.machine import Machine
 from tests.kit.processes import sandbox
+from tests.kit.processes.variants import soak_except
 from tests.kit.random_operator.platform import ThreadHosts
 from tests.kit.random_operator.thread_hosts import prepare_sandbox, thread_site
 from tests.kit.waiting import wait_until
@@ -30,10 +30,8 @@ def test_thread_hosts(tmp_path):
 
 
 @pytest.mark.timeout(2500)
-@pytest.mark.parametrize("name", SUPERVISORS)
+@pytest.mark.parametrize("name", soak_except("guide", SUPERVISORS))
 def test_an_installed_member(name, tmp_path):
-    if name != "guide" and not os.environ.get("BALSAD_SOAK"):
-        pytest.skip("takes minutes: BALSAD_SOAK=1")
     run_in_sandbox(MODULE, name, "", tmp_path)
 
 

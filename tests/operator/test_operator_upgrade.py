@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,6 @@ import pytest
 from tests.kit.hosts.tls_cluster import play, server_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
-soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes many minutes: BALSAD_SOAK=1")
 
 
 def run(scenario: str, layout: str, folder: Path, server: str = "3.5") -> None:
@@ -23,7 +21,7 @@ def test_an_upgrade_is_held_finalized_and_rolled_back_under_load(tmp_path: Path)
     run("up_and_down", "guide", tmp_path)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("scenario", "layout"),
     [
@@ -45,6 +43,6 @@ def test_scenario(scenario: str, layout: str, tmp_path: Path) -> None:
     run(scenario, layout, tmp_path)
 
 
-@soak
+@pytest.mark.soak
 def test_an_upgrade_from_3_4_cannot_be_rolled_back_after_finalizing(tmp_path: Path) -> None:
     run("from_3_4", "guide", tmp_path, server="3.4")

@@ -17,13 +17,12 @@ from hypothesis import strategies as st
 
 from balsad.server.storage import Backend, DefragJob, Next, defragment, schema
 from balsad.server.storage.bolt import check
-from tests.kit.examples import examples
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.memory_disk import PowerCut
+from tests.kit.tiers import examples, sized
 from tests.real import real_etcdutl
 
 PATH = "/snap/db"
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 
 
 class Story:
@@ -110,7 +109,7 @@ def lose_power(story: Story, disk: MappingDisk, tears: bool) -> MappingDisk:
     raise AssertionError("not reached")
 
 
-@settings(max_examples=2000 if SOAK else examples(40), deadline=None)
+@settings(max_examples=sized(examples(40), full=2000), deadline=None)
 @given(seed=st.integers(0, 2**32), tears=st.booleans())
 def test_every_power_cut_leaves_a_whole_commit(seed: int, tears: bool) -> None:
     rnd = random.Random(seed)
@@ -126,7 +125,7 @@ def test_every_power_cut_leaves_a_whole_commit(seed: int, tears: bool) -> None:
 
 
 @pytest.mark.real
-@pytest.mark.parametrize("seed", range(200 if SOAK else 3))
+@pytest.mark.parametrize("seed", range(sized(3, full=200)))
 def test_the_real_etcdutl_finds_the_same_after_a_power_cut(seed: int, tmp_path: Path) -> None:
     """bbolt's own check finds no fault with what is left, nor does its defragmentation; both find what we find."""
     story = Story(random.Random(seed))

@@ -14,7 +14,7 @@ from balsad.balsadm.history import FileState, LiveState, Version, differences
 from balsad.balsadm.history.rollback import plan_rollback, write_steps
 from balsad.client import Client
 from balsad.testing import Member
-from tests.kit.examples import examples
+from tests.kit.tiers import examples
 
 KEYS = [b"a", b"a\0", b"a/b", b"b", b"\xff", b"k" * 130]
 VALUES = [b"", b"1", b"2", b"\0\xff"]

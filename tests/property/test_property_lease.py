@@ -12,8 +12,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from balsad.errors import LeaseExistError, LeaseNotFoundError
 from balsad.server.lease import LeaseExpiredError, Lessor, NotPrimaryError
-from tests.kit.examples import examples
 from tests.kit.fakes.memory_backend import MemoryBackend
+from tests.kit.tiers import examples
 
 MIN_TTL_S = 3
 CHECKPOINT_INTERVAL_S = 5

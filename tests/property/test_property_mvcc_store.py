@@ -11,8 +11,8 @@ from balsad.server.lease import Lessor
 from balsad.server.mvcc import RangeResult, Store, without_value
 from balsad.server.mvcc.revision import KEY_BUCKET
 from tests.kit.checkers.mvcc_model import Change, Delete, Model, Op, Put, apply
-from tests.kit.examples import examples
 from tests.kit.fakes.memory_backend import MemoryBackend
+from tests.kit.tiers import examples
 
 KEYS = [b"a", b"aa", b"ab", b"b", b"b\0", b"c\xff", b"\xff", b"k" * 130]
 LEASES = [7, -9]

@@ -13,8 +13,8 @@ from balsad.errors import RequestError
 from balsad.server.mvcc import PROGRESS_ID, Event, NoLeases, Store, WatchBatch, WatchStream, catch_up, watch
 from balsad.server.proto import kv_pb2
 from tests.kit.checkers.mvcc_model import Change, Delete, Model, Put, apply, in_range
-from tests.kit.examples import examples
 from tests.kit.fakes.memory_backend import MemoryBackend
+from tests.kit.tiers import examples
 
 KEYS = [b"a", b"ab", b"b", b"c"]
 keys = st.sampled_from(KEYS)

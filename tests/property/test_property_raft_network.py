@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from balsad.server.raft import Entry
 from tests.kit.clusters.raft_simulation import RaftWorld
-from tests.kit.examples import examples
+from tests.kit.tiers import examples
 
 OPTIONS: list[dict[str, Any]] = [
     {},

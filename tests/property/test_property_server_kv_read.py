@@ -18,8 +18,8 @@ from balsad.server.proto import raft_internal_pb2
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.transport import Headers
 from tests.kit.clusters.server_kit import FakeCall, in_loop, running
-from tests.kit.examples import examples
 from tests.kit.fakes.bolt_disks import MappingDisk
+from tests.kit.tiers import examples
 
 OPERATIONS_MAX = 6
 KEYS = [b"a", b"b", b"b\0", b"c", b"k" * 127, b"k" * 128, b"\xff" * 300]

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from balsad.sim.checkers.search import NEVER, Item, search
-from tests.kit.examples import examples
+from tests.kit.tiers import examples
 
 # A register: ("put", value) or ("get", value).
 Deed = tuple[str, int]

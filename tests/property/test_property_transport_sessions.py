@@ -12,7 +12,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from balsad.server.transport.header_block import HeaderBlockError, decode_block, decode_stateless
-from tests.kit.examples import examples
 from tests.kit.fakes import wire as kit
 from tests.kit.fakes.wire import (
     ACK,
@@ -33,6 +32,7 @@ from tests.kit.fakes.wire import (
     message,
     window_update,
 )
+from tests.kit.tiers import examples
 
 METHODS = st.sampled_from(["Echo", "Soon", "Talk"])
 BODIES = st.one_of(

@@ -23,7 +23,7 @@ from balsad.server.v2store import (
     recover,
     save,
 )
-from tests.kit.examples import examples
+from tests.kit.tiers import examples
 
 NOW = 1_700_000_000 * NS
 

@@ -15,12 +15,11 @@ from hypothesis import strategies as st
 from balsad.server.raft.messages import ConfState, Entry, HardState, Snapshot
 from balsad.server.storage import Snapshotter
 from balsad.server.storage.wal import INLINE, Replay, Wal, WalError, WalOptions, WalSnapshot, read_log, wal_exists
-from tests.kit.examples import examples
 from tests.kit.fakes.memory_disk import MemoryDisk, PowerCut
+from tests.kit.tiers import examples, sized
 
 OPTIONS = WalOptions(sync=INLINE, segment_bytes=6000, clock=lambda: 0.0)
 WAL = "/member/wal"
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 
 
 class Story:
@@ -103,7 +102,7 @@ def open_by_hand(disk: MemoryDisk, said: WalError) -> None:
     disk.close(fd)
 
 
-@settings(max_examples=3000 if SOAK else examples(100), deadline=None)
+@settings(max_examples=sized(examples(100), full=3000), deadline=None)
 @given(seed=st.integers(0, 2**32), cuts=st.lists(st.integers(0, 60), min_size=1, max_size=12), tears=st.booleans())
 def test_synced_records_outlive_power_cuts(seed: int, cuts: list[int], tears: bool) -> None:
     rnd = random.Random(seed)
@@ -136,7 +135,7 @@ def test_synced_records_outlive_power_cuts(seed: int, cuts: list[int], tears: bo
         wal.close()
 
 
-@settings(max_examples=1000 if SOAK else examples(100), deadline=None)
+@settings(max_examples=sized(examples(100), full=1000), deadline=None)
 @given(seed=st.integers(0, 2**32), cut=st.integers(0, 30), tears=st.booleans())
 def test_a_snap_file_is_written_atomically(seed: int, cut: int, tears: bool) -> None:
     rnd = random.Random(seed)

@@ -21,8 +21,8 @@ from balsad.server.storage.wal.record import (
     encode_record,
     encode_wal_snapshot,
 )
-from tests.kit.examples import examples
 from tests.kit.fakes.memory_disk import MemoryDisk
+from tests.kit.tiers import examples
 
 uint64 = st.integers(0, 2**64 - 1) | st.integers(0, 300)
 entries = st.lists(st.builds(Entry, st.integers(0, 2), uint64, uint64, st.binary(max_size=200)), max_size=5)

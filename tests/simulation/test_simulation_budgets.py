@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from dataclasses import replace
 from typing import Any
 
@@ -13,6 +12,7 @@ from balsad.sim.plan import plan_of
 from balsad.sim.report import report
 from balsad.sim.world import World
 from tests.kit.processes.variants import long_except
+from tests.kit.tiers import sized
 
 SMALL = (
     ("raft_log_budget_bytes", 3_000),
@@ -22,7 +22,7 @@ SMALL = (
     ("snapshot_count", 100_000),
     ("snapshot_catchup_entries", 5_000),
 )
-SEEDS = range(1, 201 if os.environ.get("BALSAD_SOAK") else 5)
+SEEDS = range(1, sized(5, full=201))
 
 
 @pytest.mark.parametrize("seed", long_except(1, SEEDS))
@@ -33,7 +33,7 @@ def test_all_invariants_hold(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, 1001 if os.environ.get("BALSAD_SOAK") else 4))
+@pytest.mark.parametrize("seed", range(1, sized(4, full=1001)))
 def test_all_invariants_hold_with_stalled_disks(seed: int) -> None:
     plan = replace(plan_of(seed, seconds=20.0), think_s=0.4, has_small_budgets=True, has_disk_stalls=True)
 

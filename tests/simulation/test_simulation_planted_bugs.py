@@ -6,15 +6,14 @@ without the bug.
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from balsad.sim.planted_bugs import PLANTED_BUGS
 from balsad.sim.report import report
 from balsad.sim.world import World
+from tests.kit.processes.variants import soak
+from tests.kit.tiers import FULL_SOAK
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 SEEDS_MAX = 12
 
 LONG = {
@@ -24,10 +23,10 @@ LONG = {
     "read-before-applied",
     "stale-lease-read",
 }
-"""They are found late, so only with BALSAD_SOAK=1."""
+"""They are found late, so only in the soak."""
 
 
-@pytest.mark.parametrize("name", sorted(PLANTED_BUGS if SOAK else PLANTED_BUGS.keys() - LONG))
+@pytest.mark.parametrize("name", [*sorted(PLANTED_BUGS.keys() - LONG), *soak(*sorted(LONG))])
 @pytest.mark.long
 def test_a_planted_bug_is_found(name: str) -> None:
     planted = PLANTED_BUGS[name]
@@ -38,6 +37,6 @@ def test_a_planted_bug_is_found(name: str) -> None:
         # It may have shown in some other way, as in a member that gave up.
     else:
         pytest.fail(f"none of {SEEDS_MAX} worlds showed it")
-    if SOAK:
+    if FULL_SOAK:
         harmless = World(seed, planted.plan).run()
         assert not harmless.violations, report(harmless)

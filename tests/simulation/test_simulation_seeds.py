@@ -17,10 +17,10 @@ from balsad.sim.history import DONE
 from balsad.sim.plan import Plan, plan_of
 from balsad.sim.report import report
 from balsad.sim.world import World
-from tests.kit.processes.variants import long_except
+from tests.kit.processes.variants import long_except, soak
+from tests.kit.tiers import sized
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
-SEEDS = range(1, 2001) if SOAK else range(2, 5)
+SEEDS = sized(range(2, 5), full=range(1, 2001))
 """The world of seed 1 is the busy place of another test."""
 
 
@@ -45,7 +45,7 @@ def check(world: World) -> None:
     assert not world.violations, f"{replay_line(world.seed, world.plan)}\n{report(world)}"
 
 
-@pytest.mark.parametrize("seed", [158, 257, 391, 1536, 1779] if SOAK else [391])
+@pytest.mark.parametrize("seed", [391, *soak(158, 257, 1536, 1779)])
 @pytest.mark.long
 def test_regression_seeds(seed: int) -> None:
     """Seed 391: a caller was not notified that its token had expired. The others: checker and simulator bugs."""
@@ -92,7 +92,7 @@ def _changing(seed: int) -> World | None:
     return World(seed) if plan.change_every_s == 2.0 and plan.members >= 3 and plan.clients == 8 else None
 
 
-SECONDS = 60.0 if SOAK else 20.0
+SECONDS = sized(20.0, full=60.0)
 
 
 def _run_in_subprocess(seed: int, hash_seed: str) -> str:
@@ -101,7 +101,7 @@ def _run_in_subprocess(seed: int, hash_seed: str) -> str:
     return subprocess.run(command, env=environ, capture_output=True, text=True, timeout=300, check=True).stdout
 
 
-@pytest.mark.parametrize("seed", [1, 3] if SOAK else [3])
+@pytest.mark.parametrize("seed", [3, *soak(1)])
 @pytest.mark.long
 def test_a_seed_is_deterministic(seed: int) -> None:
     """A run in another process, with a different hash seed, produces an identical report."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.examples import examples as example_count
+from tests.kit.tiers import examples as example_count
 
 ROOT = Path(__file__).resolve().parents[2]
 SHOW = """

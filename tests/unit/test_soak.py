@@ -17,12 +17,12 @@ import soak  # noqa: E402
 
 
 def test_every_soak_test_belongs_to_a_part() -> None:
-    """A file that reads BALSAD_SOAK has a longer variant, which some part must run."""
+    """A file that has a variant for the full soak must be in some part."""
     # Exclude the tests of the test setup itself.
     long = [
         path.relative_to(ROOT)
         for path in sorted((ROOT / "tests").rglob("test_*.py"))
-        if "BALSAD_SOAK" in path.read_text()
+        if re.search(r"FULL_SOAK|\bsized\(.*full=|release=False", path.read_text())
         and path.name not in ("test_soak.py", "test_examples.py", "test_suite_rules.py")
     ]
     # A part that selects by marker runs only some tests of a file.

@@ -5,7 +5,6 @@ They are installed into a virtualenv of their own.
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 import sysconfig
@@ -20,7 +19,7 @@ import pytest
 from balsad.testing import Member
 from tests.kit.processes.servers import HeldPort, clean_environment
 
-pytestmark = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="installs web servers: BALSAD_SOAK=1")
+pytestmark = pytest.mark.soak
 
 SERVICES = Path(__file__).resolve().parents[2] / "kit" / "programs" / "services"
 CALLS = 40

@@ -6,7 +6,6 @@ Each tool has its own server of the same implementation, and runs the same comma
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,7 +15,8 @@ from tests.judges import find, judge
 from tests.kit.processes.running_server import wait_for
 from tests.kit.processes.servers import Member, Program, balsad, program, programs, start
 from tests.kit.processes.tool_pair import Printed, Tool, compare, ours_commands
-from tests.kit.processes.variants import long
+from tests.kit.processes.variants import long, soak
+from tests.kit.tiers import FULL_SOAK
 from tests.real import etcdctl_34
 
 pytestmark = [pytest.mark.real]
@@ -469,7 +469,7 @@ def run_lines(ours: Tool, theirs: Tool, lines: list[str]) -> None:
             compare(ours, theirs, line)
 
 
-@pytest.mark.parametrize("server", ["balsad", "3.5"] if os.environ.get("BALSAD_SOAK") else ["balsad"])
+@pytest.mark.parametrize("server", ["balsad", *soak("3.5")])
 @pytest.mark.parametrize("group", [long(name)[0] if name in ("formats", "maintenance") else name for name in GROUPS])
 def test_etcdctl_matches_3_5(group: str, server: str, tmp_path: Path) -> None:
     judge("3.5")
@@ -494,7 +494,7 @@ def test_commands_of_later_releases_match_3_7(tmp_path: Path) -> None:
 @pytest.mark.long
 def test_etcdctl_matches_3_4(group: str, tmp_path: Path) -> None:
     """In these lines 3.4 says the same as 3.5, which it stands for where that was not built."""
-    if find("3.5", "etcdctl") and not os.environ.get("BALSAD_SOAK"):
+    if find("3.5", "etcdctl") and not FULL_SOAK:
         pytest.skip("etcdctl 3.5 is there to compare with")
     with pair(balsad(), tmp_path) as servers:
         ours = Tool("ours", tmp_path, ours_commands(), servers[0].address)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import signal
 import socket
 import socketserver
@@ -23,6 +22,7 @@ from balsad.ctl.v2.app import Command
 from balsad.ctl.v2.tree import COMMANDS
 from tests.kit.processes.servers import Member, fetch, program, programs, start
 from tests.kit.processes.tool_pair import Printed, Tool, compare, ours_commands
+from tests.kit.processes.variants import soak_except
 from tests.kit.waiting import TIMEOUT_S, wait_until
 from tests.real import etcdctl_34, need_recent, real_etcdctl
 
@@ -339,7 +339,7 @@ def test_v2_reports_a_reset_connection_as_3_5_1_does(tools: tuple[Tool, Tool], l
     assert ours == theirs
 
 
-@pytest.mark.parametrize("name", programs() if os.environ.get("BALSAD_SOAK") else ["balsad"])
+@pytest.mark.parametrize("name", soak_except("balsad", programs(), release=False))
 @pytest.mark.long
 def test_v2_users_and_roles_on_either_server(name: str, tmp_path: Path) -> None:
     """etcdctl 3.4 and 3.5 print the same output for these commands."""

@@ -14,8 +14,8 @@ import pytest
 
 from tests.judges.kubernetes import PROGRAMS, storage_tests
 from tests.kit.processes.servers import Program, balsad, clean_environment, newest, start
+from tests.kit.tiers import FULL_SOAK, sized
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 FEW = {
     "storage": "^(TestCreate|TestGuaranteedUpdate|TestList|TestConsistentList|TestCompactRevision)$",
     "cacher": "^TestWatch$/^WatchCacheStallResume=true/^(Watch|WatchFromNonZero|DeleteTriggerWatch)$",
@@ -24,7 +24,7 @@ FEW = {
 }
 ENDED = re.compile(r"^\s*--- (PASS|FAIL|SKIP): (\S+)", re.MULTILINE)
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(3600 if SOAK else 900)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(sized(900, full=3600))]
 
 
 def server() -> Program:
@@ -37,7 +37,7 @@ def run(program: str, folder: Path, **environment: str) -> None:
     # Tests expect the name that `go test` gives the binary: it becomes the name of the field manager.
     _, package = PROGRAMS[program]
     command = [f"{Path(package).name}.test", "-test.v", "-test.timeout=55m"]
-    if not SOAK:
+    if not FULL_SOAK:
         command.append(f"-test.run={FEW[program]}")
     done = subprocess.run(
         command,

@@ -1,7 +1,6 @@
 """Custom objects fill the etcd of a real API server. With BALSAD_SOAK=1 there are 200,000 of them."""
 
 import json
-import os
 import ssl
 import subprocess
 import sys
@@ -18,9 +17,10 @@ from balsad.errors import NoSpaceError
 from tests.kit.balsadm import kubernetes
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.processes.servers import newest, start
+from tests.kit.tiers import sized
 from tests.kit.waiting import wait_until
 
-OBJECTS = 200_000 if os.environ.get("BALSAD_SOAK") else 5000
+OBJECTS = sized(5000, full=200_000)
 PEAK_MEMORY = (
     "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True);"
     "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"

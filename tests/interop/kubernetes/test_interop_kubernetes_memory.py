@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import subprocess
 import sys
 from pathlib import Path
@@ -24,13 +23,13 @@ from tests.kit.clients.v3 import V3, connect
 from tests.kit.clusters.clusters import Cluster, Seat
 from tests.kit.processes.cgroups import memory_group, peak_memory
 from tests.kit.processes.servers import Program, balsad
+from tests.kit.tiers import FULL_SOAK, sized
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
-LIMIT_MIB, SECRETS, PODS = (1024, 400, 30_000) if SOAK else (256, 100, 1000)
+LIMIT_MIB, SECRETS, PODS = sized((256, 100, 1000), full=(1024, 400, 30_000))
 
 
 def program() -> Program:
-    if not SOAK:
+    if not FULL_SOAK:
         return balsad()
     root = Path(__file__).parents[3]
     built = subprocess.check_output([sys.executable, "tools/compiled_build.py"], cwd=root, text=True)

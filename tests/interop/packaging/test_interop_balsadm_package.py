@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import subprocess
 import sys
@@ -70,7 +69,7 @@ def test_the_man_page_renders_without_warnings(wheel: Path) -> None:
     assert b"balsadm recover space --dry-run" in done.stdout
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="asks pip's index for all that it needs: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_a_fresh_environment_gets_all_dependencies(wheel: Path, tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     python = tmp_path / "venv" / "bin" / "python"

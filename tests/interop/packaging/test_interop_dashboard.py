@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import json
 import math
-import os
 import time
 from pathlib import Path
 from typing import Any
@@ -51,7 +50,7 @@ def has_data(prometheus: Prometheus, expression: str, **variables: str) -> bool:
     return any(math.isfinite(float(value)) for row in rows for _, value in row["values"])
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes half a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_each_panel_has_data_from_balsad_and_etcd(tmp_path: Path) -> None:
     metrics_file = tmp_path / "textfile" / "balsad.prom"
     metrics_file.parent.mkdir()

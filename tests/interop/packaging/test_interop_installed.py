@@ -6,7 +6,6 @@ index for what a build needs.
 
 from __future__ import annotations
 
-import os
 import shlex
 import shutil
 import subprocess
@@ -24,7 +23,7 @@ from tests.kit.processes.servers import Program, clean_environment, etcdutl, fin
 ROOT = Path(__file__).resolve().parents[3]
 
 pytestmark = [
-    pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes ten minutes: BALSAD_SOAK=1"),
+    pytest.mark.soak,
     pytest.mark.timeout(3600),
 ]
 

@@ -26,6 +26,7 @@ from typing import Final
 import pytest
 
 from tests.judges import cache
+from tests.kit.tiers import FULL_SOAK
 
 RELEASE: Final = "0.38.0"
 """Of the modules below k8s.io; Kubernetes 1.38.0 is made of them."""
@@ -46,7 +47,7 @@ def find(program: str) -> str | None:
 
 def storage_tests(program: str) -> str:
     """The path of a test program, or skip the test; the long tests build what is missing."""
-    if find(program) is None and os.environ.get("BALSAD_SOAK") and shutil.which("go"):
+    if find(program) is None and FULL_SOAK and shutil.which("go"):
         build()
     path = find(program)
     if path is None:

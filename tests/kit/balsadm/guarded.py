@@ -15,6 +15,7 @@ from balsad.balsadm.guard import state
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.checkers.healthy_voters import none_is_ended
 from tests.kit.hosts.recover_hosts import Hosts
+from tests.kit.tiers import FULL_SOAK
 from tests.kit.waiting import wait_until
 
 WAIT_S = 400.0
@@ -131,7 +132,7 @@ def guarded(
 ) -> Iterator[Guards]:
     """Guards that may do these actions, until the block ends. Long tests watch that none of them ends a voter."""
     guards = Guards(cluster, count, actions, networks, store)
-    with none_is_ended(cluster) if os.environ.get("BALSAD_SOAK") else nullcontext():
+    with none_is_ended(cluster) if FULL_SOAK else nullcontext():
         try:
             yield guards
         finally:

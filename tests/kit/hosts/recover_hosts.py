@@ -34,9 +34,10 @@ from tests.kit.processes.servers import (
     newest,
     real_34,
 )
+from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_for_success, wait_until
 
-KINDS = ["mixed"] + (["balsad", "3.4", "3.5", "3.6", "3.7"] if os.environ.get("BALSAD_SOAK") else [])
+KINDS = ["mixed", *soak("balsad", "3.4", "3.5", "3.6", "3.7", release=False)]
 READY_S = 120.0
 ANSWER_S = 60.0
 """The timeout of one call, long enough for a busy machine."""

@@ -4,7 +4,7 @@
                                  |-- fork --> member                 continues as `python -m balsad FLAGS`
                                  `-- exit status, through a pipe, when the member has exited
 
-The imports take half a second of CPU, and the tests start thousands of members. With BALSAD_SOAK=1 each member is
+The imports take half a second of CPU, and the tests start thousands of members. In the full soak each member is
 started normally.
 """
 
@@ -34,6 +34,7 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from tests.kit.processes import started
+from tests.kit.tiers import FULL_SOAK
 
 ROOT: Final = Path(__file__).resolve().parents[3]
 LOADED: Final = (
@@ -66,7 +67,7 @@ def launch(
     """
     out = out or log
     is_module = list(command[:2]) == [sys.executable, "-m"]
-    if not is_module or os.environ.get("BALSAD_SOAK") or not hasattr(os, "pidfd_open"):
+    if not is_module or FULL_SOAK or not hasattr(os, "pidfd_open"):
         command = [*(("ip", "netns", "exec", network) if network else ()), *command]
         return subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=out, stderr=log, env=environ, cwd=folder, start_new_session=True

@@ -30,6 +30,7 @@ from balsad.testing import ports
 from tests.judges import judge, release
 from tests.kit.clusters.settling import is_serving, wait_until_settled
 from tests.kit.processes.fork_server import launch, run
+from tests.kit.processes.variants import soak_except
 from tests.real import OLD, etcd_34, real_etcd, real_etcdctl, real_etcdutl, real_release
 
 # A busy machine may take so long.
@@ -70,12 +71,12 @@ def programs() -> list[str]:
     return ["balsad", "real"]
 
 
-def subjects() -> list[str]:
-    """For parametrize, where a server is tested alone: balsad, and with BALSAD_SOAK=1 the real etcd.
+def subjects() -> list[Any]:
+    """For parametrize, where a server is tested alone: balsad, and in the full soak the real etcd.
 
     The real one shows that the test expects what etcd does, which changes only with the test.
     """
-    return programs() if os.environ.get("BALSAD_SOAK") else ["balsad"]
+    return soak_except("balsad", programs(), release=False)
 
 
 def program(name: str) -> Program:

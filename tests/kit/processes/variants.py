@@ -1,21 +1,30 @@
-"""Variants of a test (seeds, releases, mixtures of members), of which `make test` runs some and CI all."""
+"""For parametrize: variants of a test (seeds, releases, mixtures of members) that run in different tiers.
 
-from __future__ import annotations
-
-from collections.abc import Iterable
-from typing import Any
+A variant that is a tuple holds the values of several arguments. tests/kit/tiers.py describes the marks.
+"""
 
 import pytest
 
 
-def long(*variants: Any) -> list[Any]:
-    """For parametrize: these variants, marked `long`. A tuple holds the values of several arguments."""
-    return [
-        pytest.param(*(variant if isinstance(variant, tuple) else (variant,)), marks=pytest.mark.long)
-        for variant in variants
-    ]
+def long(*variants):
+    """These variants, marked `long`."""
+    return _marked(pytest.mark.long, variants)
 
 
-def long_except(usual: Any, variants: Iterable[Any]) -> list[Any]:
-    """For parametrize: all variants, each but `usual` marked `long`."""
+def soak(*variants, release=True):
+    """These variants, marked `soak`."""
+    return _marked(pytest.mark.soak(release=release), variants)
+
+
+def long_except(usual, variants):
+    """All variants, each but `usual` marked `long`."""
     return [variant if variant == usual else long(variant)[0] for variant in variants]
+
+
+def soak_except(usual, variants, *, release=True):
+    """All variants, each but `usual` marked `soak`."""
+    return [variant if variant == usual else soak(variant, release=release)[0] for variant in variants]
+
+
+def _marked(mark, variants):
+    return [pytest.param(*(variant if isinstance(variant, tuple) else (variant,)), marks=mark) for variant in variants]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from pathlib import Path
 
 import pytest
@@ -42,7 +41,7 @@ def test_bench_measures_both_servers(tmp_path: Path, capsys: pytest.CaptureFixtu
 
 @pytest.mark.real
 @pytest.mark.long
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="builds the Go client; runs with BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("group", "figures"),
     [

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 import subprocess
 import sys
@@ -17,7 +16,7 @@ from balsad.testing import Member
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes half a minute: BALSAD_SOAK=1"),
+    pytest.mark.soak,
 ]
 
 

@@ -167,7 +167,7 @@ def test_tls_and_users_by_one_argument_each() -> None:
         Member(users={"app": "1234"})
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="starts a container: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_a_container_with_a_network_of_its_own_reaches_a_member(tmp_path: Path) -> None:
     if os.geteuid() != 0 or not all(map(shutil.which, ("podman", "runc", "slirp4netns"))):
         pytest.skip("needs root, podman, runc and slirp4netns")

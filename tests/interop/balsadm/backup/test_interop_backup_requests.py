@@ -1,7 +1,6 @@
 """The requests of an active guard and a standby to an S3 emulator. It prints the table of the backup reference."""
 
 import logging
-import os
 import sys
 import time
 from collections import Counter
@@ -15,7 +14,7 @@ from balsad.testing import Member
 from tests.kit.balsadm.backup_places import s3
 from tests.kit.balsadm.guard_process import running_guard
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="set BALSAD_SOAK=1")]
+pytestmark = [pytest.mark.slow, pytest.mark.soak]
 MEASURED_S = 240
 """Two of each guard's checks."""
 

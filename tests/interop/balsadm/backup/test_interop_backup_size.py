@@ -1,4 +1,4 @@
-"""A backup and restore test of 1,000,000 keys in real etcd, compared with plain `snapshot save`. BALSAD_SOAK=1."""
+"""A backup and restore test of 1,000,000 keys in real etcd, compared with plain `snapshot save`."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def resident_mib(pid: int) -> int:
 
 @pytest.mark.real
 @pytest.mark.timeout(1800)
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="a million keys: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 def test_a_million_keys_are_verified_in_bounded_memory(tmp_path: Path) -> None:
     # Half of each value does not get smaller when it is compressed.
     write_db(

@@ -1,4 +1,4 @@
-"""balsadm on a database of several GiB: each command stays within its memory bound. BALSAD_SOAK=1.
+"""balsadm on a database of several GiB: each command stays within its memory bound.
 
 BALSAD_SIZE_GIB (8) is the size of the database; four times as much disk space is needed. `recover member` gets a
 third of that size, because it needs nine copies. With `-s`, each command prints its duration, CPU time and peak
@@ -34,7 +34,7 @@ pytestmark = [
     pytest.mark.real,
     pytest.mark.long,
     pytest.mark.timeout(7200),
-    pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="gigabytes of data: BALSAD_SOAK=1"),
+    pytest.mark.soak(release=False),
 ]
 
 PODS = int(float(os.environ.get("BALSAD_SIZE_GIB", "8")) * kubeload.PODS_PER_GIB)

@@ -1,8 +1,7 @@
-"""A million changes after the last full backup are restored in under a minute of CPU time. BALSAD_SOAK=1."""
+"""A million changes after the last full backup are restored in under a minute of CPU time."""
 
 from __future__ import annotations
 
-import os
 import resource
 import subprocess
 import sys
@@ -21,7 +20,7 @@ from balsad.client.messages import Event, KeyValue, WatchResponse
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 
-pytestmark = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+pytestmark = pytest.mark.soak(release=False)
 CHANGES = 1_000_000
 AT_ONCE = 20_000
 

@@ -33,15 +33,15 @@ from tests.kit.certs.certificate_kinds import authority, issue
 from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.processes.servers import HeldPort, Program, balsad, start
 from tests.kit.programs.written import Write, check_keys, writing, written
+from tests.kit.tiers import FULL_SOAK, sized
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
-ROUNDS = int(os.environ.get("BALSAD_ROUNDS", 20 if SOAK else 1))
-RATES = (500, 2000) if SOAK else (200,)
-RELEASES = (*LINES, "balsad") if SOAK else ("balsad",)
-MOMENTS = 5 if SOAK else 2
+ROUNDS = int(os.environ.get("BALSAD_ROUNDS", sized(1, full=20)))
+RATES = sized((200,), full=(500, 2000))
+RELEASES = sized(("balsad",), full=(*LINES, "balsad"))
+MOMENTS = sized(2, full=5)
 LOST_S = {"folder": 1.0, "sftp": 1.0, "s3": 5.0}
 CASES = [(release, rate, "folder") for release in RELEASES for rate in RATES]
-CASES += [("3.7", 500, "sftp"), ("3.7", 500, "s3")] if SOAK else []
+CASES += sized([], full=[("3.7", 500, "sftp"), ("3.7", 500, "s3")])
 PASSWORD = "root:secret"
 
 
@@ -161,7 +161,7 @@ def check(
     last = max((ended - write.at for write in writes if write.revision > revision), default=0.0)
     print(f"{len(writes)} acknowledged, revision {revision}, lost: the last {last:.2f} s")
     assert revision >= stored
-    assert not (SOAK and lost), f"{len(lost)} lost, the first {ended - lost[0].at:.2f} s before the end"
+    assert not (FULL_SOAK and lost), f"{len(lost)} lost, the first {ended - lost[0].at:.2f} s before the end"
     check_keys(data, writes, revision)
 
     # The original cluster's disks still exist, so compare its hash at that revision with the restored one.

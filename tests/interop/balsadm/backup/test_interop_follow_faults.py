@@ -1,6 +1,6 @@
 """Two archivers under faults: killed, frozen, cut off from the target, with members replaced, compacted or frozen.
 
-The final backup has no unreported gap and equals the cluster. BALSAD_SOAK=1.
+The final backup has no unreported gap and equals the cluster.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.processes.servers import Program, balsad, clean_environment
 from tests.kit.programs.written import Write, check_keys, writing, written
 
-pytestmark = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+pytestmark = pytest.mark.soak
 RELEASES = (*LINES, "balsad")
 
 

@@ -29,7 +29,7 @@ EVERY = "9m"
 
 @pytest.mark.slow
 @pytest.mark.timeout(SECONDS + 1800)
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes an hour: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 def test_any_point_in_an_hour_is_restorable(tmp_path: Path) -> None:
     seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
     print(f"SEED={seed}")

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
 from tests.judges import judge
 from tests.kit.processes import sandbox
+from tests.kit.processes.variants import soak_except
 from tests.real import etcd_34
 
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(900)]
 RELEASES = ("3.4", "3.5", "3.6", "3.7", "balsad")
 
 
-def releases(default: str) -> tuple[str, ...]:
-    return RELEASES if os.environ.get("BALSAD_SOAK") else (default,)
+def releases(usual: str) -> list:
+    return soak_except(usual, RELEASES, release=False)
 
 
 def run(scenario: str, release: str, directory: Path) -> None:

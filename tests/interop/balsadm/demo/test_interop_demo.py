@@ -1,7 +1,6 @@
 """`balsadm demo`: every scenario is repaired by the command that it prints."""
 
 import json
-import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,6 +10,7 @@ from balsad.balsadm.demo.directory import DemoDirectory
 from tests import judges
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.demo import BIN, running_demo
+from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_until
 
 SCENARIOS = ("deleted-keys", "lost-member", "full-database", "lost-majority")
@@ -18,7 +18,7 @@ SCENARIOS = ("deleted-keys", "lost-member", "full-database", "lost-majority")
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.parametrize("server", ["balsad", "3.7"] if os.environ.get("BALSAD_SOAK") else ["balsad"])
+@pytest.mark.parametrize("server", ["balsad", *soak("3.7")])
 def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, server):
     command = (
         ["make", "-s", "demo"] if server == "balsad" else [BIN / "balsadm", "demo", "--etcd", judges.judge(server)]
@@ -52,7 +52,7 @@ def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, serve
 
 @pytest.mark.slow
 @pytest.mark.long
-@pytest.mark.parametrize("server", ["balsad", "3.7"] if os.environ.get("BALSAD_SOAK") else ["balsad"])
+@pytest.mark.parametrize("server", ["balsad", *soak("3.7")])
 def test_losing_the_leader_returns_after_the_election(tmp_path, monkeypatch, server):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     flags = [] if server == "balsad" else ["--etcd", judges.judge(server)]

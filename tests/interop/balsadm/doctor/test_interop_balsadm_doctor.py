@@ -19,6 +19,7 @@ from tests.kit.clusters.clusters import cluster
 from tests.kit.fakes.clock_skew import wrong_clock
 from tests.kit.hosts.recover_hosts import KINDS, Hosts, operated
 from tests.kit.processes.servers import HeldPort, Ports, balsad, newest, start
+from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_for_success, wait_until
 from tests.real import real_etcdctl
 
@@ -109,7 +110,7 @@ def openssl(folder: Path, command: str) -> None:
     subprocess.run(["sh", "-ec", command], cwd=folder, check=True, capture_output=True)
 
 
-@pytest.mark.parametrize("program", ["balsad", "3.7"] if os.environ.get("BALSAD_SOAK") else ["balsad"])
+@pytest.mark.parametrize("program", ["balsad", *soak("3.7")])
 def test_certificate_problems_are_found_and_their_remedies_fix_them(
     program: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -278,7 +279,7 @@ def test_a_leader_without_a_quorum_does_not_count_as_leader(
         assert "no-leader" in [finding["id"] for finding in status.json["findings"]]
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
 def test_authentication_fails_without_a_quorum(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Members reveal nothing without authentication: report that, not a missing user name."""

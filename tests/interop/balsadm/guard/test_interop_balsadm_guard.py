@@ -1,7 +1,6 @@
 """A running guard beside one member: restarts, reloads, `backup follow`, and upgrades of the package."""
 
 import io
-import os
 import shutil
 import subprocess
 import sys
@@ -170,7 +169,7 @@ def test_a_guard_restarts_itself_after_an_upgrade(config, tmp_path):
         guard.wait_for_checks()
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize("actions", ["", 'member = "always"'], ids=["alerts", "actions"])
 @pytest.mark.parametrize("release", ["ce9d24df", "98a4ed6d"])
 def test_a_guard_of_an_earlier_release_survives_an_upgrade(release, actions, hook, tmp_path, monkeypatch):

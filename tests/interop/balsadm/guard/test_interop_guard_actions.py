@@ -111,7 +111,7 @@ def test_a_stopped_member_is_left_alone_and_a_hung_one_is_replaced(
         guards.wait_for("member m2 done")
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize(
     ("number", "alone"), [(signal.SIGTERM, False), (signal.SIGKILL, False), (signal.SIGKILL, True)]
 )
@@ -159,7 +159,7 @@ class Sizes:
         self.thread.join(60)
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
 def test_the_guard_compacts_and_defragments(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Compaction, then defragmentation: a member at a time, and the leader last, after another one leads."""
@@ -181,7 +181,7 @@ def test_the_guard_compacts_and_defragments(kind: str, tmp_path: Path, monkeypat
         assert len(cluster.hashes()) == 1
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_an_unexpected_failure_stops_the_action_and_suspends_later_ones(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -205,7 +205,7 @@ def test_an_unexpected_failure_stops_the_action_and_suspends_later_ones(
         assert load.acknowledged <= keys_of(cluster)
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.skipif(not Path("/lib/systemd/systemd").exists(), reason="systemd is not installed")
 @pytest.mark.parametrize("cluster", ["pg", "kube"])
 def test_hosts_with_units_and_with_static_pods(cluster: str, tmp_path: Path) -> None:
@@ -213,7 +213,7 @@ def test_hosts_with_units_and_with_static_pods(cluster: str, tmp_path: Path) -> 
     run(cluster, tmp_path, 1500.0, body="tests.interop.balsadm.guard.scenario_guard_hosts")
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
 def test_guards_on_three_hosts_among_faults(kind: str, tmp_path: Path) -> None:
     """A split network, slow and full disks, a full target, a guard that is given up, a repair by hand."""
@@ -235,7 +235,7 @@ def takes_writes(cluster: Hosts) -> bool:
     return True
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
 def test_two_guards_through_two_bad_weeks(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     flags = ("--quota-backend-bytes=8000000",)

@@ -19,7 +19,7 @@ from tests.kit.waiting import wait_until
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1"),
+    pytest.mark.soak,
 ]
 QUIET_S = float(os.environ.get("BALSAD_QUIET_S", 3600))
 WRITE_PAUSE_S = 0.15
@@ -61,6 +61,7 @@ def assert_rules_are_quiet(prometheus):
         assert rule["state"] == "inactive" or rule["duration"] < QUIET_S, rule
 
 
+@pytest.mark.soak(release=False)
 @pytest.mark.timeout(QUIET_S + 900)
 def test_a_healthy_cluster_under_load_gives_no_alert(tmp_path, monkeypatch, target):
     """The guard has its real intervals, and a real Prometheus evaluates the shipped rules."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import ssl
 import time
 from pathlib import Path
@@ -57,7 +56,7 @@ class TlsHosts(Hosts):
         return Client([host.client_url for host in hosts or self.hosts], loop=loop or self.loop, tls=tls)
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
 def test_an_expired_certificate_gives_an_alert_instead_of_a_replacement(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -1,4 +1,4 @@
-"""History of a large store: 200,000 keys with 1,000,000 versions, on a real etcd and from its file. BALSAD_SOAK=1."""
+"""History of a large store: 200,000 keys with 1,000,000 versions, on a real etcd and from its file."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def cpu_seconds(pid: int) -> float:
 
 @pytest.mark.real
 @pytest.mark.timeout(1800)
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="a million versions: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 def test_the_history_of_a_key_does_not_scan_other_keys(tmp_path: Path) -> None:
     chosen = 4242
     write_db(tmp_path / "big.db", changes(chosen))

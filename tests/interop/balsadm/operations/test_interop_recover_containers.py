@@ -18,7 +18,7 @@ from tests.kit.processes.servers import HeldPort
 from tests.real import real_etcd
 
 pytestmark = [
-    pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a minute: BALSAD_SOAK=1"),
+    pytest.mark.soak,
     pytest.mark.skipif(os.geteuid() != 0, reason="needs root"),
     pytest.mark.skipif(not (shutil.which("podman") and shutil.which("runc")), reason="needs podman and runc"),
 ]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import os
 import shutil
 import subprocess
 import sys
@@ -36,7 +35,7 @@ def no_space(cluster: Hosts) -> list[str]:
     return ["space"]
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("disaster", [member_lost, quorum_lost, no_space])
 def test_a_repair_killed_in_every_step_resumes(

@@ -22,10 +22,8 @@ from tests.kit.clients.recover_load import Load, keys_of
 from tests.kit.hosts.recover_hosts import ANSWER_S, KINDS, Host, Hosts, operated
 from tests.kit.waiting import wait_until
 
-soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
 
-
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, kind, monkeypatch) as cluster:
@@ -120,7 +118,7 @@ def test_the_alarm_of_a_corrupt_member_is_cleared(tmp_path: Path, monkeypatch: p
         assert len(cluster.hashes()) == 1
 
 
-@soak
+@pytest.mark.soak
 def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A repair may be resumed hours after its plan was made."""
     with operated(tmp_path, "mixed", monkeypatch) as cluster:
@@ -169,7 +167,7 @@ async def enable_authentication(cluster: Hosts) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("source", ["snapshot", pytest.param("log", marks=soak)])
+@pytest.mark.parametrize("source", ["snapshot", pytest.param("log", marks=pytest.mark.soak)])
 def test_the_leader_sends_the_data_and_no_backup_is_taken(
     kind: str, source: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -225,7 +223,7 @@ def test_a_member_of_an_idle_cluster_is_seen_to_catch_up_after_a_snapshot(
         cluster.loop.run(client.close())
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["3.6", "3.7"])
 def test_a_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_published_urls(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -249,7 +247,7 @@ def test_a_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_p
         assert (len(keys_of(cluster)), len(cluster.hashes())) == (5200, 1)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", ["3.6", "3.7"])
 def test_a_started_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_published_urls(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -270,7 +268,7 @@ def test_a_started_member_of_an_idle_cluster_serves_although_its_snapshot_contai
         assert (len(keys_of(cluster)), len(cluster.hashes())) == (5200, 1)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", KINDS)
 def test_another_member_supplies_the_data_if_the_leader_dies_during_the_transfer(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
@@ -13,7 +12,7 @@ from tests.kit.clients.recover_load import keys_of
 from tests.kit.hosts.recover_hosts import operated
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes half a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_an_excluded_member_does_not_serve_stale_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "3.7", monkeypatch) as cluster:
         for number in range(20):

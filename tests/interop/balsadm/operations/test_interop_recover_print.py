@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import shutil
 import subprocess
@@ -24,7 +23,7 @@ def carry(folder: Path, hosts: Sequence[Host]) -> None:
             subprocess.run(["sh", folder / f"{host.name}.sh", verb], check=True, capture_output=True)
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_printed_repair_scripts_work_when_run_manually(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "3.7", monkeypatch) as cluster:
         for number in range(20):

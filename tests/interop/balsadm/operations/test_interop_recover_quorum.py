@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 from pathlib import Path
 
@@ -15,10 +14,10 @@ from tests.kit.balsadm.following import follow_command
 from tests.kit.clients.recover_load import Load, keys_by_force, keys_of
 from tests.kit.hosts.recover_hosts import KINDS, Hosts, operated
 from tests.kit.processes.running_server import wait_for
+from tests.kit.tiers import FULL_SOAK, sized
 from tests.kit.waiting import wait_until
 
-IS_LONG = bool(os.environ.get("BALSAD_SOAK"))
-ROUNDS = 20 if IS_LONG else 1
+ROUNDS = sized(1, full=20)
 
 
 def wait_until_members_are_stored(cluster: Hosts) -> None:
@@ -60,7 +59,7 @@ def test_recovering_a_lost_quorum_loses_no_acknowledged_write(
             assert done.json["result"]["revision"] > 1_000_000_000
             assert acknowledged <= keys_of(cluster)
             assert len(cluster.hashes()) == 1
-            if IS_LONG:
+            if FULL_SOAK:
                 dropped += len(acknowledged - keys_by_force(Path(done.json["result"]["path"]) / "copy"))
         print(f"{kind}: of {len(acknowledged)} writes --force-new-cluster would have dropped {dropped}")
         watching.wait_for(ROUNDS * 1_000_000_000)
@@ -121,7 +120,7 @@ def test_a_whole_cluster_is_restored_from_a_backup(kind: str, tmp_path: Path, mo
         assert len(cluster.hashes()) == 1
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes half a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_whole_cluster_is_restored_to_a_point_in_time(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -191,7 +190,7 @@ def test_a_cluster_that_restarted_empty_is_recognized_by_its_members(
         assert done.json["result"]["cluster_id"] in cluster.config.read_text()
 
 
-@pytest.mark.skipif(not IS_LONG, reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_a_source_with_a_corrupt_db_is_rebuilt_from_its_wal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "balsad", monkeypatch, size=1) as cluster:
         cluster.put("load/key", "kept")
@@ -206,7 +205,7 @@ def test_a_source_with_a_corrupt_db_is_rebuilt_from_its_wal(tmp_path: Path, monk
         assert keys_of(cluster) == {b"load/key"}
 
 
-@pytest.mark.skipif(not IS_LONG, reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_the_operator_must_choose_among_members_with_different_keys(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -91,7 +90,7 @@ def test_a_host_under_another_repair_is_refused(cluster: Hosts) -> None:
     assert (done.code, lock.is_symlink()) == (0, False), done.error + cluster.logs()
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_a_cluster_with_auth_enabled_requires_credentials(cluster: Hosts, tmp_path: Path) -> None:
     """A cluster whose health cannot be checked without credentials is not rebuilt."""
 
@@ -139,7 +138,7 @@ def test_an_unrestorable_backup_is_refused(cluster: Hosts, tmp_path: Path) -> No
     cluster.wait()
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_a_second_repair_is_refused_until_the_first_has_ended(cluster: Hosts) -> None:
     """A failed step exits with code 4; `recover resume` continues from there."""
     host = cluster[0]
@@ -161,7 +160,7 @@ def test_a_second_repair_is_refused_until_the_first_has_ended(cluster: Hosts) ->
     cluster.wait()
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a while: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_a_misspelled_argument_is_a_usage_error(cluster: Hosts, tmp_path: Path) -> None:
     cluster[0].kill()
 

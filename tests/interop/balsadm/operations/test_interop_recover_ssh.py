@@ -23,7 +23,7 @@ COMMANDS = {"stop": "true", "start": "true"}
 """Nothing but the test runs these members."""
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_hosts_are_repaired_over_ssh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     keys = tmp_path / "ssh"
     keys.mkdir()

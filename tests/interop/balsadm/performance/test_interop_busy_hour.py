@@ -1,6 +1,5 @@
 """A busy, healthy cluster is never short of a resource, in the guard's samples or in `doctor`."""
 
-import os
 import subprocess
 import sys
 import time
@@ -17,7 +16,7 @@ from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import balsad, newest
 
 pytestmark = [
-    pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes an hour: set BALSAD_SOAK=1"),
+    pytest.mark.soak(release=False),
     pytest.mark.timeout(4500),
 ]
 DURATION_S = 3600

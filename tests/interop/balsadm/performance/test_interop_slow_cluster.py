@@ -8,21 +8,26 @@ from tests.interop.balsadm.performance.scenario_slow_cluster import CAUSES
 from tests.judges import judge
 from tests.kit.processes import sandbox
 from tests.kit.processes.slow_disk import delaying_command
+from tests.kit.processes.variants import soak
 
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(1500)]
-PLANTED = {"3.7": ("disk-slow", "heavy-writer"), "balsad": ("disk-stalled",)}
-if os.environ.get("BALSAD_SOAK"):
-    PLANTED = dict.fromkeys(("3.5", "3.7", "balsad"), (*CAUSES, "none"))
+ALL = ",".join((*CAUSES, "none"))
+PLANTED = [
+    ("3.7", "disk-slow,heavy-writer"),
+    ("balsad", "disk-stalled"),
+    *soak(("3.5", ALL)),
+    *soak(("3.7", ALL), ("balsad", ALL), release=False),
+]
 
 
-@pytest.mark.parametrize("release", PLANTED)
-def test_each_planted_cause_is_named_now_and_afterwards(release, tmp_path):
+@pytest.mark.parametrize(("release", "causes"), PLANTED)
+def test_each_planted_cause_is_named_now_and_afterwards(release, causes, tmp_path):
     delaying_command(0)  # skips without strace
     if release != "balsad":
         judge(release)
     seed = os.environ.get("BALSAD_SEED", "1")
     sandbox.run(
-        f"{release}:{seed}:{','.join(PLANTED[release])}",
+        f"{release}:{seed}:{causes}",
         tmp_path,
         1400,
         "tests.interop.balsadm.performance.scenario_slow_cluster",

@@ -1,9 +1,8 @@
-"""The web UI with 1,000,000 keys, in a real browser, on balsad and on real etcd. BALSAD_SOAK=1."""
+"""The web UI with 1,000,000 keys, in a real browser, on balsad and on real etcd."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -19,7 +18,7 @@ KEYS = 1_000_000
 AT_ONCE = 128
 
 pytestmark = [
-    pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="a million keys: BALSAD_SOAK=1"),
+    pytest.mark.soak(release=False),
     pytest.mark.skipif(not CHROMIUM, reason="no Chromium: apt-get install chromium"),
 ]
 

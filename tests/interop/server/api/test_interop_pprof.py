@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import gzip
-import os
 import shutil
 import socket
 import subprocess
@@ -17,6 +16,7 @@ import pytest
 from balsad.base.wire import read_uvarint
 from tests.kit.clients.v3 import V3
 from tests.kit.processes.servers import balsad, fetch, program, start, subjects
+from tests.kit.tiers import FULL_SOAK
 from tests.kit.waiting import wait_until
 
 FILES = ("goroutine", "heap", "allocs", "threadcreate", "block", "mutex", "profile?seconds=1")
@@ -71,7 +71,7 @@ def test_a_profile_shows_busy_code_and_does_not_block_requests(tmp_path: Path) -
             # On a busy machine a profile may contain no sample of the member.
             profile = wait_until(lambda: "balsad.main.serve" in _strings(body := _fetch_until(200, f"{url}1")) and body)
         assert {"samples", "cpu"} <= set(_strings(profile))
-        if os.environ.get("BALSAD_SOAK") and shutil.which("go") is not None:
+        if FULL_SOAK and shutil.which("go") is not None:
             path = tmp_path / "profile"
             path.write_bytes(profile)
             top = subprocess.run(["go", "tool", "pprof", "-top", path], capture_output=True, text=True, check=True)

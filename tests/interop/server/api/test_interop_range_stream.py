@@ -21,6 +21,7 @@ from tests.kit.clients.auth_calls import AuthCalls
 from tests.kit.clients.auth_calls import connect as connect_users
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.processes.servers import Member, balsad, newest, start
+from tests.kit.tiers import sized
 
 RANGE = {"key": b"k", "range_end": b"l"}
 KEYS = 25
@@ -199,7 +200,7 @@ def anonymous_kb(member: Member) -> int:
 @pytest.mark.long
 def test_memory_stays_flat_however_large_the_range(tmp_path: Path) -> None:
     """After a restart no value is in memory: 100 MB are read from the file. BALSAD_SOAK: 100,000 objects of 2 kB."""
-    count, size = (100_000, 2000) if os.environ.get("BALSAD_SOAK") else (5000, 20_000)
+    count, size = sized((5000, 20_000), full=(100_000, 2000))
     with start(balsad(), tmp_path / "data") as member, connect(member.address) as client:
         for first in range(0, count, 50):
             puts = [rpc.PutRequest(key=b"k%06d" % (first + at), value=os.urandom(size)) for at in range(50)]

@@ -11,10 +11,10 @@ import pytest
 from tests.kit.differential.members import corruption_checks, members_of
 from tests.kit.differential.run import Run
 from tests.kit.processes.variants import long_except
+from tests.kit.tiers import sized
 
 pytestmark = pytest.mark.slow
 
-IS_SOAK = bool(os.environ.get("BALSAD_SOAK"))
 MIXED, ALONE = "etcd-balsad-etcd", "balsad-balsad-balsad"
 CLUSTERS = [("3.5", MIXED), ("3.6", MIXED), ("3.7", MIXED), ("3.5", ALONE)]
 
@@ -22,13 +22,13 @@ CLUSTERS = [("3.5", MIXED), ("3.6", MIXED), ("3.7", MIXED), ("3.5", ALONE)]
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize(("line", "kinds"), long_except(CLUSTERS[0], CLUSTERS))
 def test_members_apply_random_requests_alike(line, kinds, tmp_path):
-    seed = int(os.environ.get("BALSAD_SEED") or (random.SystemRandom().randrange(10**9) if IS_SOAK else 1))
+    seed = int(os.environ.get("BALSAD_SEED") or (sized(1, full=random.SystemRandom().randrange(10**9))))
     print(f"BALSAD_SEED={seed}")
     flags = (*corruption_checks(line), "--snapshot-count=2000")
     with members_of(tmp_path, line, tuple(kinds.split("-")), *flags) as members:
-        run = Run(members, line, seed, batch_size=1000 if IS_SOAK else 100)
+        run = Run(members, line, seed, batch_size=sized(100, full=1000))
         try:
-            run.run(100_000 if IS_SOAK else 1000)
+            run.run(sized(1000, full=100_000))
         finally:
             print(dict(run.counts.most_common()))
     assert all(run.counts[name] for name in ("KV/Put", "KV/Txn", "KV/Compact", "events", "alarms", "restarts"))

@@ -3,8 +3,6 @@
 Each breaks a cluster of etcd alone, and leaves a mixed cluster intact when it is sent through a balsad member.
 """
 
-import os
-
 import pytest
 
 from balsad.server.proto import rpc_pb2 as rpc
@@ -114,10 +112,9 @@ BUGS = [
     (put_after_restart_between_alarms, ("3.5",), has_diverged, "DATA_LOSS"),
     (compact_to_zero, ("3.5", "3.6", "3.7"), has_alarm, None),
 ]
-soak = pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="tests etcd alone: BALSAD_SOAK=1")
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize(("provoke", "line", "is_broken"), [(bug[0], line, bug[2]) for bug in BUGS for line in bug[1]])
 def test_etcd_alone_is_broken(provoke, line, is_broken, tmp_path):
     flags = corruption_checks(line) if is_broken is has_alarm else ()
@@ -127,7 +124,7 @@ def test_etcd_alone_is_broken(provoke, line, is_broken, tmp_path):
         wait_until(lambda: is_broken(members), is_broken.__name__)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("line", ["3.5", "3.6", "3.7"])
 def test_the_hash_of_etcd_without_keys_changes_during_a_compaction(line, tmp_path):
     prefix = "--experimental-" if line == "3.5" else "--"
@@ -141,7 +138,7 @@ def test_the_hash_of_etcd_without_keys_changes_during_a_compaction(line, tmp_pat
         wait_until(lambda: members.call("etcd0", "Maintenance/HashKV", rpc.HashKVRequest()).hash != first.hash)
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("line", ["3.5", "3.6", "3.7"])
 def test_etcd_has_two_hashes_for_the_revision_that_deleted_the_last_key(line, tmp_path):
     with members_of(tmp_path, line, ("etcd",)) as members:

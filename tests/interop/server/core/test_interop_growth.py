@@ -20,12 +20,12 @@ from tests.kit.clusters.clusters import ADDED_AT_ONCE, cluster
 from tests.kit.fakes import wire
 from tests.kit.processes.proxies import start_proxy
 from tests.kit.processes.servers import balsad, fetch, start
+from tests.kit.tiers import sized
 
 pytestmark = pytest.mark.slow
 
-IS_SOAK = bool(os.environ.get("BALSAD_SOAK"))
-ROUNDS, ROUND_S = (120, 30.0) if IS_SOAK else (8, 0.0)
-GROWTH_MAX = {"MiB": 4, "descriptors": 15 if IS_SOAK else 50, "threads": 2, "series": 40}
+ROUNDS, ROUND_S = sized((8, 0.0), full=(120, 30.0))
+GROWTH_MAX = {"MiB": 4, "descriptors": sized(50, full=15), "threads": 2, "series": 40}
 """From the third quarter of the rounds to the last. A label's first use adds a histogram, with up to 25 series.
 
 The idle connections between members come and go, which evens out only over many rounds.
@@ -163,7 +163,7 @@ def test_members_guard_and_proxy_do_not_grow_under_churn(tmp_path, monkeypatch):
         quarter = ROUNDS // 4
         grown = {}
         # The guard loads its checks over the first minutes, so only the long form judges it.
-        for name in samples if IS_SOAK else samples.keys() - {"guard"}:
+        for name in sized(samples.keys() - {"guard"}, full=samples):
             for unit, limit in GROWTH_MAX.items():
                 values = [sample[unit] for sample in samples[name]]
                 earlier, later = values[-2 * quarter : -quarter], values[-quarter:]
@@ -172,7 +172,7 @@ def test_members_guard_and_proxy_do_not_grow_under_churn(tmp_path, monkeypatch):
         assert grown == {}
 
 
-@pytest.mark.skipif(not IS_SOAK, reason="takes a quarter of an hour: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 @pytest.mark.timeout(7200)
 def test_a_million_ended_watches_take_no_more_memory_than_the_first_50_000(tmp_path):
     """Each watch has its own stream, and each tenth a new connection. 500 are open at a time."""

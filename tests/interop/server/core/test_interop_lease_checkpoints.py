@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 import time
 from pathlib import Path
@@ -112,7 +111,7 @@ def test_the_feature_gate_enables_checkpoints(tmp_path: Path) -> None:
         assert left(again.etcdctl("lease", "timetolive", lease)) <= TTL - PASSED_S + EXTENSION_S
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes five minutes: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 @pytest.mark.timeout(900)
 def test_balsad_uses_the_checkpoints_of_an_etcd_leader(tmp_path: Path) -> None:
     """A real etcd records every five minutes."""

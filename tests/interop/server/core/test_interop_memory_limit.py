@@ -1,4 +1,4 @@
-"""Members with a database of four times their memory limit, which a real cgroup enforces. BALSAD_SOAK=1.
+"""Members with a database of four times their memory limit, which a real cgroup enforces.
 
 BALSAD_SIZE_GIB (8) is the size of the database; twice as much disk space is needed. BALSAD_SIZE_RATE (1000)
 is the number of updates per second; a new member catches up only if the machine has CPU time to spare at that rate.
@@ -90,7 +90,7 @@ def hashes(members: Cluster) -> set[tuple[int, int]]:
 @pytest.mark.real
 @pytest.mark.long
 @pytest.mark.timeout(7200)
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="gigabytes of data: BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 def test_member_is_filled_killed_and_copied_within_its_memory_limit(tmp_path: Path) -> None:
     program = kubeload.build(tmp_path)
     with (

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import pytest
 
 from tests.kit.clusters.clusters import READY_S, cluster
 from tests.kit.processes.servers import balsad, fetch, newest
+from tests.kit.processes.variants import soak
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
-JOINERS = ["balsad", "3.6"] if os.environ.get("BALSAD_SOAK") else ["balsad"]
+JOINERS = ["balsad", *soak("3.6")]
 
 
 @pytest.mark.slow

@@ -5,7 +5,6 @@ Covers joins, leadership, kills, replacement, and rolling upgrades and downgrade
 
 from __future__ import annotations
 
-import os
 import re
 from pathlib import Path
 
@@ -14,10 +13,11 @@ import pytest
 from tests.judges import judge
 from tests.kit.clusters.clusters import ADDED_AT_ONCE, Cluster, Load, cluster
 from tests.kit.processes.servers import Program, balsad, fetch, newest, run_tool
+from tests.kit.processes.variants import soak, soak_except
+from tests.kit.tiers import FULL_SOAK, sized
 
 pytestmark = pytest.mark.real
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 LINES = ("3.5", "3.6", "3.7")
 RUIN = ("panic", '"level":"fatal"', "Traceback")
 
@@ -58,7 +58,7 @@ def versions(members: Cluster) -> set[str]:
     return {str(member.get("/version")["etcdcluster"]) for member in members.members.values()}
 
 
-@pytest.mark.parametrize("line", LINES if SOAK else LINES[-1:])
+@pytest.mark.parametrize("line", soak_except(LINES[-1], LINES))
 def test_balsad_and_etcd_join_lead_and_are_replaced_by_snapshots(tmp_path: Path, line: str) -> None:
     """A leader of each kind sends its db to a joining member of the other, under load, after a kill -9."""
     mine, theirs = with_flags(ours(line)), with_flags(newest(line))
@@ -69,7 +69,7 @@ def test_balsad_and_etcd_join_lead_and_are_replaced_by_snapshots(tmp_path: Path,
             members.until("writes for several snapshots", lambda: load.acknowledged > 200)
             replace_by_snapshot(members, "m1", "m3", theirs)
             replace_by_snapshot(members, "m2", "m1", mine)
-            if SOAK:
+            if FULL_SOAK:
                 for name, program in (("m3", mine), ("m2", theirs), ("m1", theirs), ("m3", theirs), ("m2", mine)):
                     replace_by_snapshot(members, "m1" if name != "m1" else "m2", name, program)
         for name in members.members:
@@ -80,10 +80,10 @@ def test_balsad_and_etcd_join_lead_and_are_replaced_by_snapshots(tmp_path: Path,
 KINDS = {"o": ours, "r": newest}
 
 
-@pytest.mark.parametrize("kinds", ["orr", "oro", "ooo"] if SOAK else ["orr"])
+@pytest.mark.parametrize("kinds", ["orr", *soak("oro", "ooo")])
 @pytest.mark.long
 def test_a_cluster_rolls_up_and_down_by_etcds_own_downgrade(tmp_path: Path, kinds: str) -> None:
-    lines = LINES if SOAK else LINES[:2]
+    lines = sized(LINES[:2], full=LINES)
 
     def program(name: str, line: str) -> Program:
         return KINDS[kinds[int(name[1]) - 1]](line)

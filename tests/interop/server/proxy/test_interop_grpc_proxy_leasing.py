@@ -168,7 +168,7 @@ class _Key:
         return int(value) >= floor if value is not None else not all(self.is_there[floor:])
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_no_read_is_older_than_an_acknowledged_write(tmp_path: Path) -> None:
     """Writers and readers at proxies of all kinds, while members are killed and come back."""
     programs = {"one": balsad(), "two": balsad(), "3.7": newest("3.7"), "3.5": newest("3.5")}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import queue
 import random
 import re
@@ -234,7 +233,7 @@ def _without_ids(text: str) -> str:
     return re.sub(r'"(cluster_id|member_id|raft_term|Revision|revision)":\d+,?', "", text)
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes half a minute: BALSAD_SOAK=1")
+@pytest.mark.soak
 def test_watches_fail_over_between_members_without_loss_or_duplicates(tmp_path: Path) -> None:
     """Each member is killed and restarted during writes through the proxy: no event is lost or duplicated."""
     with cluster(tmp_path, {name: balsad() for name in ("m1", "m2", "m3")}) as members:

@@ -9,7 +9,6 @@ acknowledged write, and the same data.
 from __future__ import annotations
 
 import asyncio
-import os
 import random
 from collections import deque
 from collections.abc import Callable
@@ -30,12 +29,12 @@ from tests.kit.clusters.server_kit import Running, config_of, new_call
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.memory_disk import Inode, PowerCut
 from tests.kit.processes.servers import real, start
+from tests.kit.tiers import sized
 from tests.property.test_property_wal_power_cut import open_by_hand
 
 pytestmark = [pytest.mark.real]
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
-SEEDS = range(300 if SOAK else 6)
+SEEDS = range(sized(6, full=300))
 CLIENTS = 4
 FOLDER = "/node"
 Row = tuple[bytes, bytes, int, int, int, int]

@@ -8,7 +8,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
-import os
 import random
 import socket
 import time
@@ -26,8 +25,9 @@ from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.fakes import wire
 from tests.kit.processes.cgroups import memory_group, peak_memory
 from tests.kit.processes.servers import Member, balsad, fetch
+from tests.kit.tiers import sized
 
-SCALE = 3 if os.environ.get("BALSAD_SOAK") else 1
+SCALE = sized(1, full=3)
 LIMIT_MIB = 512
 KEYS = 60
 VALUE = bytes(700_000)

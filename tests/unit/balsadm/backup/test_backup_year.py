@@ -1,4 +1,7 @@
-"""Two guards through the events of a year. See tests/kit/balsadm/year. `BALSAD_SEEDS=17` or `5-9` selects seeds."""
+"""Two guards through the events of a year. See tests/kit/balsadm/year.
+
+In the soak, `BALSAD_SEEDS=17` or `5-9` selects seeds.
+"""
 
 import os
 
@@ -7,14 +10,13 @@ import pytest
 pytest.importorskip("pyrage")
 
 from tests.kit.balsadm.year import events
+from tests.kit.tiers import sized
 
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(1200)]
 
-soak = pytest.mark.skipif(not {"BALSAD_SOAK", "BALSAD_SEEDS"} & set(os.environ), reason="set BALSAD_SOAK=1")
-
 
 def seeds():
-    first, _, last = os.environ.get("BALSAD_SEEDS", "0-299" if os.environ.get("BALSAD_SOAK") else "0").partition("-")
+    first, _, last = os.environ.get("BALSAD_SEEDS", sized("0", full="0-299")).partition("-")
     return range(int(first), int(last or first) + 1)
 
 
@@ -26,7 +28,7 @@ def test_an_interrupted_key_change_a_move_and_an_emptied_target_leave_the_backup
     events.run_seed(1, tmp_path, [events.interrupt_key_change, events.move_target, events.empty_target])
 
 
-@pytest.mark.parametrize("seed", [pytest.param(0, marks=soak), 4], ids=["one-target", "two-targets"])
+@pytest.mark.parametrize("seed", [pytest.param(0, marks=pytest.mark.soak), 4], ids=["one-target", "two-targets"])
 def test_an_outdated_host_does_not_bring_its_key_back_into_an_emptied_target(seed, tmp_path):
     def repair_outdated_host(site):
         current, outdated = site.guarded
@@ -43,7 +45,7 @@ def test_an_outdated_host_does_not_bring_its_key_back_into_an_emptied_target(see
     events.run_seed(seed, tmp_path, [repair_outdated_host])
 
 
-@soak
+@pytest.mark.soak
 @pytest.mark.parametrize("seed", seeds())
 def test_the_backups_restore_or_an_alert_leads_to_the_repair(seed, tmp_path):
     events.run_seed(seed, tmp_path)

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from tests.kit.balsadm.guard_world import World
 from tests.kit.processes.variants import long_except
+from tests.kit.tiers import sized
 
-SEEDS = 20_000 if os.environ.get("BALSAD_SOAK") else 200
+SEEDS = sized(200, full=20_000)
 PARTS = 4
 
 

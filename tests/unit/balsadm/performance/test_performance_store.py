@@ -124,7 +124,7 @@ def test_a_full_file_drops_the_oldest_samples(path):
     assert os.path.getsize(path) < 200_000
 
 
-@pytest.mark.skipif(not os.environ.get("BALSAD_SOAK"), reason="takes minutes: set BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 @pytest.mark.timeout(3600)
 def test_seven_days_of_a_crowded_cluster_fit_in_50_mb(path):
     typical, rng = sample(), random.Random(1)

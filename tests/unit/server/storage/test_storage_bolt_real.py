@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 from pathlib import Path
 
@@ -16,9 +15,9 @@ from balsad.server.storage.bolt import check, hash_contents
 from tests.kit.checkers.bolt_history import History, content_hash, snapshot_bytes
 from tests.kit.clients.v3 import connect
 from tests.kit.processes.servers import etcdutl, real, start
+from tests.kit.tiers import sized
 
 pytestmark = pytest.mark.real
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 
 
 def status_of(path: Path) -> dict[str, int]:
@@ -27,12 +26,12 @@ def status_of(path: Path) -> dict[str, int]:
     return status
 
 
-@pytest.mark.parametrize("seed", range(40 if SOAK else 2))
+@pytest.mark.parametrize("seed", range(sized(2, full=40)))
 def test_random_histories_pass_bbolts_own_check(tmp_path: Path, seed: int) -> None:
     history = History(RealDisk(), str(tmp_path / "db"), seed)
     sent = tmp_path / "sent.db"
 
-    for round_number in range(120 if SOAK else 24):
+    for round_number in range(sized(24, full=120)):
         history.write()
         history.commit()
         history.compare()

@@ -14,8 +14,8 @@ from tests.kit.balsadm.model import checks
 from tests.kit.balsadm.model.planted import PLANTED, PlantedFault
 from tests.kit.balsadm.model.seeds import run_seed
 from tests.kit.balsadm.model.servers import OldRealServer, RealServer
+from tests.kit.tiers import LONG, sized
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
 pytestmark = pytest.mark.slow
 SOAK_SEEDS = 1000
 
@@ -24,7 +24,7 @@ def seeds() -> range:
     if selected := os.environ.get("BALSAD_SEEDS"):
         first, _, last = selected.partition("-")
         return range(int(first), int(last or first) + 1)
-    return range(SOAK_SEEDS if SOAK else 8 if os.environ.get("BALSAD_LONG") else 3)
+    return range(sized(8 if LONG else 3, full=SOAK_SEEDS))
 
 
 @pytest.mark.parametrize("seed", seeds())
@@ -34,12 +34,12 @@ def test_a_restore_returns_the_right_data_or_refuses(seed: int, tmp_path: Path) 
 
 @pytest.mark.long
 @pytest.mark.parametrize("server", [RealServer, OldRealServer])
-@pytest.mark.parametrize("seed", range(1, 11 if SOAK else 2))
+@pytest.mark.parametrize("seed", range(1, sized(2, full=11)))
 def test_the_invariants_hold_with_real_etcd(seed: int, server: type[RealServer], tmp_path: Path) -> None:
     run_seed(seed, tmp_path, server)
 
 
-@pytest.mark.skipif(not SOAK, reason="set BALSAD_SOAK=1")
+@pytest.mark.soak(release=False)
 @pytest.mark.parametrize("fault", PLANTED, ids=lambda fault: fault.plant.__name__)
 def test_a_planted_fault_is_found(fault: PlantedFault, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     fault.plant(monkeypatch)
