@@ -47,7 +47,7 @@ Check = Literal["pages", "checksum", "none"]
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class DrillResult:
     """What the member reports about the restored data."""
 
     hash: int
@@ -80,7 +80,7 @@ class Drill:
         *,
         check: Check = "pages",
         read_all: bool = False,
-    ) -> Verdict:
+    ) -> DrillResult:
         """Restore a db file beside itself. Raises Problem: `does-not-restore`, or `system` if the disk is full.
 
         `ask_live` is called meanwhile: the restored keys are compacted as far as its hash was.
@@ -94,7 +94,7 @@ class Drill:
             raise Problem("system", path=os.path.dirname(path), reason=_FULL)
         if "problem" in response:
             raise Problem("does-not-restore", member=path, reason=response["problem"])
-        return Verdict(**response)
+        return DrillResult(**response)
 
     def _await_response(self) -> dict[str, Any]:
         assert self._process.stdout is not None
@@ -179,7 +179,7 @@ async def examine(
     expect: dict[str, int],
     check: Check,
     read_all: bool,
-) -> Verdict:
+) -> DrillResult:
     """Restore a db file in `scratch` and query it. `live_compacted` may block."""
     from asyncio import to_thread
 
@@ -212,7 +212,7 @@ async def examine(
             # Meanwhile the cluster compacted; hashes are comparable at the same compaction only.
             await client.kv.compact(compacted, physical=True)
             own = await client.maintenance.hash_kv(revision)
-        return Verdict(own.hash, own.compact_revision, count, missing, contents)
+        return DrillResult(own.hash, own.compact_revision, count, missing, contents)
 
 
 def restore(path: str, data_dir: str, *, pages: bool) -> str:

@@ -27,7 +27,7 @@ from balsad.balsadm.backup import manifest as manifests
 from balsad.balsadm.backup.ahead import THREADS, in_order
 from balsad.balsadm.backup.archive import CONTENTS, Archive, Backup, Failures
 from balsad.balsadm.backup.claims import Claim, OtherRunner, claim, is_newest, renewing, wait_for_runner
-from balsad.balsadm.backup.drill import NO_CHECKSUM, Check, Drill, Verdict
+from balsad.balsadm.backup.drill import NO_CHECKSUM, Check, Drill, DrillResult
 from balsad.balsadm.backup.manifest import FileFacts, ForeignManifestError, Manifest, manifest_of, part_name
 from balsad.balsadm.backup.packing import AGE, Packer
 from balsad.balsadm.backup.retention import Keep, expired_backups
@@ -85,7 +85,7 @@ class BackupOutcome:
     made_by: OtherRunner | None = None
     sent: int = 0
     """Parts that were not there yet."""
-    verdict: Verdict | None = None
+    verdict: DrillResult | None = None
     live: LiveHash | None = None
     failures: Failures = field(default_factory=list)
     """Why it failed verification."""
@@ -340,7 +340,7 @@ class BackupRun:
         outcome.seconds["all"] = time.monotonic() - begin
         return manifest
 
-    def _drill(self, drill: Drill, draft: Manifest, check: Check) -> Verdict:
+    def _drill(self, drill: Drill, draft: Manifest, check: Check) -> DrillResult:
         """Raises Problem if the snapshot does not restore: it is no backup, and must not be resumed."""
         member = draft.member.name
 

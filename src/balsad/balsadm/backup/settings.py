@@ -17,6 +17,7 @@ from typing import Any
 from balsad.balsadm.backup.archive import Archive, Scope
 from balsad.balsadm.backup.packing import make_packer, read_identity
 from balsad.balsadm.backup.retention import Keep
+from balsad.balsadm.backup.target_options import parse_options, with_options
 from balsad.balsadm.backup.targets import Target, is_same_target, normalize_url, open_target
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
@@ -32,7 +33,11 @@ KEEP = {"within": "1d", "daily": 14, "weekly": 8}
 """The retention of a new target. A manual backup before a change is kept for at least a day."""
 KEEP_RULES = (*_PERIODS, "within", "changes", "replaced")
 KEEP_FLAGS = tuple(f"keep-{rule}" for rule in KEEP_RULES)
-OVERRIDES = ("target", "identity", "recipient", "unencrypted", "max-lag", "metrics-file", "timeline", *KEEP_FLAGS)
+OPTIONS = "target-option"
+OVERRIDES = (
+    *("target", OPTIONS, "identity", "recipient", "unencrypted", "max-lag", "metrics-file", "timeline"),
+    *KEEP_FLAGS,
+)
 
 
 def copy_table(policy: Mapping[str, Any]) -> dict[str, Any]:
@@ -102,11 +107,18 @@ class BackupSettings:
         """The policy as it applies to the selected target."""
         return copy_table(self.policy) if self.is_copy else self.policy
 
+    def access_to(self, url: str, table: Mapping[str, Any]) -> Mapping[str, Any]:
+        """The settings with which a URL is opened: --target-option over those of the cluster file."""
+        kind = kind_of(url)
+        if not self.overrides.get(OPTIONS) or not kind.settings:
+            return table
+        return with_options(table, parse_options(self.overrides[OPTIONS], OPTIONS, kind), OPTIONS, kind)
+
     def for_copy(self) -> BackupSettings | None:
         """The settings of the second target; None if there is none, or if --target has selected one target."""
         if "target" in self.overrides or not self.copy_url:
             return None
-        shared = {name: value for name, value in self.overrides.items() if name not in KEEP_FLAGS}
+        shared = {name: value for name, value in self.overrides.items() if name not in (OPTIONS, *KEEP_FLAGS)}
         return replace(self, overrides={**shared, "target": self.copy_url})
 
     def each_target(self) -> list[BackupSettings]:
@@ -142,7 +154,7 @@ class BackupSettings:
     def target(self, *, patient: bool = True) -> Target:
         """The configured target, or a directory of this machine."""
         url = self.text("target") or state_dir(os.environ, "backups", self.session.connection.name or "default")
-        return open_target(url, self.table, os.environ, patient=patient)
+        return open_target(url, self.access_to(url, self.table), os.environ, patient=patient)
 
     def archive(self, *, patient: bool = True) -> Archive:
         return Archive(self.target(patient=patient))

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from balsad.balsadm.backup.archive import FAILURE, VERIFIED_PREFIX, Archive, Backup, Failures
-from balsad.balsadm.backup.drill import Drill, Verdict
+from balsad.balsadm.backup.drill import Drill, DrillResult
 from balsad.balsadm.backup.source import LiveHash
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import os_errors_as
@@ -43,7 +43,7 @@ def drill_backup(
     expect: Mapping[str, int],
     read_all: bool,
     now: datetime,
-) -> tuple[Verdict, Failures]:
+) -> tuple[DrillResult, Failures]:
     """Restore a backup in `scratch`, compare it with what it was when it was made, and store the result.
 
     Raises Problem, for a part that is missing, altered or not for this key.
@@ -89,7 +89,7 @@ def verified_hash(archive: Archive, backup: Backup) -> LiveHash | None:
 
 
 def record_verdict(
-    archive: Archive, name: str, verdict: Verdict, live: LiveHash | None, how: str, at: datetime, failures: Failures
+    archive: Archive, name: str, verdict: DrillResult, live: LiveHash | None, how: str, at: datetime, failures: Failures
 ) -> None:
     """Store the result of a restore test. Prefixes with fewer keys than expected are added to `failures`."""
     for prefix, (count, wanted) in verdict.missing.items():

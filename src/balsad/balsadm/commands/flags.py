@@ -99,7 +99,7 @@ def change_flags() -> list[Flag]:
 
 def backup_flags() -> list[Flag]:
     """Flags of commands that read backups."""
-    return texts("target", "identity")
+    return [text("target"), *repeated("target-option"), text("identity")]
 
 
 def restore_point_flags() -> list[Flag]:

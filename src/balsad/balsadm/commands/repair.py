@@ -26,6 +26,7 @@ def commands() -> list[Command]:
             "repair.recover_dispatch:run",
             *lists("gone", "address"),
             text("from"),
+            *restore_point_flags(),
             *repeated("ca-key"),
             *change_flags(),
             changes=True,
@@ -36,7 +37,6 @@ def commands() -> list[Command]:
             "restore [BACKUP]",
             "repair.restore:run",
             *restore,
-            *restore_point_flags(),
             *_new_cluster_flags(),
             changes=True,
             result={**REPAIR, **REBUILT, "name": str, **PUT_BACK},
@@ -135,5 +135,5 @@ def _recover() -> list[Command]:
 
 
 def _new_cluster_flags() -> list[Flag]:
-    """Flags of commands that make a new cluster: its members, and those that cannot come back."""
-    return lists("members", "only", "gone") + repeated("ca-key") + change_flags()
+    """Flags of commands that make a new cluster: its backups, its members, and those that cannot come back."""
+    return restore_point_flags() + lists("members", "only", "gone") + repeated("ca-key") + change_flags()

@@ -33,7 +33,7 @@ from balsad.balsadm.survey.facts import MemberFacts
 from balsad.balsadm.survey.member_hosts import inspect_member
 from balsad.errors import RequestError
 
-REPAIR_FLAGS: Final = tuple(name for name in CONNECTION if name not in ("target", "identity"))
+REPAIR_FLAGS: Final = tuple(name for name in CONNECTION if name not in ("target", "target-option", "identity"))
 """The guard's flags that are passed on to a repair."""
 _API_SERVER_KEY: Final = "compact_rev_key"
 """kube-apiserver compacts every five minutes, and records the revision in this key."""

@@ -107,7 +107,8 @@ def find_snapshot(settings: BackupSettings, name: str) -> StoredSnapshot | None:
 def _access(settings: BackupSettings, url: str) -> dict[str, object]:
     """The credentials of the second target for a file below it, otherwise those of the first."""
     second = settings.policy.get("copy", {})
-    return dict(second if second and url.startswith(f"{second.get('target')}/") else settings.table)
+    is_second = second and url.startswith(f"{second.get('target')}/")
+    return dict(settings.access_to(url, second if is_second else settings.table))
 
 
 def _find(target: Target, name: str) -> StoredSnapshot | None:

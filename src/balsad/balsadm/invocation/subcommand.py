@@ -15,7 +15,7 @@ from balsad.balsadm.invocation.context import Context
 
 CONNECTION: Final = (
     *("cluster", "endpoints", "cacert", "cert", "key", "user", "password", "insecure-skip-tls-verify"),
-    *("discovery-srv", "dial-timeout", "command-timeout", "target", "identity", "lang"),
+    *("discovery-srv", "dial-timeout", "command-timeout", "target", "target-option", "identity", "lang"),
 )
 """The flags that select the cluster and its backup target."""
 
@@ -56,7 +56,7 @@ def run_backup(context: Context, subcommand: str, passed_on: Sequence[str], *arg
     settings = context.backups
     if settings.copy_url and not context.flag("target"):
         args = (f"--target={settings.text('target')}", *args)
-        passed_on = [name for name in passed_on if not (settings.is_copy and name.startswith("keep-"))]
+        passed_on = [name for name in passed_on if not (settings.is_copy and name.startswith(("keep-", "target-")))]
     output = run_balsadm(context, f"follow-{subcommand}", passed_on, "backup", subcommand, *args)
     for finding in output["findings"]:
         if finding["id"] == "target-full":

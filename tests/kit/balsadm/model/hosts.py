@@ -72,7 +72,9 @@ class _HostTime(datetime):
 class InProcessDrill:
     """The restore test without its child process, whose start would take most of a seed's CPU time."""
 
-    def run(self, path: str, revision: int, ask_live: Callable[[], Any], expect: Any, **options: Any) -> drill.Verdict:
+    def run(
+        self, path: str, revision: int, ask_live: Callable[[], Any], expect: Any, **options: Any
+    ) -> drill.DrillResult:
         live = ask_live()
         request = {"path": path, "revision": revision, "expect": expect, "check": "pages", "read_all": False, **options}
         with tempfile.TemporaryDirectory(dir=os.path.dirname(path)) as scratch:

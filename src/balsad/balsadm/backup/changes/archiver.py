@@ -35,7 +35,7 @@ from balsad.balsadm.backup.changes.segment import SegmentError
 from balsad.balsadm.backup.changes.standby import (
     IDLE_POLLS,
     Standby,
-    Verdict,
+    StandbyDecision,
     is_elsewhere,
     may_have_rival,
     refuse_live_history,
@@ -420,8 +420,8 @@ class Archiver:
         while not self._stop.wait(self._timings.election_poll_s):
             header = attempt.loop.run(attempt.member.maintenance.status(timeout=self._timings.request_s)).header
             verdict = standby.poll(header.revision if f"{header.cluster_id:x}" == current.timeline.cluster_id else -1)
-            if verdict is not Verdict.WAIT:
-                return verdict is Verdict.TAKE_OVER
+            if verdict is not StandbyDecision.WAIT:
+                return verdict is StandbyDecision.TAKE_OVER
             if standby.is_due and self._may_replace(standby.turn):
                 return True
         return False

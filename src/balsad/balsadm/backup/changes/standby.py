@@ -34,7 +34,7 @@ _LONG_AGO_MS: Final = 86_400_000
 """Longer than the clocks of two clusters plausibly differ."""
 
 
-class Verdict(Enum):
+class StandbyDecision(Enum):
     WAIT = auto()
     TAKE_OVER = auto()
     NEW_TIMELINE = auto()
@@ -60,7 +60,7 @@ class Standby:
         segment_s = turn.candidate.segment_s or timings.segment_s
         self._timer.timeout_s = timings.takeover_s + 2 * segment_s + timings.election_poll_s / 2
 
-    def poll(self, revision: int) -> Verdict:
+    def poll(self, revision: int) -> StandbyDecision:
         """`revision` is the cluster's, or -1 if it has another ID than the timeline."""
         self._poll += 1
         is_behind, has_pulses = revision != self.turn.stored, bool(self.turn.candidate.pulse_s)
@@ -68,19 +68,19 @@ class Standby:
             self.turn, self._pulse_s = replace(self.turn, stored=max(stored, self.turn.stored)), time.monotonic()
         is_suspect = self._is_overdue(revision) or ((is_behind or self.is_due) and self._store.has_ended(self.turn))
         if not (is_suspect or self.is_due or revision < self.turn.stored):
-            return Verdict.WAIT
+            return StandbyDecision.WAIT
         if has_newer_timeline(self._store.target, self._catalog):
-            return Verdict.NEW_TIMELINE
+            return StandbyDecision.NEW_TIMELINE
         needs_heartbeat = not has_pulses and self._poll % (IDLE_POLLS * IDLE_POLLS) == 0
         if not (is_suspect or needs_heartbeat or self._store.has_successor(self.turn)):
-            return Verdict.WAIT
+            return StandbyDecision.WAIT
         turn = self._store.turn()
         if turn.number != self.turn.number:
             self._follow(turn)
         elif has_pulses and self._pulses.find_newest():
             self._pulse_s = time.monotonic()
         self.turn = turn
-        return Verdict.TAKE_OVER if not turn.runner or self._is_overdue(revision) else Verdict.WAIT
+        return StandbyDecision.TAKE_OVER if not turn.runner or self._is_overdue(revision) else StandbyDecision.WAIT
 
     def _is_overdue(self, revision: int) -> bool:
         turn, now_s = self.turn, time.monotonic()

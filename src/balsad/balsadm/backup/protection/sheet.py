@@ -17,7 +17,7 @@ from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.config.file_changes import FileChange
-from balsad.balsadm.config.target_kinds import DIRECTORY, Value, kind_of_store
+from balsad.balsadm.config.target_kinds import DIRECTORY, INSTANCE, Value, kind_of_store
 from balsad.balsadm.texts import Texts
 
 _MEMBER: Final = re.compile(r"^    (\S*=\w+://\S+)$", re.MULTILINE)
@@ -89,6 +89,9 @@ def _to_keep(text: Texts, cluster: KnownCluster, stores: list[Mapping[str, Any]]
     for store in stores:
         is_directory = kind_of_store(store) is DIRECTORY
         yield text("sheet.keep-directory" if is_directory else "sheet.keep-access", url=redact(store["target"]))
+        for setting in kind_of_store(store).named(Value.FILE):
+            if store.get(setting.name) and not setting.variables:
+                yield text("sheet.keep-file", path=store[setting.name], setting=setting.name)
     if user := cluster.text("user"):
         yield text("sheet.keep-password", user=user)
     yield text("sheet.keep-setup")
@@ -96,7 +99,7 @@ def _to_keep(text: Texts, cluster: KnownCluster, stores: list[Mapping[str, Any]]
 
 def _exports(store: Mapping[str, Any]) -> Iterator[str]:
     kind, public = kind_of_store(store), public_policy(store)
-    variables = [f"{setting.variables[0]}=..." for setting in kind.credentials]
+    variables = [f"{setting.variables[0]}=..." for setting in kind.credentials if store.get("credentials") != INSTANCE]
     for setting in kind.named(Value.ADDRESS):
         if setting.variables and setting.name in public:
             variables.append(f"{min(setting.variables, key=len)}={quote(public[setting.name])}")
@@ -104,8 +107,31 @@ def _exports(store: Mapping[str, Any]) -> Iterator[str]:
         yield f"export {' '.join(variables)}"
 
 
+def _options(store: Mapping[str, Any]) -> Iterator[str]:
+    """The settings that no variable supplies. A profile is left out, because the exported keys replace it."""
+    public = public_policy(store)
+    for setting in kind_of_store(store).settings:
+        is_needed = setting.name in public or setting.is_path or bool(setting.choices)
+        if is_needed and store.get(setting.name) and not setting.variables:
+            yield f"{setting.name}={store[setting.name]}"
+
+
+def _target_flags(store: Mapping[str, Any]) -> list[str]:
+    options = (word for option in _options(store) for word in ("--target-option", option))
+    return ["--target", redact(store["target"]), *options]
+
+
+def second_guard_command(cluster: KnownCluster) -> str:
+    """For another member's host. It takes the rest of the policy, such as the key, from the target."""
+    store = cluster.backup
+    public, addresses = public_policy(store), kind_of_store(store).named(Value.ADDRESS)
+    exported = (f"{own.name}={public[own.name]}" for own in addresses if own.variables and own.name in public)
+    options = (word for option in exported for word in ("--target-option", option))
+    return command_line("balsadm", "protect", cluster.name, *_target_flags(store), *options)
+
+
 def _source_flags(cluster: KnownCluster, store: Mapping[str, Any]) -> list[str]:
-    flags = ["--target", redact(store["target"])]
+    flags = _target_flags(store)
     if cluster.backup.get("recipients"):
         flags += ["--identity", cluster.backup.get("identity") or "KEY-FILE"]
     return flags

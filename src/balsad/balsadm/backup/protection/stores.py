@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
-from urllib.parse import urlsplit
 
 from balsad.balsadm.backup.archive import Archive, Scope
 from balsad.balsadm.backup.schedule.requirements import has_credentials
+from balsad.balsadm.backup.target_options import parse_options, with_options
 from balsad.balsadm.backup.targets import is_same_target, normalize_url, open_target
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.config.file_changes import FileChange
 from balsad.balsadm.config.target_kinds import (
     DIRECTORY,
@@ -48,16 +47,9 @@ def choose_store(flags: Flags, role: str, url: str, previous: Mapping[str, Any],
     store, kind = {"target": same[0]["target"] if same else normalize_url(url)}, kind_of(url)
     source = same[0] if same else previous if kind_of_store(previous) in (DIRECTORY, kind) else {}
     store |= {setting.name: source[setting.name] for setting in kind.settings if setting.name in source}
-    options = _parse_options(flags.get(f"{role}-option", ()), f"{role}-option", kind)
-    chosen = [login for login in kind.logins if any(options.get(name) for name in login)]
-    if chosen or (role in flags and _has_new_keys(kind, store, earlier if role == "copy" else store)):
-        kept = {name for login in chosen for name in login if SETTINGS[name].value is not Value.SECRET}
-        dropped = {name for login in kind.logins for name in login} - kept
-        store = {name: value for name, value in store.items() if name not in dropped}
-    store = {name: value for name, value in (store | options).items() if value}
-    for first, *others in kind.logins:
-        if others and (first in store) != any(name in store for name in others):
-            raise Problem("protect-half-key", code=USAGE, flag=f"{role}-option")
+    options = parse_options(flags.get(f"{role}-option", ()), f"{role}-option", kind)
+    drops_login = role in flags and _has_new_keys(kind, store, earlier if role == "copy" else store)
+    store = with_options(store, options, f"{role}-option", kind, drops_login=drops_login)
     return store | kind.address_from_environment(store, os.environ)
 
 
@@ -66,36 +58,6 @@ def _has_new_keys(kind: TargetKind, store: Mapping[str, Any], first: Mapping[str
     is_saved = any(store.get(own.name, "").endswith(SECRET_SUFFIX) for own in kind.named(Value.SECRET_FILE))
     is_shared = all(store.get(login[0]) == first.get(login[0]) for login in kind.logins)
     return is_saved and is_shared and all(own.from_environment(os.environ) for own in kind.credentials)
-
-
-def _parse_options(texts: Iterable[str], flag: str, kind: TargetKind) -> dict[str, str]:
-    known = {setting.name: setting for setting in kind.settings if setting.value is not Value.SECRET}
-    options = {}
-    for text in texts:
-        name, equals, value = text.partition("=")
-        if name in SETTINGS and SETTINGS[name].value is Value.SECRET:
-            raise Problem("protect-secret-option", code=USAGE, flag=flag)
-        if not known:
-            raise Problem(
-                "flag-without-effect", code=USAGE, flag=flag, other=f"--{flag.removesuffix('-option')} DIRECTORY"
-            )
-        if not equals or name not in known:
-            raise Problem("protect-option", code=USAGE, flag=flag, name=redact(name), known=", ".join(known))
-        setting = known[name]
-        if name == "endpoint" and value and not _is_plain_http_url(value):
-            raise Problem("protect-endpoint", code=USAGE, flag=flag)
-        if setting.choices and value not in ("", *setting.choices):
-            raise Problem("setting-choice", code=USAGE, name=name, value=value, known=", ".join(setting.choices))
-        options[name] = os.path.abspath(os.path.expanduser(value)) if value and setting.is_path else value
-    return options
-
-
-def _is_plain_http_url(text: str) -> bool:
-    try:
-        url = urlsplit(text)
-        return url.scheme in ("http", "https") and bool(url.hostname) and url.port != 0 and not has_credentials(text)
-    except ValueError:
-        return False
 
 
 def save_credentials(store: Table, prefix: str) -> list[FileChange]:

@@ -104,7 +104,7 @@ def of_descending(text: str) -> int:
 def open_target(url: str, settings: Mapping[str, Any], environ: Mapping[str, str], *, patient: bool = True) -> Target:
     """The target of a URL. `settings` are those of `[clusters.NAME.backup]`. Raises Problem.
 
-    With `patient=False`, requests time out after a few seconds and are not retried.
+    With `patient=False`, requests time out after a few seconds, and are not retried after that.
     """
     module, _, function = kind_of(url).opener.partition(":")
     if not module:

@@ -13,6 +13,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from datetime import timedelta
 from http.client import HTTPException
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -24,6 +25,8 @@ from balsad.balsadm.config.target_kinds import AWS_PROFILES, INSTANCE, kind_of
 T = TypeVar("T")
 Items = list[Item]
 _RETRY: Final = {"max_retries": 4}
+_QUICK_RETRY: Final = {"max_retries": 1, "retry_timeout": timedelta(seconds=1)}
+"""For a request that fails at once, as on a reused connection: MinIO resets one after it has rejected a write."""
 _DELETED_AT_ONCE: Final = 500
 VIRTUAL: Final = "virtual"
 _NEWER_OPTIONS: Final = ("aws_endpoint_url_s3", "disable_bulk_delete")
@@ -67,7 +70,7 @@ def open_objects(
     def make(**more: Any) -> Any:
         all_options = {**options, **more}
         place: dict[str, Any] = {"prefix": prefix.strip("/") or None, "client_options": client}
-        place["retry_config"] = _RETRY if patient else {"max_retries": 0}
+        place["retry_config"] = _RETRY if patient else _QUICK_RETRY
         try:
             try:
                 return kind(bucket, **place, **all_options)

@@ -17,6 +17,8 @@ class RestoreOrigin:
 
     target: str = ""
     """Set if it overrides the cluster file."""
+    target_options: tuple[str, ...] = ()
+    """As given with --target-option, which takes no secret."""
     backup: str = ""
     """The backup that supplies the users; empty if the source is a file."""
     revision: int = 0

@@ -26,7 +26,7 @@ from balsad.balsadm.backup.policy import histories_at
 from balsad.balsadm.backup.protection.draft import Draft, begin, read_catalog
 from balsad.balsadm.backup.protection.keys import backups_of_other_keys, last_expiry
 from balsad.balsadm.backup.protection.publication import Publication, plan_publications
-from balsad.balsadm.backup.protection.sheet import recovery_sheet
+from balsad.balsadm.backup.protection.sheet import recovery_sheet, second_guard_command
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
@@ -346,7 +346,7 @@ def _report_gaps(
     elif partners:
         context.output.say("protect.partners", hosts=", ".join(record.host for record in partners))
     elif len(members.members) > 1 and cluster.settings.get("kubernetes") is None:
-        find("protect-one-guard", severity="info")
+        find("protect-one-guard", severity="info", command=second_guard_command(cluster))
     for installed in installed_jobs(cluster):
         if installed.job.kind is not JobKind.GUARD:
             remedy = command_line(*installed.installer, "--remove")

@@ -26,6 +26,8 @@ _EVERY: Final = "1h"
 def run(context: Context) -> None:
     flags = context.flags
     refuse_empty(context, "target", "identity", "every", "time")
+    if context.given("target-option"):
+        raise Problem("job-target-option", code=USAGE)
     cluster = named_cluster(context)
     target, identity = flags.text("target"), flags.text("identity")
     if flags.on("follow") and flags.text("print"):

@@ -146,6 +146,7 @@ def _origin(context: Context) -> RestoreOrigin:
     delivered = result.get("delivered", {})
     return RestoreOrigin(
         target=context.backups.target().url if context.flag("target") else "",
+        target_options=tuple(context.flags.texts("target-option")) if context.flag("target") else (),
         backup=delivered.get("backup", ""),
         revision=delivered.get("revision", 0),
         is_member="backup" not in result,

@@ -52,13 +52,16 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
     for endpoint, id in facts.foreign_endpoints.items():
         if id != common:
             remedy, fields = endpoints if facts.has_quorum else "", {"found": id, "wanted": common}
+            if remedy:
+                fields["state"] = "endpoint"
             yield Finding(id="cluster-mismatch", about=endpoint, severity="error", remedy=remedy, facts=fields)
     if facts.recorded_id and common and facts.recorded_id != common and not rivals:
-        fields = {"found": common, "wanted": facts.recorded_id}
+        fields = {"found": common, "wanted": facts.recorded_id, "state": "recorded"}
         remedy, otherwise = f'id = "{common}"', ""
         if _is_behind_backups(facts):
             # The cluster started empty: recording its ID would abandon the old data.
             remedy, otherwise = "balsadm restore latest", remedy
+            fields["variant"] = "behind"
         yield Finding(id="cluster-mismatch", about=facts.title, remedy=remedy, otherwise=otherwise, facts=fields)
 
 

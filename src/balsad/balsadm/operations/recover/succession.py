@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.settings import OPTIONS, BackupSettings
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin, highest_revision, record_restore
 from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
@@ -85,7 +85,7 @@ def _targets(session: ClusterSession, origin: RestoreOrigin) -> Iterator[BackupS
     if second := BackupSettings(session, {}).policy.get("copy", {}).get("target"):
         yield BackupSettings(session, {"target": second})
     if origin.target:
-        yield BackupSettings(session, {"target": origin.target})
+        yield BackupSettings(session, {"target": origin.target, OPTIONS: origin.target_options})
 
 
 def _identity(session: ClusterSession, cluster_id: str) -> ClusterIdentity:

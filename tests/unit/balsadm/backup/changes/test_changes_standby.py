@@ -7,7 +7,7 @@ import pytest
 
 from balsad.balsadm.backup.changes import standby
 from balsad.balsadm.backup.changes.options import Timings
-from balsad.balsadm.backup.changes.standby import Standby, Verdict, refuse_live_history
+from balsad.balsadm.backup.changes.standby import Standby, StandbyDecision, refuse_live_history
 from balsad.balsadm.backup.changes.store import Candidate, ChangeStore
 from balsad.balsadm.backup.timelines.anchor import make_anchor
 from balsad.balsadm.backup.timelines.catalog import Catalog, StoredTimeline
@@ -56,8 +56,8 @@ def test_a_standby_waits_for_the_active_archiver_s_lag_without_listing(active):
     def verdicts(seconds, *, is_alive):
         return {active.advance(is_alive=is_alive) or watcher.poll(active.now_s) for _ in range(seconds)}
 
-    assert (verdicts(600, is_alive=True), target.listings) == ({Verdict.WAIT}, 0)
-    assert Verdict.TAKE_OVER in verdicts(50, is_alive=False)
+    assert (verdicts(600, is_alive=True), target.listings) == ({StandbyDecision.WAIT}, 0)
+    assert StandbyDecision.TAKE_OVER in verdicts(50, is_alive=False)
 
 
 @pytest.mark.parametrize("is_alive", [True, False])
