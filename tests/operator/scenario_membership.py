@@ -340,7 +340,8 @@ def majority_lost(cluster: TlsCluster, *, killed: bool = False) -> None:
         host.power_off()
     cluster.hosts[1:], cluster.spares = cluster.spares, []
     cluster.names = {"m4": "etcd02", "m5": "etcd03"}
-    cluster.hosts[1].run(f"rm -f {UNIT}; systemctl daemon-reload")  # the other may have Debian's package
+    # The other may have Debian's package. systemd would turn its init script into a unit with unknown settings.
+    cluster.hosts[1].run(f"rm -f {UNIT} /etc/init.d/etcd; systemctl daemon-reload")
     command = ("recover", "quorum", members_flag(cluster))
     survivor, key, pid = cluster.hosts[0], cluster.key_path(cluster.ca_path), cluster.pids()[0]
     survivor.run(f"mv {key} /etc/ca.key")
