@@ -17,6 +17,7 @@ pytest_plugins = [
     "tests.kit.plugins.compiled",
     "tests.kit.plugins.event_loops",
     "tests.kit.plugins.leaks",
+    "tests.kit.plugins.reports",
     "tests.kit.plugins.skips",
 ]
 started.record_every_popen()
