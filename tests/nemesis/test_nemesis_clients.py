@@ -26,7 +26,7 @@ from balsad.client import Client
 from balsad.client.lock import Lock
 from balsad.client.messages import RangeResponse
 from balsad.errors import RequestError
-from tests.kit.processes.servers import HeldPort, clean_environment
+from tests.kit.processes.servers import HeldPort, clean_environment, member_flags
 from tests.kit.waiting import WaitTimeout, async_wait_until
 
 SECONDS = float(os.environ.get("CHAOS_SECONDS", "3600"))
@@ -51,9 +51,7 @@ class Members:
     def start(self, at: int) -> None:
         client, peer = (f"http://127.0.0.1:{ports[at].number}" for ports in (self._clients, self._peers))
         founders = ",".join(f"m{number}=http://127.0.0.1:{port.number}" for number, port in enumerate(self._peers))
-        flags = [f"--name=m{at}", f"--data-dir={self._folder}/m{at}", f"--initial-cluster={founders}"]
-        flags += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}", "--unsafe-no-fsync"]
-        flags += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
+        flags = [f"--name=m{at}", *member_flags(self._folder / f"m{at}", client, peer, founders), "--unsafe-no-fsync"]
         with (self._folder / f"m{at}.log").open("a") as log:
             self._processes[at] = subprocess.Popen(
                 [sys.executable, PROGRAM, *flags], stdin=subprocess.PIPE, stderr=log, env=clean_environment(), text=True

@@ -22,6 +22,7 @@ from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.installations.cluster import client_url, installed_cluster
 from tests.kit.installations.containers import Compose, etcd_image
 from tests.kit.installations.machine import Machine
+from tests.kit.processes.failures import describe, json_output
 from tests.kit.waiting import wait_until
 from tests.operator.scenario_installations import Operator
 
@@ -31,9 +32,9 @@ UNIT = "/usr/lib/systemd/system/etcd.service"
 
 
 def on_host(host, *arguments):
-    printed = host.run(f"HOME=/root {shlex.join([*BALSADM, '-w', 'json', *arguments])}", check=False, timeout_s=600)
-    print(f"{host.name}$ balsadm {' '.join(arguments)}\n{printed[-2500:]}", flush=True)
-    return json.loads(printed)
+    done = host.finish(f"HOME=/root {shlex.join([*BALSADM, '-w', 'json', *arguments])}", 600)
+    print(f"{host.name}$ balsadm {' '.join(arguments)}\n{done.stdout[-2500:]}", flush=True)
+    return json_output(done)
 
 
 def found(operator):
@@ -56,15 +57,18 @@ def recover(operator, *arguments, code=0, typed="", at=0):
     command = [*BALSADM, f"--endpoints={endpoint}", "recover", *arguments]
     print(f"$ balsadm recover {' '.join(arguments)}", flush=True)
     if not typed:
-        done = subprocess.run([*command, "--yes", "-w", "json"], stdout=subprocess.PIPE, stdin=subprocess.DEVNULL)
-        assert done.returncode == code, done.stdout
-        return json.loads(done.stdout)
+        done = subprocess.run(
+            [*command, "--yes", "-w", "json"], capture_output=True, text=True, stdin=subprocess.DEVNULL
+        )
+        print(done.stderr)
+        return json_output(done, code)
     controller, terminal = os.openpty()
     os.write(controller, typed.format(name=endpoint).encode())
-    done = subprocess.run(command, stdin=terminal, timeout=600)
+    done = subprocess.run(command, stdin=terminal, capture_output=True, text=True, timeout=600)
     os.close(controller)
     os.close(terminal)
-    assert done.returncode == code
+    print(done.stdout, done.stderr)
+    assert done.returncode == code, describe(done)
     return None
 
 

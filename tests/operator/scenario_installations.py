@@ -30,13 +30,12 @@ class Operator:
     def run(self, *arguments):
         cluster = self.cluster
         before = [cluster.fingerprint(host) for host in cluster.hosts]
-        code, output = cluster.balsadm(*arguments, "--yes")
+        code, output = cluster.balsadm(*arguments, "--yes", codes=(0, 2, 3))
         if code in (2, 3):
             changes = [old ^ cluster.fingerprint(host) for old, host in zip(before, cluster.hosts, strict=True)]
             assert not any(changes), changes
             assert output["next"], "the refusal shows no way forward"
             raise Refused
-        assert code == 0
 
     def check_cluster(self):
         """Every member lists the intended members, has exactly the acknowledged keys, and commits a write."""

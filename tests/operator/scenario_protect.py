@@ -18,6 +18,7 @@ from tests import judges
 from tests.kit.balsadm.backup_places import s3
 from tests.kit.hosts.loopback import serve_s3
 from tests.kit.hosts.tls_cluster import DATA_DIR, run_scenarios
+from tests.kit.processes.failures import json_output
 from tests.kit.waiting import wait_until
 
 BALSADM = Path(sys.executable).with_name("balsadm")
@@ -28,11 +29,9 @@ FILES = "find /etc/balsad /etc/systemd/system -type f ! -name '*members*' | sort
 
 
 def on_host(host, words, code=0, variables=""):
-    command = f"{variables} {BALSADM} -w json {words} 2> /tmp/errors < /dev/null"
-    output = json.loads(host.run(command, check=False, timeout_s=600))
-    errors = host.run("cat /tmp/errors")
+    done = host.finish(f"{variables} {BALSADM} -w json {words} < /dev/null", 600)
+    output, errors = json_output(done, code), done.stderr
     print(f"$ balsadm {words}\n{errors}{json.dumps(output)[:2500]}", flush=True)
-    assert output["code"] == code, host.run(f"journalctl -o cat -n 30 -u {UNIT}")
     assert PASSWORD not in errors + json.dumps(output) and SECRET not in errors + json.dumps(output)
     return output
 

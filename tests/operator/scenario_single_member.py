@@ -13,8 +13,8 @@ from tests.kit.waiting import wait_until
 
 
 def findings(cluster, *arguments, code):
-    actual, output = cluster.balsadm(*arguments, "--command-timeout=60s")  # a password login is slow on a busy machine
-    assert actual == code
+    # A password login is slow on a busy machine.
+    _, output = cluster.balsadm(*arguments, "--command-timeout=60s", codes=[code])
     return {finding["id"]: finding for finding in output["findings"]}
 
 
@@ -117,11 +117,7 @@ def main():
         cluster.install()
         for scenario in scenarios.split("+"):
             print(f"--- {scenario}", flush=True)
-            try:
-                globals()[scenario](cluster, hosts[0])
-            except BaseException:
-                print(*map(cluster.installation.log, hosts), sep="\n")
-                raise
+            globals()[scenario](cluster, hosts[0])
 
 
 if __name__ == "__main__":

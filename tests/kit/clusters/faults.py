@@ -30,6 +30,7 @@ from typing import Any
 from tests.kit.certs.authority import Authority
 from tests.kit.clusters.settling import TIMING_FLAGS, wait_until_settled
 from tests.kit.hosts.network import Network, command
+from tests.kit.processes.servers import member_flags
 from tests.kit.waiting import wait_for_success, wait_until
 
 VICTIM = "m3"
@@ -95,9 +96,8 @@ class FaultCluster:
         client, peer = self.client_url(name), self.peer_url(name)
         initial = ",".join(f"{member}={self.peer_url(member)}" for member in self.programs)
         arguments = [
-            *("ip", "netns", "exec", name, *self.programs[name], f"--name={name}", f"--data-dir={self.data_dir(name)}"),
-            *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}"),
-            *(f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={initial}", "--bcrypt-cost=4", "--pre-vote"),
+            *("ip", "netns", "exec", name, *self.programs[name], f"--name={name}", "--bcrypt-cost=4", "--pre-vote"),
+            *member_flags(self.data_dir(name), client, peer, initial),
             *(f"--cert-file={self.directory}/{name}.pem", f"--key-file={self.directory}/{name}-key.pem"),
             *TIMING_FLAGS,
             *flags,

@@ -25,7 +25,7 @@ from tests.kit.clients.watching import EVERYTHING, Watcher, create_request, note
 from tests.kit.clusters.settling import wait_until_settled
 from tests.kit.hosts.network import Network
 from tests.kit.processes.fork_server import launch
-from tests.kit.processes.servers import clean_environment, fetch
+from tests.kit.processes.servers import clean_environment, fetch, log_tail, member_flags
 from tests.kit.waiting import wait_until
 
 # Shorter than in other test clusters: these tests cause elections on purpose, and must pass with any number of them.
@@ -77,17 +77,11 @@ class Members:
 
     def start(self, name: str, *flags: str, members: Iterable[str] = ()) -> None:
         """Start `name` on its data dir. `members` is its initial cluster; by default the founding members."""
-        host = self.network.addresses[name]
         cluster = ",".join(f"{each}={self.peer_url(each)}" for each in members or self._initial)
         command = [
             *(sys.executable, "-m", "balsad"),
             f"--name={name}",
-            f"--data-dir={self.data_dirs[name]}",
-            f"--listen-client-urls=http://{host}:2379",
-            f"--advertise-client-urls=http://{host}:2379",
-            f"--listen-peer-urls=http://{host}:2380",
-            f"--initial-advertise-peer-urls=http://{host}:2380",
-            f"--initial-cluster={cluster}",
+            *member_flags(self.data_dirs[name], f"http://{self.address(name)}", self.peer_url(name), cluster),
             *FLAGS,
             *self.flags,
             *flags,
@@ -114,23 +108,16 @@ class Members:
 
     @contextlib.contextmanager
     def living(self) -> Iterator[None]:
-        """Kill all members when the block ends, and show their logs if it failed."""
+        """Kill all members when the block ends."""
         try:
             yield
-        except BaseException:
-            print(self.logs())
-            raise
         finally:
             for name in list(self.processes):
                 with contextlib.suppress(Exception):
                     self.kill(name)
 
     def logs(self, lines: int = 25) -> str:
-        parts = []
-        for path in sorted(self.folder.glob("*.log")):
-            text = path.read_text("utf-8", "replace").splitlines()[-lines:]
-            parts.append(f"--- {path.name}\n" + "\n".join(text))
-        return "\n".join(parts)
+        return "\n".join(log_tail(path.name, path, lines) for path in sorted(self.folder.glob("*.log")))
 
     def note(self, what: str) -> None:
         """Print the test's progress."""

@@ -161,14 +161,14 @@ class Host:
         `TLS3`, `EP1` and `EP3` stand for the usual options.
         """
         result = self.try_etcdctl(*words)
-        assert result.status == status, f"{self.name}: etcdctl {' '.join(words)}: {result}\n{self._hosts.logs()}"
+        assert result.status == status, f"{self.name}: etcdctl {' '.join(words)}: {result}"
         return result
 
     def etcdctl_v2(self, *words: str) -> str:
         """Run `ETCDCTL_API=2 etcdctl ...` with certificates against this host, and return its output."""
         command = [*self._hosts.tool.command, *self._pki_v2, f"--endpoints={self.client_url}", *words]
         done = self._inside(command, {"ETCDCTL_API": "2"})
-        assert done.returncode == 0, f"{self.name}: {' '.join(words)}: {done}\n{self._hosts.logs()}"
+        assert done.returncode == 0, f"{self.name}: {' '.join(words)}: {done}"
         return done.stdout
 
     def backup(self, folder: str) -> None:
@@ -180,7 +180,7 @@ class Host:
     def curl(self, method: str, url: str, body: str) -> tuple[int, str]:
         """Status and body of an HTTP request with a JSON body."""
         done = self._inside([sys.executable, "-m", "tests.kit.programs.curl", method, url, body], {})
-        assert done.returncode == 0, f"{self.name}: {url}: {done}\n{self._hosts.logs()}"
+        assert done.returncode == 0, f"{self.name}: {url}: {done}"
         status, _, text = done.stdout.partition("\n")
         return int(status), text
 
@@ -249,17 +249,11 @@ class Hosts:
         self.authority = Authority(folder)
         self.all = [Host(self, name) for name in ("m1", "m2", "m3")]
 
-    def logs(self) -> str:
-        return "\n".join(host.logs() for host in self.all if (host.folder / "log").exists())
-
     @contextlib.contextmanager
     def living(self) -> Iterator[None]:
-        """Kill all members when the block ends, and show their logs if it failed."""
+        """Kill all members when the block ends."""
         try:
             yield
-        except BaseException:
-            print(self.logs())
-            raise
         finally:
             for host in self.all:
                 if host.process is not None:

@@ -13,11 +13,15 @@ import contextlib
 import os
 import shlex
 import subprocess
+import sys
 import uuid
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from tests import judges
 from tests.kit.hosts.network import Network
+from tests.kit.processes.failures import describe
+from tests.kit.processes.sandbox import ROOT
 from tests.kit.processes.servers import START_S
 from tests.kit.waiting import wait_until
 
@@ -77,6 +81,7 @@ class SystemdHost:
 
     def __init__(self, folder: Path, name: str, address: str, mounts: Sequence[str]) -> None:
         self.name, self.address, self._folder = name, address, folder / name
+        mounts = sorted({*mounts, *_hidden_programs()})
         binds = "\n".join(f"mkdir -p .{path} && mount --bind {path} .{path}" for path in mounts)
         script = self.BOOT.format(folder=self._folder, mounts=binds)
         # Control groups outlive a killed sandbox, and the PID is 1 in every sandbox.
@@ -101,11 +106,23 @@ class SystemdHost:
         )
         return pids[0]
 
-    def run(self, command: str, *, check: bool = True, timeout_s: float = START_S) -> str:
+    def finish(self, command: str, timeout_s: float = START_S) -> subprocess.CompletedProcess[str]:
         """Run a shell command as root."""
         done = subprocess.run([*self._into, "sh", "-c", command], capture_output=True, text=True, timeout=timeout_s)
-        assert not check or done.returncode == 0, f"{self.name}: {command}: {done.stdout}{done.stderr}"
+        done.args = f"{command}  # on {self.name}"
+        return done
+
+    def run(self, command: str, *, check: bool = True, timeout_s: float = START_S) -> str:
+        """The output of a shell command. With `check`, it must succeed."""
+        done = self.finish(command, timeout_s)
+        assert not check or done.returncode == 0, describe(done)
         return done.stdout
+
+    def save_logs(self) -> None:
+        """Copy the logs of the host's services and containers to NAME.services.log."""
+        script = "journalctl; tail -n +1 /var/log/pod /var/log/pods/*/*/*.log /var/lib/docker/containers/*/*.log"
+        with self._folder.with_suffix(".services.log").open("wb") as log:
+            subprocess.run([*self._into, "sh", "-c", script], stdout=log, stderr=subprocess.DEVNULL)
 
     def wait(self, command: str) -> None:
         """Return once the command succeeds."""
@@ -165,11 +182,25 @@ class SystemdHost:
             )
 
 
+def _hidden_programs() -> set[str]:
+    """The tested programs that a host would lack: it sees only the root file system, without /tmp."""
+    paths = (Path(path).resolve() for path in (ROOT, sys.prefix, sys.base_prefix, judges.cache()))
+    root_device = os.stat("/").st_dev
+    return {
+        str(path)
+        for path in paths
+        if path.exists() and (path.is_relative_to("/tmp") or path.stat().st_dev != root_device)
+    }
+
+
 @contextlib.contextmanager
 def systemd_hosts(
     folder: Path, mounts: Sequence[str] = (), count: int = 3, kind: type[SystemdHost] = SystemdHost
 ) -> Iterator[list[SystemdHost]]:
-    """Start hosts, and put an `ssh` that reaches them first on the PATH. They share the `mounts`."""
+    """Start hosts, and put an `ssh` that reaches them first on the PATH. They share the `mounts`.
+
+    A failure in the block saves their logs in `folder`.
+    """
     network = Network([f"m{number}" for number in range(1, count + 1)], subnet="10.0.0", first=31)
     (folder / "bin").mkdir()
     (folder / "bin" / "ssh").write_text(kind.SSH.format(folder=folder))
@@ -180,6 +211,10 @@ def systemd_hosts(
         for name, address in network.addresses.items():
             hosts.append(kind(folder, name, address, mounts))
         yield hosts
+    except BaseException:
+        for host in hosts:
+            host.save_logs()
+        raise
     finally:
         for host in hosts:
             host.power_off()

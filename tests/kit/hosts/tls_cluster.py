@@ -18,7 +18,6 @@ import subprocess
 import sys
 import threading
 import time
-import traceback
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -33,6 +32,7 @@ from tests.kit.certs.pki import CLIENT, SERVER, Pki, key_pem
 from tests.kit.clusters.settling import wait_until_settled
 from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes import sandbox
+from tests.kit.processes.failures import describe, json_output
 from tests.kit.processes.servers import balsad, newest, real_34
 from tests.kit.waiting import wait_until
 
@@ -236,9 +236,7 @@ class TlsCluster:
 
     def balsadm(self, *words: str, code: int = 0) -> dict:
         """Run balsadm with `-w json`, check its exit code, and return the JSON object."""
-        done = self._run(["-c", _BALSADM], words)
-        assert done.returncode == code, f"{words}: exit code {done.returncode}"
-        return json.loads(done.stdout)
+        return json_output(self._run(["-c", _BALSADM], words), code)
 
     def kill_at_each_step(self, *words: str, moment: str = "during", last: Sequence[str] = ()) -> dict:
         """Run a command that is killed in step 1, resumed and killed in step 2, and so on, then let it finish.
@@ -247,7 +245,7 @@ class TlsCluster:
         """
         for step in range(1, len(self.balsadm(*words, "--dry-run")["result"]["plan"]) + 1):
             done = self._run(["-m", "tests.kit.programs.killed_repair", str(step), moment], (*words, "--yes"))
-            assert done.returncode == -9, f"{words}, step {step}: exit code {done.returncode}"
+            assert done.returncode == -9, describe(done)
         return self.balsadm(*words, *last, "--yes")
 
     def _run(self, program: Sequence[str], args: Sequence[str]) -> subprocess.CompletedProcess[str]:
@@ -286,17 +284,10 @@ def run_scenarios(functions: Mapping[str, object], *, members: int = 3, spares: 
     with systemd_hosts(directory, sorted({str(sandbox.ROOT), sys.prefix}), members + spares) as hosts:
         cluster = TlsCluster(hosts[:members], directory, layout, server)
         cluster.spares = hosts[members:]
-        try:
-            if members:
-                cluster.install()
-            for name in scenarios.split("+"):
-                print(f"--- {name}", flush=True)
-                functions[name](cluster)
-                cluster.assert_no_write_lost()
-        except Exception:
-            traceback.print_exc()
-            for host in (*cluster.hosts, *cluster.spares):
-                log = host.run("journalctl -o cat -n 15 -u etcd; tail -n 15 /var/log/pod", check=False)
-                print(f"--- log of {host.name}\n{log}")
-            return 1
+        if members:
+            cluster.install()
+        for name in scenarios.split("+"):
+            print(f"--- {name}", flush=True)
+            functions[name](cluster)
+            cluster.assert_no_write_lost()
     return 0

@@ -18,6 +18,7 @@ from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.installations.catalog import INSTALLATIONS
 from tests.kit.installations.machine import Machine
 from tests.kit.processes import sandbox
+from tests.kit.processes.failures import describe, json_output
 from tests.kit.waiting import wait_until
 
 WATCHED = ("/etc", "/opt/etcd*", "/srv", "/data", "/var/lib/etcd", "/usr/local/lib/etcd*", "/lib/systemd/system/etcd*")
@@ -125,17 +126,17 @@ class InstalledCluster:
         flags += ["--dial-timeout=10s", "--command-timeout=20s"] if check else []
         command = [judges.judge("3.5", "etcdctl"), *flags, *self._login, *arguments]
         done = subprocess.run(command, capture_output=True, text=True)
-        assert not check or done.returncode == 0, f"etcdctl {arguments} on {host.name}: {done.stderr}"
+        assert not check or done.returncode == 0, describe(done)
         return None if done.returncode else done.stdout
 
-    def balsadm(self, *arguments):
-        """The exit code and the JSON output of a command."""
+    def balsadm(self, *arguments, codes=()):
+        """The exit code and the JSON output of a command. `codes` restricts the exit code."""
         began = time.monotonic()
         command = [sys.executable, "-c", "from balsad.balsadm.cli import main; main()", "-w", "json", *arguments]
         done = subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL)
         print(f"$ balsadm {' '.join(arguments)}  # exit code {done.returncode}, {time.monotonic() - began:.0f} s")
         print(done.stderr + (done.stdout[:3000] if done.returncode else ""), end="", flush=True)
-        return done.returncode, json.loads(done.stdout)
+        return done.returncode, json_output(done, *codes)
 
     def fingerprint(self, host):
         """What a refused command must leave as it is: the files and the member's process."""
@@ -152,16 +153,11 @@ def peer_url(host):
 
 @contextmanager
 def installed_cluster(name, directory, more_settings=()):
-    """Inside the sandbox: a serving cluster. A failure prints the members' logs."""
+    """Inside the sandbox: a serving cluster."""
     with systemd_hosts(directory, count=4, kind=Machine) as hosts:
         cluster = InstalledCluster(INSTALLATIONS[name], hosts, directory, more_settings)
-        try:
-            cluster.install()
-            yield cluster
-        except BaseException:
-            for host in hosts:
-                print(f"--- log of {host.name}\n{cluster.installation.log(host)}", flush=True)
-            raise
+        cluster.install()
+        yield cluster
 
 
 def require_hosts():

@@ -137,9 +137,6 @@ class Compose(InContainer):
     def stop(self, host):
         host.run("docker stop --time 0 etcd_etcd_1")
 
-    def log(self, host):
-        return host.run("docker logs --tail 12 etcd_etcd_1 2>&1 | cut -c 1-400", check=False)
-
 
 class Kubeadm(InContainer):
     """kubeadm writes the manifests and certificates. The first host also has an API server, and so a mirror pod."""
@@ -214,7 +211,3 @@ class Kubeadm(InContainer):
         if host.name != "m1":
             return []
         return host.run(f"{kubectl} --request-timeout 5s get -o name namespace default", check=False).split()
-
-    def log(self, host):
-        logs = "journalctl -o cat -n 6 -u kubelet; tail -qn 5 /var/log/pods/*/etcd/*.log"
-        return host.run(f"({logs}) | cut -c 1-400", check=False)

@@ -81,9 +81,6 @@ class Installation:
         """The value of `upgrade --to`."""
         return os.path.dirname(server_command(self.next_series)[0])
 
-    def log(self, host):
-        return host.run("journalctl -o cat -n 12 -u etcd | cut -c 1-400", check=False)
-
 
 class DebianPackage(Installation):
     title = "Debian's `etcd-server` package"

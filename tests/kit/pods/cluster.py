@@ -3,7 +3,6 @@
 To keep one for manual tests: `python -m tests.kit.pods.cluster SHAPE DIRECTORY`.
 """
 
-import json
 import os
 import secrets
 import shutil
@@ -23,6 +22,7 @@ from tests import judges
 from tests.kit.certs.authority import Authority
 from tests.kit.pods import images
 from tests.kit.pods.kubernetes import HERE, SERIES, changes, items, kubectl
+from tests.kit.processes.failures import describe, json_output
 from tests.kit.random_operator.oracle import Oracle, Process, RequestFailed
 from tests.kit.waiting import wait_until
 
@@ -221,8 +221,8 @@ class PodCluster:
         self.mounted_beside_members.clear()
         done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         print(f"{done.stderr}exit code {done.returncode} after {time.monotonic() - began:.0f} s")
-        assert code in (None, done.returncode) and "Traceback" not in done.stderr, done.stdout
-        output = json.loads(done.stdout)
+        assert code in (None, done.returncode) and "Traceback" not in done.stderr, describe(done)
+        output = json_output(done)
         self.check_mounts(arguments, output)
         return output
 
@@ -260,8 +260,8 @@ def pod_cluster(shape, directory, **options):
         yield cluster
     except Exception:
         print(cluster.kubectl("get", "pods"))
-        logs = f"kubectl -n {cluster.namespace} logs -l app=etcd --prefix --tail=4 --ignore-errors | cut -c 1-400"
-        subprocess.run(logs, shell=True)
+        logs = f"kubectl -n {cluster.namespace} logs -l app=etcd --prefix --tail=-1 --ignore-errors"
+        (directory / "members.log").write_bytes(subprocess.run(logs, shell=True, capture_output=True).stdout)
         raise
     finally:
         cluster.kubectl("delete", "statefulsets,pods", "--all", "--grace-period=1", "--wait=false")

@@ -5,7 +5,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 from contextlib import contextmanager, suppress
 from http.client import HTTPException
 from pathlib import Path
@@ -50,8 +49,7 @@ def running_node(state):
 def run_on_node(directory, module, argument):
     """Start a node, and run `python -m MODULE ARGUMENT DIRECTORY` on it."""
     with running_node(directory / "node") as enter:
-        command = [enter, sys.executable, "-u", "-m", module, argument, directory]
-        subprocess.run(command, stdin=subprocess.DEVNULL, cwd=sandbox.ROOT, env=clean_environment(), check=True)
+        sandbox.run_scenario([enter], module, argument, directory, None)
 
 
 def kubectl(*arguments, input="", tolerates=None):

@@ -10,10 +10,12 @@ import functools
 import shutil
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
+from tests.kit.processes.failures import cause
 from tests.kit.processes.servers import clean_environment
 
 SKIPPED = 77  # the body's exit status that means: not possible here
@@ -57,23 +59,23 @@ def run(name: str, folder: Path, seconds: float, body: str = "tests.nemesis.scen
     reason = why_not()
     if reason:
         pytest.skip(reason)
-    command = [*INTO, sys.executable, "-m", body, name, str(folder)]
-    try:
-        done = subprocess.run(
-            command,
-            capture_output=True,
-            text=True,
-            timeout=seconds,
-            stdin=subprocess.DEVNULL,
-            cwd=ROOT,
-            env=clean_environment(),
-            check=False,
-        )
-    except subprocess.TimeoutExpired as late:
-        output = late.stdout.decode("utf-8", "replace") if late.stdout else ""
-        pytest.fail(f"{name} did not end within {seconds} s\n{output}")
-    if done.returncode == SKIPPED:
-        pytest.skip(done.stdout.strip())
-    print(done.stdout)
-    if done.returncode != 0:
-        pytest.fail(f"{name}: {done.returncode}\n{done.stdout}\n{done.stderr}")
+    run_scenario(INTO, body, name, folder, seconds)
+
+
+def run_scenario(into: Sequence[str | Path], module: str, name: str, folder: Path, seconds: float | None) -> None:
+    """Run a module through the command `into`. Its output goes to a file beside `folder` while it runs."""
+    path = folder.with_name(f"{folder.name}.log")
+    command = [*into, sys.executable, "-u", "-m", module, name, str(folder)]
+    with path.open("wb") as log:
+        streams = {"stdin": subprocess.DEVNULL, "stdout": log, "stderr": log}
+        try:
+            status = subprocess.call(command, timeout=seconds, cwd=ROOT, env=clean_environment(), **streams)
+        except subprocess.TimeoutExpired:
+            status = None
+    output = path.read_text("utf-8", "replace")
+    if status == SKIPPED:
+        pytest.skip(output.strip())
+    print(output)
+    if status != 0:
+        reason = f"{name} did not end within {seconds} s" if status is None else cause(output)
+        pytest.fail(f"{reason}\nOutput of {name}: {path}\nMembers' logs: below {folder}", pytrace=False)
