@@ -253,6 +253,8 @@ class Actions:
         texts = self._context.text
         text = texts("finding.guard-obstacle", action=action_text(texts, decision), reason=reason)
         remedy = command_line("balsadm", *(word for word in _command_args(decision) if word != "--yes"))
+        if decision.action == MEMBER:  # replacing it may be the wrong repair
+            remedy = "balsadm recover"
         return Alert(id="guard-obstacle", about=decision.key, text=text, remedy=remedy)
 
     def _announce_result(self, action: ActionRecord, outcome: ActionOutcome) -> None:

@@ -8,7 +8,7 @@ from typing import Final
 
 from balsad.balsadm.backup.timelines.health import stored_revision
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import cluster_health
 from balsad.balsadm.cluster.verdict import Health
@@ -19,12 +19,8 @@ from balsad.balsadm.guard.history import Facts, Member
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.guard.rules import CERTIFICATES, COMPACTION, MEMBER, Decision
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.directories import free_bytes
-from balsad.balsadm.hosts.files import exists
 from balsad.balsadm.hosts.inspection import find_host
-from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.invocation.context import Context, SilentContext
+from balsad.balsadm.invocation.context import Context, SilentContext, may_lose_writes
 from balsad.balsadm.invocation.subcommand import CONNECTION, error_texts, finding_text, run_balsadm
 from balsad.balsadm.operations.engine.leftovers import on_host
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
@@ -37,10 +33,7 @@ REPAIR_FLAGS: Final = tuple(name for name in CONNECTION if name not in ("target"
 """The guard's flags that are passed on to a repair."""
 _API_SERVER_KEY: Final = "compact_rev_key"
 """kube-apiserver compacts every five minutes, and records the revision in this key."""
-_DRY_RUN_TIMEOUT_S: Final = 300.0
 _HASH_TIMEOUT_S: Final = 3600.0
-_WAL_BYTES: Final = 128 << 20
-"""Two WAL segments."""
 _DEGRADED: Final = (Health.LAGGING, Health.PARTITIONED, Health.NO_QUORUM)
 _REPLACEABLE: Final = (Health.STOPPED, Health.HUNG, Health.DOWN)
 
@@ -117,25 +110,17 @@ def preflight(context: Context, facts: Facts, due: Decision) -> str:
 
 
 def _member_obstacles(context: Context, facts: Facts, name: str) -> Iterator[str]:
-    """The host must be reachable, no operator may be working on it, and the other members must have the same keys."""
+    """`recover` must choose this repair, no operator may be at work, and the others must have the same keys."""
     if context.session.connection.statefulset is not None:
         yield context.text("guard.member-in-pod", member=name)
         return
-    dry_run = ("recover", "member", name, "--dry-run")
-    result = run_balsadm(context, "guard-look", REPAIR_FLAGS, *dry_run, timeout_s=_DRY_RUN_TIMEOUT_S)
-    if result["code"]:
-        yield next(iter(error_texts(context, result)), "-")
+    if reason := _objection_of_recover(context, name):
+        yield reason
     host = find_host(name, _peer_urls(context)[name], context.session.connection.host_settings(name))
     is_down = not next(member for member in facts.members if member.name == name).responds
     if is_down and host.is_stopped:
         yield context.text(
             "guard.stopped-by-hand", service=host.service, host=host.place, command=supervisor_of(host).start_command()
-        )
-    if reason := _lacks_disk_space(context, host, max(member.size for member in facts.members if member.is_healthy)):
-        yield reason
-    if is_down and _may_have_been_stopped(host):
-        yield context.text(
-            "guard.maybe-stopped", member=name, host=host.place, command=supervisor_of(host).start_command()
         )
     for leftover in on_host(host):
         if leftover.path.startswith(f"{host.data_dir}/repair."):
@@ -150,26 +135,18 @@ def _member_obstacles(context: Context, facts: Facts, name: str) -> Iterator[str
         yield reason
 
 
-def _may_have_been_stopped(host: MemberHost) -> bool:
-    """With `stop` and `start` commands, no service manager tells a deliberate stop from a crash.
-
-    Such a member counts as stopped if it has no process and still has its database.
-    """
-    if supervisor_of(host).reports_deliberate_stop:
-        return False
-    if supervisor_of(host).running() is not None:
-        return False  # it hangs
-    return exists(machine_of(host), f"{host.data_dir}/member/snap/db")
-
-
-def _lacks_disk_space(context: Context, host: MemberHost, db_bytes: int) -> str:
-    """A repair would stop halfway on a full disk. The new data and its archive are stored next to the old data."""
-    free = free_bytes(machine_of(host), host.data_dir) or 0
-    needed = 2 * db_bytes + _WAL_BYTES
-    if free >= needed:
-        return ""
-    sizes = {"free": humanize_bytes(free), "needed": humanize_bytes(needed)}
-    return context.text("guard.no-room", path=host.data_dir, host=host.place, **sizes)
+def _objection_of_recover(context: Context, name: str) -> str:
+    """Why `recover --yes` would not replace this member now; empty if it would."""
+    output = run_balsadm(context, "guard-look", REPAIR_FLAGS, "recover", "--dry-run", timeout_s=_HASH_TIMEOUT_S)
+    step = next(iter(output["result"].get("steps", ())), None)
+    if step is not None and step["command"] != command_line("balsadm", "recover", "member", name):
+        return context.text("guard.other-repair", command=step["command"])
+    if output["code"]:
+        return " ".join(error_texts(context, output)) or "-"
+    if step is None:
+        plan = output["result"].get("plan")
+        return context.text("guard.other-repair", command="; ".join(plan)) if plan else context.text("recover.nothing")
+    return context.text("guard.may-lose-writes", member=name) if may_lose_writes(step["result"]) else ""
 
 
 def _keys_differ(context: Context, name: str) -> str:

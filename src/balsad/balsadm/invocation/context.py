@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import copy
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession, given_flags
@@ -21,9 +21,17 @@ if TYPE_CHECKING:
     from balsad.balsadm.cluster.connection import Connection
     from balsad.balsadm.history.sources import Sources
 
+UNATTENDED: Final = "BALSAD_UNATTENDED"
+"""Set in the environment of a command that balsadm itself starts, such as a guard's action."""
+
 
 class Done(Exception):
     """Ends a command early and successfully."""
+
+
+def may_lose_writes(result: Mapping[str, Any]) -> bool:
+    """Whether the plan in a command's JSON result loses a write, or cannot rule that out."""
+    return "lost_writes" in result and result["lost_writes"]["state"] != "none"
 
 
 class Context:
@@ -32,6 +40,8 @@ class Context:
     def __init__(self, command: Command, console: Console, texts: Texts, name: str) -> None:
         self.command = command
         self.name = name
+        self.line = ""
+        """Its command line, if it is a step of another command."""
         self.flags = command.merged_flags
         self.args = self.flags.args
         self.session = ClusterSession(self.flags, console, name)
@@ -44,6 +54,8 @@ class Context:
         self.session.before_connecting = self.announce_cluster
         self._has_announced = False
         self._has_borrowed = False
+        self._yes_accepts_loss = UNATTENDED not in os.environ
+        """--yes accepts a loss of writes only if an operator has chosen this repair."""
 
     def _complete(self, connection: Connection) -> Connection:
         """Hosts are inspected only if something is missing, so that a saved cluster costs nothing."""
@@ -156,6 +168,9 @@ class Context:
         Raises: Done after --dry-run; Problem without a terminal, or if another name is typed.
         """
         self.output.result["plan"] = list(steps)
+        is_automatic = self.flags.on("yes") and not self.flags.on("dry-run")
+        if is_automatic and not self._yes_accepts_loss and may_lose_writes(self.output.result):
+            raise Problem("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command)
         for number, step in enumerate(steps, 1):
             self.output.line(f"  {number}  {step}")
         if self.flags.on("dry-run"):

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from pkgutil import resolve_name
-from typing import Any
 
-from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.ctl.command import Command
@@ -28,7 +26,7 @@ class DelegatedContext(Context):
         self._has_announced = True
         # With --gone alone, the choice is the data of the survivors: not a backup, and not what can be salvaged.
         is_from_survivors = self.name == "recover quorum" and "--gone" in arguments
-        self._has_chosen_loss = bool(parent.given("from") or (is_from_survivors and parent.given("gone")))
+        self._yes_accepts_loss = bool(parent.given("from") or (is_from_survivors and parent.given("gone")))
 
     def run(self) -> None:
         """A failure is reported, and becomes `output.code`."""
@@ -37,12 +35,3 @@ class DelegatedContext(Context):
                 resolve_name(self.command.run)(self)
         finally:
             self.session.close()
-
-    def confirm(self, steps: Sequence[str]) -> None:
-        """The parent's --yes confirms no loss of writes that its flags have not chosen."""
-        lost: Any = self.output.result.get("lost_writes", {"state": "none"})
-        is_automatic = self.flags.on("yes") and not self.flags.on("dry-run")
-        if is_automatic and lost["state"] != "none" and not self._has_chosen_loss:
-            self.output.result["plan"] = list(steps)
-            raise Problem("loss-not-chosen", code=REFUSED).suggest(self.line)
-        super().confirm(steps)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from collections.abc import Sequence
 from contextlib import suppress
@@ -11,7 +12,7 @@ from typing import Any, Final
 from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.cluster.connection import login_of
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.context import UNATTENDED, Context
 
 CONNECTION: Final = (
     *("cluster", "endpoints", "cacert", "cert", "key", "user", "password", "insecure-skip-tls-verify"),
@@ -39,7 +40,13 @@ def run_balsadm(
     command = [*program, *context.given(*passed_on), "-w", "json", *args]
     try:
         done = subprocess.run(
-            command, input=f"{password}\n", capture_output=True, text=True, timeout=timeout_s, pass_fds=holds
+            command,
+            input=f"{password}\n",
+            capture_output=True,
+            text=True,
+            timeout=timeout_s,
+            pass_fds=holds,
+            env={**os.environ, UNATTENDED: "1"},
         )
     except subprocess.TimeoutExpired as error:
         raise Problem(problem, code=FAILED, reason=f"{timeout_s:.0f} s") from error

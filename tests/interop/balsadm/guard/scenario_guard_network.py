@@ -93,7 +93,7 @@ def split(world: World) -> None:
     """m3 and its guard are cut off: on neither side anything may be done, and its host is away."""
     world.network.isolate("m3")
     world.nothing_is_done()
-    world.wait_told("balsadm -C prod recover member m3", "The guard does not replace m3: ")
+    world.wait_told("The guard does not replace m3: ")
     world.network.mend()
     world.cluster.wait()
 
@@ -113,9 +113,9 @@ def full_disk(world: World) -> None:
 
     wait_until(write_unless_stopped, lambda: f"{host.name} stops\n{host.log()}", interval_s=0)
     world.nothing_is_done()
-    world.wait_told(f"The guard does not replace m2: the disk of {host.data_dir}")
+    world.wait_told("The guard does not replace m2: ", str(host.data_dir))
     world.ballast.unlink()
-    world.lose(host)  # with its data intact, it could have been stopped on purpose
+    world.lose(host)  # with its data intact, it would need only a start
     world.guards.wait_for("member m2 done")
     world.cluster.wait()
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
+import subprocess
 import threading
 import time
 from contextlib import closing, suppress
@@ -15,8 +16,10 @@ import pytest
 
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.guard import actions, state
-from balsad.balsadm.guard.rules import Policy, parse_hours
+from balsad.balsadm.guard.assessment import assess, preflight
+from balsad.balsadm.guard.rules import RULES, Decision, Policy, parse_hours
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.subcommand import run_balsadm
 from balsad.balsadm.texts import Texts
 from balsad.client import Client
 from balsad.client.loops import SmallLoop
@@ -93,22 +96,46 @@ def test_a_lost_member_is_observed_while_the_preflight_checks_run(
 
 @pytest.mark.slow
 @pytest.mark.long
-def test_a_stopped_member_is_left_alone_and_a_hung_one_is_replaced(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_member_that_needs_only_a_start_is_left_alone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "3.5", monkeypatch) as cluster, guarded(cluster, member="always") as guards:
         host = cluster[1]
         host.stop()
         guards.wait(lambda: "The guard does not replace m2" in guards.told(), "the alert")
         assert guards.journal() == []
-        host.start()
+        assert "balsadm -C prod recover\n" in guards.told()
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_the_only_member_with_the_last_writes_is_not_replaced(tmp_path, monkeypatch):
+    """The others have come back from older copies. Both the preflight checks and the action itself refuse."""
+    with operated(tmp_path, "3.5", monkeypatch) as cluster:
+        *rolled_back, survivor = cluster.hosts
+        for host in rolled_back:
+            host.stop()
+            subprocess.run(["cp", "-a", host.data_dir, f"{host.data_dir}.old"], check=True)
+            host.start()
         cluster.wait()
-        guards.wait(lambda: not guards.lost(), "an observation")
-        host.spoil()
-        # As a service manager would, the stop command must get a frozen process to exit.
-        host.script.write_text(host.script.read_text().replace('kill "', 'kill -9 "'))
-        os.kill(int(host.pid_path.read_text()), signal.SIGSTOP)
-        guards.wait_for("member m2 done")
+        for number in range(30):
+            cluster.put(f"key{number}", "value", survivor)
+        survivor.stop()
+        for host in rolled_back:
+            lose(host)
+            os.rename(f"{host.data_dir}.old", host.data_dir)
+        for host in rolled_back:
+            host.start()
+        cluster.wait(*rolled_back)
+        command, _ = make_root().find(["guard"])
+        command.merged_flags.parse([])
+        context = Context(command, Console(1, 2), Texts("en"), "guard")
+
+        with closing(context.session):
+            obstacle = preflight(context, assess(context), Decision(action="member", about="m3"))
+            output = run_balsadm(context, "guard-act", (), *RULES["member"].command, "m3")
+
+        assert "m3" in obstacle
+        assert (output["code"], output["findings"][-1]["id"]) == (3, "loss-not-chosen")
+        assert [path.name for path in survivor.data_dir.iterdir()] == ["member"]
 
 
 @pytest.mark.soak

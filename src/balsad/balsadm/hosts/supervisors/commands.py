@@ -73,7 +73,6 @@ class CommandSupervisor(ShellSupervisor):
         self.runs_image = self._detected.runs_image
         self.retries_forever = self._detected.retries_forever
         self.starts_stored_settings = not host.start
-        self.reports_deliberate_stop = not (host.stop and host.start)
 
     @classmethod
     def controls(cls, host: MemberHost) -> bool:

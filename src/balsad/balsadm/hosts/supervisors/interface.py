@@ -109,8 +109,6 @@ class Supervisor(ABC):
     """Whether it keeps starting a member that has failed."""
     starts_stored_settings: bool = True
     """Whether `start` is known to run the settings and the process that detection finds."""
-    reports_deliberate_stop: bool = True
-    """Whether `MemberHost.is_stopped` tells a stop by the operator from a crash."""
 
     def __init__(self, host: MemberHost, survey: Surveyor) -> None:
         """Does not contact the host."""

@@ -125,9 +125,9 @@ TEXTS: Final[dict[str, str]] = {
     "guard.why.compactor": "{who} already compacts this cluster",
     # preflight checks
     "guard.stopped-by-hand": "{service} on {host} was stopped deliberately, so an operator may be working on it. To start it: {command}",
-    "guard.maybe-stopped": "{member} on {host} is not running but still has its data, so an operator may have stopped it. To start it: {command}",
     "guard.repair-there": "{path} on {host} shows that another repair is running or was interrupted",
-    "guard.no-room": "the disk of {path} on {host} has {free} free, and {needed} is needed",
+    "guard.may-lose-writes": "{member} may have writes that the other members lack",
+    "guard.other-repair": "another repair comes first ({command})",
     "guard.flags-unknown": "the flags of {member} on {host} cannot be read, so it is unknown whether it uses auto-compaction",
     "guard.compacts-itself": "{member} uses --auto-compaction-retention={value}",
     "guard.not-stored": "changes are archived only up to revision {stored}, not yet up to {revision}",

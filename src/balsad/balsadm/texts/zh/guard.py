@@ -125,9 +125,9 @@ TEXTS: Final[dict[str, str]] = {
     "guard.why.compactor": "{who} 已在压缩该集群",
     # preflight checks
     "guard.stopped-by-hand": "{host} 上的 {service} 是被主动停止的，可能有运维人员正在处理。启动命令：{command}",
-    "guard.maybe-stopped": "{host} 上的 {member} 没有运行，但数据仍在，可能是被运维人员停止的。启动命令：{command}",
     "guard.repair-there": "{host} 上的 {path} 表明另一个修复正在进行或曾被中断",
-    "guard.no-room": "{host} 上 {path} 所在的磁盘只剩 {free}，需要 {needed}",
+    "guard.may-lose-writes": "{member} 可能有其他成员所没有的写入",
+    "guard.other-repair": "应先进行另一项修复（{command}）",
     "guard.flags-unknown": "无法读取 {host} 上 {member} 的参数，它可能启用了自动压缩",
     "guard.compacts-itself": "{member} 使用了 --auto-compaction-retention={value}",
     "guard.not-stored": "变更只归档到修订版本 {stored}，还没有到 {revision}",
