@@ -1,6 +1,7 @@
-"""Inside the sandbox: `python -m tests.kit.random_operator threads|real,FIRST-LAST[,PLANTED|tasks] DIRECTORY`.
+"""Inside the sandbox: `python -m tests.kit.random_operator threads|real,FIRST-LAST[,PLANTED|tasks|botched] DIRECTORY`.
 
 With `tasks`, a seed chooses only from tasks.py and always has a cluster file, so that a new outage does not change it.
+With `botched`, the operator first tries fixes by hand.
 """
 
 import gc
@@ -13,6 +14,7 @@ import traceback
 from pathlib import Path
 from random import Random
 
+from tests.kit.random_operator.botched import BotchedRepair
 from tests.kit.random_operator.command import preload
 from tests.kit.random_operator.operator import RandomOperator
 from tests.kit.random_operator.planted import PLANTED
@@ -31,6 +33,8 @@ def play(kind, seed, directory, variant):
         with SITES[kind](directory, random) as site:
             if planted := PLANTED.get(variant):
                 RandomOperator(site, random, variant).play_planted(planted.task, planted.fault)
+            elif variant == "botched":
+                BotchedRepair(RandomOperator(site, random)).play(is_newcomer=seed % 2 == 0)
             elif variant == "tasks":
                 RandomOperator(site, random).play(TASK_COUNT)
             else:
@@ -47,7 +51,7 @@ def play(kind, seed, directory, variant):
 def main():
     kind, span, variant = (*sys.argv[1].split(","), "")[:3]
     (first, last), directory = map(int, span.split("-")), Path(sys.argv[2])
-    assert variant in ("", "tasks", *PLANTED), f"unknown variant: {variant}"
+    assert variant in ("", "tasks", "botched", *PLANTED), f"unknown variant: {variant}"
     logging.disable()  # the members' logs
     preload()
     gc.freeze()

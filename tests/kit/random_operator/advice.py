@@ -63,6 +63,8 @@ class Facts:
     """The address of an unused host."""
     endpoint: str = ""
     """The client URL of a running member."""
+    snapshot: str = ""
+    """A snapshot file that only the operator knows of."""
     causes: list = field(default_factory=list)
 
     @property
@@ -77,6 +79,8 @@ class Facts:
         for name in sorted(self.lost):
             if address := self.blank.get(name, self.spare):
                 command = re.sub(rf"\b({name}(?:=| --host[ =]))HOST\b", rf"\g<1>{address}", command)
+        if self.snapshot:
+            command = command.replace("--from FILE", f"--from {self.snapshot}")
         if self.endpoint:
             command = command.replace("recover --endpoints URL", f"recover --endpoints {self.endpoint}")
         if re.search(f"{_PLACEHOLDER}|{_OUTSIDE_THE_TEST}", command):

@@ -78,7 +78,7 @@ class RandomOperator:
     def play(self, task_count, *, is_newcomer=False):
         """A newcomer has no cluster file and no state, and meets only outages."""
         self.is_newcomer = is_newcomer
-        self._meet_cluster()
+        self.meet_cluster()
         for _ in range(task_count):
             change = self._change_unseen()
             self.change_objects()
@@ -98,13 +98,13 @@ class RandomOperator:
 
     def play_planted(self, task_name, fault_name):
         """The task's own command is run, because it has the safeguard that is disabled."""
-        self._meet_cluster()
+        self.meet_cluster()
         names = self.oracle.names()
         self.record_series()
         if task := getattr(tasks, task_name)(self, names):
             self.attempt(task, getattr(faults, fault_name), names)
 
-    def _meet_cluster(self):
+    def meet_cluster(self):
         self.await_health()
         self.used.update(self.oracle.names())
         if not self.is_newcomer:
@@ -227,7 +227,7 @@ class RandomOperator:
         """Meet an outage. A fault strikes the first command that changes anything, and the count then starts again."""
         self.is_outage_planned, self.task_hosts = False, names
         if self.is_newcomer:
-            self._log_in(names)
+            self.log_in(names)
         processes = self.oracle.processes()
         dependents = {name: self.hosts[name].dependents() for name in set(names) - self.facts.lost}
         victim = self._arm(task, fault, names)
@@ -255,7 +255,7 @@ class RandomOperator:
             self.check_success(tasks.Task(["recover"], members), None, processes, dependents)
         self._end_task()
 
-    def _log_in(self, names):
+    def log_in(self, names):
         """On a surviving member's host. Its cluster file does not exist, and its state is empty at the first login."""
         name, variables = "ops4", {}
         if self.site.client_variables is None:
@@ -376,7 +376,7 @@ class RandomOperator:
                 item.remove()
                 tried, todo = set(), []
             elif not item.startswith("balsadm "):
-                if self._run_in_shell(item, result):  # the rest of a list of such commands follows
+                if self.run_in_shell(item, result):  # the rest of a list of such commands follows
                     tried = {line for line in tried if _is_shell_command(line)}
                     todo = list(filter(_is_shell_command, todo))
             else:
@@ -436,7 +436,7 @@ class RandomOperator:
             time.sleep(1)
         return defect
 
-    def _run_in_shell(self, line, result):
+    def run_in_shell(self, line, result):
         """Returns whether it may have changed anything. It is only ever run on a host of the test."""
         print(f"$ {line}")
         for part in re.split(r"(?:;| &&) (?=ssh )", line):
@@ -464,9 +464,9 @@ class RandomOperator:
     # ---- one command
 
     def run_elsewhere(self, arguments):
-        return self._invoke(replace(self.workstation, name="ops2"), arguments, self.control_member)
+        return self.invoke(replace(self.workstation, name="ops2"), arguments, self.control_member)
 
-    def _invoke(self, workstation, arguments, on_event):
+    def invoke(self, workstation, arguments, on_event):
         print(f"{workstation.name}$ balsadm {shlex.join(arguments)}")
         began = time.monotonic()
         result = run_balsadm(workstation, arguments, on_event)
@@ -487,7 +487,7 @@ class RandomOperator:
         self.revision_before, self._began = self.oracle.ledger.revision, time.monotonic()
         self._fingerprint, self._step_start, self.has_begun = self.oracle.fingerprint(), None, False
         self._operation_count = 0
-        result = self._invoke(self.workstation, arguments, self._on_event)
+        result = self.invoke(self.workstation, arguments, self._on_event)
         self._end_step()
         if self.has_begun:
             self.record_claims(result)

@@ -23,7 +23,7 @@ from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 
 SERVICE = "etcd.service"
 UNITS = "/etc/systemd/system"
-OWN_DIRECTORIES = ("/srv", "/opt", "/var/lib", "/etc/default", "/etc/etcd", UNITS)
+OWN_DIRECTORIES = ("/srv", "/opt", "/var/lib", "/etc/default", "/etc/etcd", "/etc/cron.d", UNITS)
 FSTAB = "/etc/fstab"
 _CLONE_NEWNS, _MS_BIND, _MS_REC = 0x20000, 0x1000, 0x4000
 

@@ -2,8 +2,11 @@
 
 import os
 import re
+import subprocess
 from contextlib import contextmanager
+from pathlib import Path
 
+from tests.judges import judge
 from tests.kit.installations.cluster import WATCHED, client_url, installed_cluster, peer_url
 from tests.kit.random_operator.command import Workstation
 from tests.kit.random_operator.operator import Site
@@ -27,6 +30,9 @@ class RealHost:
         self.name, self.write = machine.name, machine.write
         self.address = self.ssh = machine.address
         self.other_address = f"10.0.0.4{machine.name[1:]}"
+
+    def path(self, path):
+        return Path(f"/proc/{self.machine._first}/root{path}")
 
     def read(self, path):
         return self.machine.run(f"cat {path}")
@@ -61,6 +67,12 @@ class RealHost:
 
     def exists(self, path):
         return bool(self.machine.run(f"test ! -e {path} || echo present"))
+
+    def restore_snapshot(self, snapshot, data_dir, **flags):
+        etcdutl = judge(max(self.installation.series, "3.5"), "etcdutl")
+        options = [f"--{name.replace('_', '-')}={value}" for name, value in flags.items()]
+        command = [etcdutl, "snapshot", "restore", snapshot, f"--data-dir={data_dir}", *options]
+        subprocess.run(command, check=True, capture_output=True)
 
     def has_data(self):
         return self.exists(f"{self.installation.data_dir}/member/wal")

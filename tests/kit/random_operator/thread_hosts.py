@@ -14,6 +14,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from balsad.server.config.versions import LEVEL_3_5, LEVEL_3_6, LEVEL_3_7
+from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from tests.kit.certs.pki import Pki, key_pem
 from tests.kit.hosts.network import command
 from tests.kit.installations.services import environment_file
@@ -181,6 +182,9 @@ class ThreadHost:
         """Put the next release in the place of the installed one. Returns the function that puts that back."""
         _write_program(self.path(_PROGRAM), _NEXT_SERIES[self.series])
         return lambda: _write_program(self.path(_PROGRAM), self.series)
+
+    def restore_snapshot(self, snapshot, data_dir, **flags):
+        snapshot_restore(RestoreOptions(snapshot_path=snapshot, data_dir=data_dir, **flags))
 
     def has_data(self):
         return self.path("/srv/data/member").is_dir()
