@@ -6,7 +6,8 @@ import errno
 import os
 import stat
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from typing import BinaryIO, Final
 
 from balsad.server.env.portable import sync
@@ -33,6 +34,27 @@ def create_private(path: str) -> BinaryIO:
         file.close()
         raise
     return file
+
+
+@contextmanager
+def new_private_file(path: str) -> Iterator[BinaryIO]:
+    """A file that exists only if the block succeeds, and that replaces none. Raises OSError."""
+    directory = os.path.dirname(os.path.abspath(path))
+    with ExitStack() as on_failure:
+        try:
+            # Without a name, it also disappears if this process is killed.
+            descriptor, has_name = os.open(directory, os.O_TMPFILE | os.O_WRONLY, PRIVATE_FILE), False
+        except (AttributeError, OSError):  # macOS, NFS
+            descriptor, has_name = os.open(path, os.O_CREAT | os.O_EXCL | os.O_WRONLY, PRIVATE_FILE), True
+            on_failure.callback(os.unlink, path)
+        with open(descriptor, "wb") as file:
+            yield file
+            file.flush()
+            sync(descriptor)
+            if not has_name:  # Any `src_dir_fd` makes Python call linkat(), which follows the link.
+                os.link(f"/proc/self/fd/{descriptor}", path, src_dir_fd=descriptor)
+        on_failure.pop_all()
+    sync_directory(directory)
 
 
 def make_private_directory(path: str) -> None:

@@ -19,7 +19,12 @@ from balsad.ctl.flags import Flag
 
 
 def commands() -> list[Command]:
-    restore = [point("at"), *texts("to-dir", "name", "prefix", "print"), switch("delete-new"), switch("without-lease")]
+    restore = [
+        point("at"),
+        *texts("to-dir", "to-file", "name", "prefix", "print"),
+        switch("delete-new"),
+        switch("without-lease"),
+    ]
     return [
         Subcommand(
             "recover",

@@ -106,12 +106,17 @@ def rewrite_db(disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, c
             revision += bump_revision
             if revision >= 1 << 63:
                 raise OpsError(f"--bump-revision {bump_revision} goes beyond the last revision")
-            backend.put(schema.KEY, schema.encode_revision(revision, 0), b"")
-            backend.put(schema.META, schema.SCHEDULED_COMPACT, schema.encode_revision(revision, 0))
+            raise_revision(backend, revision)
         ids = cluster.member_ids()
         schema.write_consistent_index(backend, len(ids), _TERM)
         schema.write_conf_state(backend, ConfState(voters=tuple(ids)))
     return revision
+
+
+def raise_revision(backend: Backend, revision: int) -> None:
+    """A member continues at this revision, and treats all earlier ones as compacted."""
+    backend.put(schema.KEY, schema.encode_revision(revision, 0), b"")
+    backend.put(schema.META, schema.SCHEDULED_COMPACT, schema.encode_revision(revision, 0))
 
 
 def write_log(disk: Disk, cluster: Cluster, staging: UnpublishedDir) -> None:

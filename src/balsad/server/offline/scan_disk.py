@@ -114,7 +114,7 @@ class CopyOnWriteDisk(ScratchDisk):
         os.close(fd)
 
     def pread(self, fd: int, count: int, offset: int, /) -> bytes:
-        return self._read(count, offset) if fd in self._open_fds else os.pread(fd, count, offset)
+        return self.read_changed(count, offset) if fd in self._open_fds else os.pread(fd, count, offset)
 
     def pwrite(self, fd: int, data: bytes, offset: int, /) -> int:  # type: ignore[override]
         return self.pwritev(fd, [data], offset)
@@ -129,7 +129,7 @@ class CopyOnWriteDisk(ScratchDisk):
         return count
 
     def map(self, fd: int, length: int) -> Mapping:
-        return FileSlices(self._read, length) if fd in self._open_fds else super().map(fd, length)
+        return FileSlices(self.read_changed, length) if fd in self._open_fds else super().map(fd, length)
 
     def replace_head(self, data: bytes) -> None:
         self.pwrite(self._changes_fd, data, 0)
@@ -153,10 +153,11 @@ class CopyOnWriteDisk(ScratchDisk):
                 if is_changed or not moves_source:
                     file.seek(start)
                     for offset in range(start, end, _COPY_BYTES):
-                        file.write(self._read(min(_COPY_BYTES, end - offset), offset))
+                        file.write(self.read_changed(min(_COPY_BYTES, end - offset), offset))
             file.truncate(size)
 
-    def _read(self, count: int, offset: int) -> bytes:
+    def read_changed(self, count: int, offset: int) -> bytes:
+        """Read from `path`: the source with the changes."""
         written, last = self._written, (offset + count - 1) // SECTOR_BYTES
         if last < len(written) and written.find(1, offset // SECTOR_BYTES, last + 1) < 0:
             return self.reads.read(self._source_fd, count, offset)

@@ -211,15 +211,24 @@ def _members_to_print(context: Context, cluster: ClusterClient | None, path: str
     return replace(current, members=tuple(started))
 
 
+def named_cluster(context: Context) -> ClusterClient | None:
+    """For a command that only writes files, and so also works for a cluster that this machine cannot reach."""
+    session = context.session
+    if session.connection.cluster is not None or session.connection.is_named:
+        with suppress(Problem):
+            return connect(session, may_be_down=True)
+    return None
+
+
+def known_revision(context: Context, cluster: ClusterClient | None) -> int:
+    return reached_revision(context.session, context.output, cluster, _origin(context))
+
+
 def print_hosts(context: Context, path: str) -> None:
     refuse_for_pods(context)
     directory = os.path.abspath(context.flags.text("print"))
     named = members_flag(context)
-    stamp, session = new_stamp(), context.session
-    cluster = None
-    if session.connection.cluster is not None or session.connection.is_named:
-        with suppress(Problem):  # --print is for hosts that this machine cannot reach.
-            cluster = connect(session, may_be_down=True)
+    stamp, cluster = new_stamp(), named_cluster(context)
     known = named if named.members else _members_to_print(context, cluster, path)
     wanted = wanted_members(context.output, _request(context), known)
     members = [member for member in known.members if member.name in wanted]
@@ -229,7 +238,7 @@ def print_hosts(context: Context, path: str) -> None:
         context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
     settings = context.session.connection.host_settings
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
-    reached = reached_revision(session, context.output, cluster, _origin(context))
+    reached = known_revision(context, cluster)
     with prepared_source(path, str(context.output.result.get("backup", path))) as source:
         os.makedirs(directory, mode=0o700, exist_ok=True)
         restored = write_archives(source, hosts, directory, f"restored-{stamp}", reached, includes_db=True)

@@ -1,4 +1,4 @@
-"""`balsadm restore`: a data dir, a prefix, or a whole cluster from a backup or a snapshot file."""
+"""`balsadm restore`: a data dir, a snapshot file, a prefix, or a whole cluster from a backup or a snapshot file."""
 
 from __future__ import annotations
 
@@ -12,12 +12,13 @@ from balsad.balsadm.cli.backup.snapshots import ignore_backup_flags
 from balsad.balsadm.cli.keys.rollback import put_back
 from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import start
-from balsad.balsadm.cli.repair.rebuild import members_flag, print_hosts, rebuild
+from balsad.balsadm.cli.repair.rebuild import known_revision, members_flag, named_cluster, print_hosts, rebuild
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.sources import names_source, snapshot_file
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options
+from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options, revision_of
+from balsad.balsadm.operations.recover.snapshot_export import export_snapshot
 from balsad.balsadm.output.progress import stage
 from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
@@ -25,10 +26,11 @@ from balsad.server.offline.restore import snapshot_restore
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.storage import DataDir
 
-_DESTINATIONS = ("to-dir", "prefix", "print")
+_DESTINATIONS = ("to-dir", "to-file", "prefix", "print")
 _REQUIRED_FLAGS = {"delete-new": "prefix", "without-lease": "prefix", "name": "to-dir"}
 _IGNORED_FLAGS = {
     "to-dir": ("delete-new", "only", "gone", "ca-key"),
+    "to-file": ("delete-new", "name", "members", "only", "gone", "ca-key"),
     "prefix": ("name", "members", "only", "gone", "ca-key"),
     "print": ("delete-new", "name", "ca-key"),
 }
@@ -47,7 +49,7 @@ def _restore(context: Context) -> None:
     chosen = [flag for flag in _DESTINATIONS if context.flags.flags[flag].changed]
     if len(chosen) > 1:
         raise Problem("restore-how", code=USAGE, backup=" ".join(context.args) or "latest")
-    refuse_empty(context, "at", "timeline", "to-dir", "print", "only", "members")
+    refuse_empty(context, "at", "timeline", "to-dir", "to-file", "print", "only", "members")
     if context.args and context.args[0] in ("", "backup:", "file:"):
         raise Problem("empty-value", code=USAGE, name="BACKUP")
     if chosen:
@@ -65,12 +67,14 @@ def _restore(context: Context) -> None:
     source = context.args[0] if context.args else "backup:latest"
     if not context.args and names_source(context.sources, when):
         source, when = when, ""
-    ignore_backup_flags(context, source, uses_target=chosen in ([], ["print"]))
+    ignore_backup_flags(context, source, uses_target=chosen in ([], ["print"], ["to-file"]))
     if not chosen:
         rebuild(context, source, when)
         return
+    if chosen == ["to-file"]:
+        _new_file(context)  # before a long download
     with snapshot_file(context.sources, source, when, needs_users=chosen != ["prefix"]) as path:
-        {"to-dir": _to_dir, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, path)
+        {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, path)
 
 
 # ---- --to-dir
@@ -107,6 +111,27 @@ def _to_dir(context: Context, path: str) -> None:
     )
     context.output.say("restore.to-dir-read")
     context.output.line(f"  balsadm ls --at {quote(f'file:{data_dir}')}")
+
+
+# ---- --to-file
+
+
+def _new_file(context: Context) -> str:
+    path = os.path.abspath(context.flags.text("to-file"))
+    if os.path.lexists(path):
+        raise Problem("to-file-exists", code=USAGE, path=path)
+    if not os.path.isdir(os.path.dirname(path)):
+        raise Problem("to-file-directory", code=USAGE, path=os.path.dirname(path))
+    return path
+
+
+def _to_file(context: Context, path: str) -> None:
+    target, name = _new_file(context), str(context.output.result.get("backup", path))
+    if context.flags.on("dry-run"):  # a new file needs no confirmation
+        context.confirm([context.text("step.to-file", path=target)])
+    revision = export_snapshot(path, name, target, known_revision(context, named_cluster(context)))
+    context.output.result.update(path=target, revision=revision)
+    context.output.say("restore.to-file", path=target, source=revision_of(path), revision=revision)
 
 
 # ---- --prefix

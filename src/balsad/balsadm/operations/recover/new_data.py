@@ -85,12 +85,15 @@ def revision_of(path: str) -> int:
         return max(1, store_revision(view))
 
 
-def remove_locks(path: str) -> None:
+def lock_leases(path: str) -> list[bytes]:
     """A snapshot that was saved during an operation has its lock, which would block the restored cluster."""
     first, end = (lease_id.to_bytes(8) for lease_id in (LOCK_IDS.start, LOCK_IDS.stop))
     with open_buckets(path) as buckets:
-        keys = [key for key, _ in buckets.scan(schema.LEASE, first, end)]
-    if keys:
+        return [key for key, _ in buckets.scan(schema.LEASE, first, end)]
+
+
+def remove_locks(path: str) -> None:
+    if keys := lock_leases(path):
         with closing(Backend.open(ScanDisk(), path, appends=True)) as backend:
             for key in keys:
                 backend.delete(schema.LEASE, key)

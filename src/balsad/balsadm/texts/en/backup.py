@@ -114,6 +114,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.max-age": "Exit with 1 if no verified backup is younger than this",
     "flag.restore-test": "Also run a restore test: restore the backup, open it and compare its hash",
     "flag.to-dir": "Create a data dir for one member here, and leave the cluster unchanged",
+    "flag.to-file": "Write a standard etcd snapshot to this new file, and leave the cluster unchanged",
     "flag.name": "With --to-dir: the member's name",
     "flag.restore.prefix": "Restore only the keys with this prefix, into the running cluster",
     "flag.delete-new": "With --prefix: also delete keys that the backup does not contain",

@@ -114,6 +114,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.max-age": "若此时长内没有已验证的备份，则以退出码 1 结束",
     "flag.restore-test": "同时执行恢复测试：恢复备份、打开并比对哈希",
     "flag.to-dir": "在此处为一个成员创建数据目录，不改动集群",
+    "flag.to-file": "把标准的 etcd 快照写入这个新文件，不改动集群",
     "flag.name": "与 --to-dir 一起使用：成员名称",
     "flag.restore.prefix": "仅将具有此前缀的键恢复到运行中的集群",
     "flag.delete-new": "与 --prefix 一起使用：同时删除备份中不存在的键",
