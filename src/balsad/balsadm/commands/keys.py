@@ -56,7 +56,7 @@ def commands() -> list[Command]:
             result={**POINT, "prefix": TEXT, "from": int, "to": int, "backup": str, **DIFFERENCES},
         ),
         Subcommand(
-            "history KEY",
+            "history KEY|PREFIX",
             "keys.history:history",
             point("at"),
             number("limit", 20),
@@ -68,6 +68,7 @@ def commands() -> list[Command]:
                 "revision": int,
                 "backup": str,
                 "more": bool,
+                "deletions": [{"first_revision": int, "last_revision": int, "count": int}],
                 "versions": [{"revision": int, "deleted": bool, "time": Maybe(str), **KEY_VERSION}],
             },
         ),

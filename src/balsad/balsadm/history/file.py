@@ -10,6 +10,7 @@ the last of its rows, and what a row is about can be seen from how its value beg
 from __future__ import annotations
 
 import os
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import Final
@@ -17,7 +18,7 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.history.data_dir import refuse_running
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
-from balsad.balsadm.history.state import Version, common_start
+from balsad.balsadm.history.state import Deletion, Version, common_start, merge_deletions
 from balsad.base.wire import read_uvarint, uvarint
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue
@@ -121,6 +122,13 @@ class FileState:
             for row in rows[: -limit - 1 : -1]
         ]
 
+    async def deletions(self, prefix: bytes, limit: int) -> list[Deletion]:
+        """The newest deletions below a prefix whose keys can still be read."""
+        with reading(self._path):
+            counts = Counter(int.from_bytes(row[:8]) for _, row in self._pass(prefix) if len(row) > _REVISION_BYTES)
+        compacted = self.compacted
+        return merge_deletions(Deletion(at, at, count) for at, count in counts.items() if at > compacted)[:limit]
+
     def _read(self, row: bytes) -> KeyValue:
         stored = self._view.get(schema.KEY, row)
         assert stored is not None, "a row of this file"
@@ -138,6 +146,9 @@ class FileState:
                 continue
             for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
                 value = at + key_size
+                if not value_size:  # the row with which a restore has raised the revision
+                    at = value
+                    continue
                 size = rows[value + 1]
                 start = value + 2
                 if size > 127:

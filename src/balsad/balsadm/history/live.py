@@ -9,11 +9,12 @@ A watch from an old revision would also work, but makes the server read everythi
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import pairwise
 from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.paging import get_page, is_too_large
-from balsad.balsadm.history.state import Version
+from balsad.balsadm.history.state import Deletion, Version, merge_deletions
 from balsad.client import Client, get_request, prefix_end
 from balsad.client.messages import KeyValue, RangeResponse
 from balsad.errors import CompactedError, NoSpaceError, PermissionDeniedError, RequestError, TooManyOpsError
@@ -154,6 +155,36 @@ class LiveState:
             low = max([low, *(revision for revision, is_so in zip(some, true, strict=True) if is_so)])
             high = min([high, *(revision for revision in some if revision > low)])
         return low
+
+    # ---- deletions below a prefix
+
+    async def deletions(self, prefix: bytes, limit: int) -> list[Deletion]:
+        """The newest places where the number of keys fell. Keys that were soon created again may be missed."""
+        start, end = prefix or b"\0", prefix_end(prefix) if prefix else b"\0"
+        counts: dict[int, int] = {}
+
+        async def count(revision: int) -> int:
+            if revision not in counts:
+                response = await self._client.kv.get(start, end, revision=revision, count_only=True, timeout=CALL_S)
+                counts[revision] = response.count
+            return counts[revision]
+
+        async def first_below(bound: int, low: int, high: int) -> int:
+            while high - low > 1:
+                middle = (low + high) // 2
+                low, high = (low, middle) if await count(middle) < bound else (middle, high)
+            return high
+
+        found: list[Deletion] = []
+        probes = _probe_revisions(await first_revision(self._client, start, self.revision), self.revision)
+        for high, low in pairwise(sorted(probes, reverse=True)):
+            if (before := await count(low)) > (after := await count(high)):
+                first = await first_below(before, low, high)
+                last = await first_below(after + 1, first - 1, high)
+                found = merge_deletions([*found, Deletion(first, last, counts[first - 1] - counts[last])])
+            if len(found) > limit:
+                break
+        return found[:limit]
 
 
 def _probe_revisions(first: int, last: int) -> list[int]:

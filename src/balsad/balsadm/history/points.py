@@ -41,6 +41,7 @@ from balsad.balsadm.history.sources import (
     report_log_beside,
     snapshot_file,
 )
+from balsad.balsadm.history.state import Deletion, merge_deletions
 
 BACKUP: Final = "backup:"
 FILE: Final = "file:"
@@ -211,6 +212,26 @@ def continued_source(sources: Sources, *, needs_segments: bool = True) -> Backup
         return source if source.is_continued() else None
     except Problem:
         return None
+
+
+def with_stored_deletions(sources: Sources, prefix: bytes, found: Sequence[Deletion], limit: int) -> list[Deletion]:
+    """Add to the deletions in the running cluster their times, and those that only the segments still have."""
+    source, deletions = continued_source(sources), list(found)
+    if source is None:
+        return deletions
+    stored, deadline = source.history.branches()[-1][-1], time.monotonic() + LOOK_BACK_S
+    try:
+        history = History(source.store_of(stored), stored.usable_segments)
+        archived, ended_ms = history.deletions(prefix, lambda: time.monotonic() > deadline)
+        if ended_ms:
+            sources.output.note("past.looked-back", time=time_text(ended_ms))
+        others = [other for other in archived if not any(own.first <= other.first <= own.last for own in found)]
+        deletions = merge_deletions([*found, *others])[:limit]
+        times = history.times(deletion.first for deletion in deletions)
+    except Problem as problem:
+        sources.output.note(f"problem.{problem.id}", **problem.facts)
+        return deletions
+    return [replace(deletion, time_ms=times.get(deletion.first, 0)) for deletion in deletions]
 
 
 def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision: int, limit: int) -> list[Version]:

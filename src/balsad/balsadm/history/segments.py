@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from balsad.balsadm.backup.changes.segment import Moment, Segment, SegmentError, moments, whole_changes
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.changes.times import time_of_revision
-from balsad.balsadm.history.state import Version
+from balsad.balsadm.history.state import Deletion, Version
 from balsad.base.wire import uvarint
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue
@@ -52,6 +53,22 @@ class History:
                 break
         del result.versions[limit:]
         return result
+
+    def deletions(self, prefix: bytes, is_late: Callable[[], bool]) -> tuple[list[Deletion], int]:
+        """The revisions that delete keys below a prefix, and `Found.ended_ms`. Raises Problem."""
+        counts: dict[int, int] = {}
+        ended_ms = 0
+        for segment, data in self._store.read_all(self._segments):
+            try:
+                changes = whole_changes(segment, data) if prefix in data else ()
+                below = (change for change in changes if data.startswith(prefix, change.key_start, change.key_end))
+                counts |= Counter(change.revision for change in below if change.is_deletion)
+            except SegmentError as error:
+                raise self._store.damaged(segment, error) from error
+            if is_late():
+                ended_ms = segment.time_ms
+                break
+        return [Deletion(revision, revision, count) for revision, count in counts.items()], ended_ms
 
     def times(self, revisions: Iterable[int]) -> dict[int, int]:
         """The times of revisions in milliseconds, without those that are unknown. Raises Problem."""

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import Protocol
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, Protocol
 
 from balsad.client.messages import KeyValue
+
+_LOOP_GAP_MAX: Final = 20
+"""The revisions that other clients may write between two deletions of one loop."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,6 +20,32 @@ class Version:
     kv: KeyValue | None
     time_ms: int = 0
     """The time of the change, in milliseconds since 1970; 0 if it was not recorded."""
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Deletion:
+    """`count` keys were deleted in the revisions from `first` to `last`."""
+
+    first: int
+    last: int
+    count: int
+    time_ms: int = 0
+
+    @property
+    def is_key_by_key(self) -> bool:
+        return self.count <= self.last - self.first + 1
+
+
+def merge_deletions(deletions: Iterable[Deletion]) -> list[Deletion]:
+    """The newest first. A loop that deletes one key after the other counts as one deletion."""
+    merged: list[Deletion] = []
+    for deletion in sorted(deletions):
+        is_near = bool(merged) and deletion.first - merged[-1].last <= _LOOP_GAP_MAX
+        if is_near and deletion.is_key_by_key and merged[-1].is_key_by_key:
+            merged[-1] = replace(merged[-1], last=deletion.last, count=merged[-1].count + deletion.count)
+        else:
+            merged.append(deletion)
+    return merged[::-1]
 
 
 def is_prefix(name: bytes) -> bool:

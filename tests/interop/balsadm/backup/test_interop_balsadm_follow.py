@@ -81,6 +81,7 @@ def test_every_version_of_a_key_is_archived_and_restorable(tmp_path: Path) -> No
             (deleted - 1, False),
         ]
         assert all("time" in version for version in versions[:2])
+        assert [deletion["first_revision"] for deletion in ask("history", "app/")["deletions"]] == [deleted]
         assert ask("get", "app/a", "--at", deleted - 1)["value"] == "two"
         assert ask("rollback", "app/a", "--to", deleted - 1, "--yes")["missing"] == 1
 

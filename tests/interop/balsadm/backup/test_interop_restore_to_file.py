@@ -15,7 +15,7 @@ from tests.kit.hosts.recover_hosts import operated
 from tests.kit.processes.variants import long
 
 
-@pytest.mark.parametrize("line", ["3.5", long("3.6"), long("3.7")])
+@pytest.mark.parametrize("line", ["3.5", *long("3.6", "3.7")])
 def test_etcd_serves_the_keys_at_a_higher_revision(line, tmp_path, monkeypatch):
     path, target = tmp_path / "snapshot.db", tmp_path / "target"
     target.mkdir()
@@ -58,7 +58,7 @@ def test_a_failure_changes_no_file(tmp_path, monkeypatch):
         def restore(target):
             return balsadm("restore", source, "--to-file", target, "--endpoints", member.endpoint).code
 
-        source.write_bytes(content[:8192] + bytes(len(content) - 8192 - 32))
+        source.write_bytes(content[:-32] + bytes(32))
         assert (restore(path), path.exists()) == (3, False)
         source.write_bytes(content)
         assert (restore(source), restore(path / "file"), restore(path)) == (2, 2, 0)

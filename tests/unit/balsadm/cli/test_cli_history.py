@@ -103,9 +103,35 @@ def test_history_lists_versions_and_deletions_across_key_generations(source, rev
     assert balsadm("history", "/nothing", *at(source)).code == 1
 
 
-@pytest.mark.parametrize("verb", ["history", "get"])
-def test_a_prefix_given_as_a_key_gets_a_hint_on_how_to_list_it(verb: str, source, revisions: Revisions) -> None:
-    answer = balsadm(verb, "/app/", *at(source))
+def test_history_lists_the_deletions_below_a_prefix(source, revisions):
+    result = balsadm("history", "/app/", "-w", "json", *at(source)).json["result"]
+
+    deleted = revisions["deleted"]
+    assert result["deletions"] == [{"first_revision": deleted, "last_revision": deleted, "count": 1}]
+
+
+@pytest.mark.parametrize("is_one_request", [True, False])
+def test_history_prints_the_command_that_restores_a_deleted_prefix(is_one_request):
+    keys = [f"/app/{number:02}" for number in range(30)]
+
+    async def write_and_delete(client):
+        for key in keys:
+            await client.kv.put(key, "value")
+        for key in ["/app/"] if is_one_request else keys:
+            await client.kv.delete(key, prefix=True)
+            await client.kv.put("/other", "")
+
+    with Member() as member:
+        member.call(write_and_delete)
+        command = balsadm("history", "/app/", "--endpoints", member.endpoint).out.rpartition(": balsadm ")[2]
+
+        assert member.endpoint in command
+        assert balsadm(*shlex.split(command), "--yes").code == 0
+        assert balsadm("ls", "/app/", "--endpoints", member.endpoint).out.split() == keys
+
+
+def test_a_prefix_given_as_a_key_gets_a_hint_on_how_to_list_it(source, revisions: Revisions) -> None:
+    answer = balsadm("get", "/app/", *at(source))
 
     assert answer.code == 1
     assert answer.error.startswith("3 keys begin with /app/. To list them: balsadm ls --prefix /app/\n")

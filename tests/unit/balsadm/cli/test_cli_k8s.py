@@ -341,6 +341,23 @@ def test_objects_deleted_by_other_clients_are_restored(member: Member) -> None:
     assert content(member) == {**before, changed: (VALUES["Endpoints"], False)}
 
 
+def test_a_deleted_namespace_returns_as_it_was_before_it_became_terminating(member):
+    key, namespace = "/registry/namespaces/shop", {"apiVersion": "v1", "kind": "Namespace"}
+    member.put(key, json.dumps({**namespace, "metadata": {"name": "shop"}}))
+    member.put("/registry/services/endpoints/shop/web", VALUES["Endpoints"])
+    before = content(member)
+    for second in range(2):
+        metadata = {"name": "shop", "deletionTimestamp": f"2026-12-18T15:09:0{second}Z"}
+        member.put(key, json.dumps({**namespace, "metadata": metadata}))
+        member.call(lambda client: client.kv.delete("/registry/services/endpoints/shop/web"))
+    last = member.call(lambda client: client.kv.delete(key)).header.revision
+
+    rollback = balsadm("rollback", key, "--to", last - 4, "--yes", "--endpoints", member.endpoint)
+    assert "k8s undo namespace shop" in rollback.out + rollback.error
+    assert k8s(member, "undo", "namespace", "shop", "--yes").code == 0
+    assert content(member) == before
+
+
 def test_an_unknown_copy_error_lists_the_available_ones(member: Member) -> None:
     result = k8s(member, "undo", "yesterday")
 

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from contextlib import suppress
 
-from balsad.balsadm.base.problem import FAILED, USAGE, Problem
-from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem, ignored
+from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cli.names import check_is_key, limit_of, name_of, shown
-from balsad.balsadm.history import State, Version, differences
-from balsad.balsadm.history.points import BACKUP, FILE, open_state, with_stored
+from balsad.balsadm.history import FileState, LiveState, State, Version, differences
+from balsad.balsadm.history.points import BACKUP, FILE, open_state, with_stored, with_stored_deletions
 from balsad.balsadm.history.reporting import time_text
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import UnreadableValueError, decode, find_stored, to_yaml
@@ -61,6 +62,8 @@ def history(context: Context) -> None:
         if not context.flags.text("at").startswith((BACKUP, FILE)):
             found = with_stored(context.sources, key, found, state.revision, limit + 1)
         context.output.result.update(key=key, revision=state.revision, more=len(found) > limit)
+        if not found and _show_deletions(context, state, key, limit):
+            return
         if not found:
             _suggest_prefix(context, state, key)
             raise Problem("no-history", code=FAILED, key=shown(key), quoted=quote(key), revision=state.revision)
@@ -82,6 +85,34 @@ def history(context: Context) -> None:
     alive = next((one.revision for one in versions if one.kv is not None), 0)
     if alive:
         context.output.say("past.history-next", key=quote(key), revision=alive)
+
+
+def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -> bool:
+    """For a name that is no key. Returns False if no key below it is known to have been deleted."""
+    assert isinstance(state, LiveState | FileState)
+    when, output, found = context.flags.text("at"), context.output, []
+    with ignored("not-permitted"):
+        found = context.session.call(state.deletions(prefix, limit + 1))
+        if not when:
+            found = with_stored_deletions(context.sources, prefix, found, limit + 1)
+    if not (deletions := found[:limit]):
+        return False
+    listed = [{"first_revision": item.first, "last_revision": item.last, "count": item.count} for item in deletions]
+    output.result.update(versions=[], deletions=listed, more=len(found) > limit)
+    rows = [
+        (time_text(item.time_ms), f"{item.first}-{item.last}".removesuffix(f"-{item.first}"), str(item.count))
+        for item in deletions
+    ]
+    output.table(("time", "revisions", "deleted-keys"), rows, header=True)
+    if len(found) > limit:
+        output.say("past.more-versions", limit=limit)
+    largest = max(deletions, key=lambda deletion: deletion.count)
+    point = f"{when.partition('@')[0]}@{largest.first - 1}" if when.startswith((BACKUP, FILE)) else largest.first - 1
+    command = command_line(
+        "balsadm", "rollback", os.fsdecode(prefix), "--prefix", "--to", str(point), *context.given("target", "identity")
+    )
+    output.say("past.deletions-next", revision=largest.first, command=context.session.for_this_cluster(command))
+    return True
 
 
 def _suggest_prefix(context: Context, state: State, name: bytes) -> None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
-from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
 from balsad.balsadm.history import FileState, LiveState, State, differences
-from balsad.balsadm.history.objects import before_deletion, is_being_deleted
+from balsad.balsadm.history.objects import ROOT, before_deletion, is_being_deleted
 from balsad.balsadm.history.points import open_state
 from balsad.balsadm.history.rollback import TXN_OPS, Plan, batches, live_leases, plan_rollback, write_steps
 from balsad.balsadm.invocation.context import Context
@@ -33,6 +34,9 @@ def rollback(context: Context) -> None:
         if not is_prefix:
             check_is_key(context, name, old, context.session.call(LiveState.at(context.session.client, name)))
             _warn_if_terminating(context, name, old)
+            if namespace := re.fullmatch(f"{ROOT}/namespaces/([^/]+)", shown(name)):
+                remedy = command_line("balsadm", "k8s", "undo", "namespace", namespace[1])
+                context.output.find("namespace-key-only", severity="info", about=namespace[1], remedy=remedy)
         put_back(context, old, name if is_prefix else [name], delete_added=True, txn_ops=txn_ops)
 
 

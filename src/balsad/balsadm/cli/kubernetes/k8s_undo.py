@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from itertools import groupby
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.kubernetes.k8s import (
     common_directory,
+    named,
     needs,
     opened,
+    root_of,
 )
 from balsad.balsadm.cli.kubernetes.k8s_delete import (
     choose,
@@ -21,11 +24,13 @@ from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history import FileState, State
 from balsad.balsadm.history.copies import read_copy
 from balsad.balsadm.history.objects import (
+    VERSIONS_SEARCHED,
     is_being_deleted,
 )
+from balsad.balsadm.history.points import with_stored
 from balsad.balsadm.history.rollback import write_singly
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.k8s_objects import kind_to_read
+from balsad.balsadm.operations.k8s_objects import NAMESPACES, holder_of, kind_to_read
 from balsad.balsadm.operations.k8s_undo import plan_pages, restored_object
 
 
@@ -37,13 +42,31 @@ def undo(context: Context) -> None:
         context.output.result["copy"] = context.args[0]
         _restore_objects(context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("about")))
         return
-    when = context.flags.text("at")
+    when = context.flags.text("at") or _before_deletion(context)
     if not when:
         raise Problem("undo-when", code=USAGE, kind=quote(context.args[0]), name=quote(context.args[1]))
     context.session.check_cluster()
     with opened(context, when, kind_to_read(context.args[0])) as old:
         chosen = choose(context, old)
         _restore_objects(context, old, [obj.key for obj in chosen.all], shown(chosen.about.key))
+
+
+def _before_deletion(context: Context) -> str:
+    """The revision before the last deletion of a namespace began; empty for another kind, and if none is found."""
+    kind, name = named(context)
+    if holder_of(kind) != NAMESPACES or context.given("at"):
+        return ""
+    key = f"{root_of(context)}/{NAMESPACES}/{name}".encode()
+    with opened(context, "", kind) as now:
+        versions = context.session.call(now.history(key, VERSIONS_SEARCHED))
+        versions = with_stored(context.sources, key, versions, now.revision, VERSIONS_SEARCHED)
+    for is_deleted, group in groupby(versions, lambda version: not version.kv or is_being_deleted(version.kv.value)):
+        *_, first = group
+        if is_deleted and (first.kv is None or first.kv.version > 1):
+            revision = first.revision - 1
+            context.output.say("k8s.undo-point", name=name, revision=revision)
+            return str(revision)
+    return ""
 
 
 def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about: str) -> None:

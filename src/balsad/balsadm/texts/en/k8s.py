@@ -46,6 +46,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.made-meanwhile": "{about} was created during the deletion. Run the command again to delete it.",
     "finding.goes-again": "{count} objects were already terminating at that time. Kubernetes will delete them again.",
     "problem.undo-when": "--at is required: balsadm k8s undo {kind} {name} --at 2h (or a revision, a time, backup:latest)",
+    "k8s.undo-point": "The deletion of {name} began after revision {revision}.",
     "problem.k8s-empty": "KIND and NAME must not be empty. Nothing was changed.",
     "problem.k8s-no-read": "User {user} needs read permission for the prefix {prefix}: {etcdctl_as_root} role grant-permission ROLE read {quoted} --prefix",
     "problem.k8s-no-write": "User {user} needs write permission for the prefix {prefix}: {etcdctl_as_root} role grant-permission ROLE readwrite {quoted} --prefix",

@@ -46,6 +46,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.made-meanwhile": "{about} 是在删除期间创建的。重新运行命令即可删除它。",
     "finding.goes-again": "{count} 个对象当时已在删除中，Kubernetes 会再次删除它们。",
     "problem.undo-when": "必须指定 --at：balsadm k8s undo {kind} {name} --at 2h（也可以是修订版本、时间、backup:latest）",
+    "k8s.undo-point": "对 {name} 的删除开始于修订版本 {revision} 之后。",
     "problem.k8s-empty": "KIND 和 NAME 不能为空。未做任何更改。",
     "problem.k8s-no-read": "用户 {user} 需要前缀 {prefix} 的读权限：{etcdctl_as_root} role grant-permission ROLE read {quoted} --prefix",
     "problem.k8s-no-write": "用户 {user} 需要前缀 {prefix} 的写权限：{etcdctl_as_root} role grant-permission ROLE readwrite {quoted} --prefix",
